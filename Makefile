@@ -10,7 +10,7 @@ DESTDIR ?=
 SWIFT   := Scripts/swift
 OURS    := Package.swift Sources Tests
 
-.PHONY: demo preview check test test-all test-rest test-long build bench fuzz fmt lint install uninstall deb release clean
+.PHONY: demo preview check test test-all test-rest test-long test-machines build bench fuzz fmt lint install uninstall deb release clean
 
 demo: build
 	@Scripts/set-up demo
@@ -39,6 +39,11 @@ test-rest:
 
 test-long:
 	@Scripts/test long
+
+# Boots Debian 12 and 13 in qemu, and needs root. SYSTEM=trixie chooses one, and CHECKS="names reboot" some checks.
+test-machines: build
+	@Scripts/set-up machines demo
+	@Tests/VirtualMachines/run $(if $(SYSTEM),--system $(SYSTEM)) $(CHECKS)
 
 # Leaves mesh-launch, mesh-sidecar, mesh-node, mesh-runner and mesh in .build/release.
 build:

@@ -92,10 +92,12 @@ func support(_ path: String, _ imports: [Target.Dependency]) -> Target {
 }
 
 /// A program that a test or a benchmark starts.
-func probe(_ path: String, _ imports: [Target.Dependency], exclude: [String] = []) -> Target {
+func probe(
+    _ path: String, _ imports: [Target.Dependency], exclude: [String] = [], settings: [SwiftSetting] = []
+) -> Target {
     .executableTarget(
         name: lastComponent(of: path), dependencies: imports, path: "Tests/" + path, exclude: exclude,
-        swiftSettings: common)
+        swiftSettings: common + settings)
 }
 
 /// docs/internals/architecture.md describes these modules.
@@ -150,11 +152,17 @@ let productTargets: [Target] = [
 
     command("Applications", ["Identity", "Primitives", "Workloads"]),
     command(
+        "Planning",
+        ["AgentLogic", "Applications", "Identity", "Placement", "Primitives", "SidecarProtocol", "Workloads"]),
+    command(
         "HostSupport", ["Applications", "CLinuxShims", "Identity", "Primitives", "SystemIO", "Workloads"],
         busy),
     command(
         "ConfigFiles",
-        ["HostSupport", "Identity", "Primitives", "SidecarProtocol", "SystemIO", "Workloads", yams]),
+        [
+            "Applications", "HostSupport", "Identity", "Primitives", "SidecarProtocol", "SystemIO",
+            "Workloads", yams,
+        ]),
     command(
         "HostClient",
         [
@@ -201,14 +209,16 @@ let productTargets: [Target] = [
         [
             "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport",
             "Identity", "Images",
-            "Placement", "Primitives", "SidecarProtocol", "Sites", "SystemIO", "Volumes", "Workloads", yams,
+            "Placement", "Planning", "Primitives", "SidecarProtocol", "Sites", "SystemIO", "Volumes",
+            "Workloads", yams,
         ]),
     command(
         "MeshCommand",
         [
             "Agent", "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "Deployments", "HostClient",
             "HostSupport",
-            "Identity", "Images", "Inspection", "Placement", "Primitives", "ReplicatedState", "SidecarLogic",
+            "Identity", "Images", "Inspection", "Placement", "Planning", "Primitives", "ReplicatedState",
+            "SidecarLogic",
             "SidecarProtocol", "Sites", "StateFiles", "SystemIO", "Volumes", "Workloads", argumentParser,
         ]),
 
@@ -231,7 +241,8 @@ let testTargets: [Target] = [
     tests(
         "Unit/VolumesTests",
         [
-            "AgentLogic", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Placement", "Primitives",
+            "AgentLogic", "Applications", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Placement",
+            "Primitives",
             "SeededInput",
             "SystemIO", "Volumes", "Workloads",
         ]),
@@ -266,7 +277,8 @@ let testTargets: [Target] = [
         [
             "Agent", "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "Corpus", "Deployments",
             "HostClient", "HostSupport",
-            "Identity", "Images", "Inspection", "Launcher", "MeshCommand", "Placement", "Primitives",
+            "Identity", "Images", "Inspection", "Launcher", "MeshCommand", "Placement", "Planning",
+            "Primitives",
             "SeededInput",
             "SidecarProtocol", "Simulator", "Sites", "SystemIO", "Workloads", argumentParser,
         ], exclude: ["Snapshots/help.txt", "Compose/compose-config.py"]),
@@ -286,6 +298,22 @@ let testTargets: [Target] = [
             "SidecarProtocol",
             "Simulator", "Workloads",
         ]),
+    support(
+        "Simulation/PlannerWorld",
+        [
+            "AgentLogic", "Applications", "Identity", "Placement", "Planning", "Primitives", "SeededInput",
+            "Workloads",
+        ]),
+    .target(name: "InterceptedCalls", path: "Tests/Simulation/InterceptedCalls"),
+    probe(
+        "Simulation/DomainWorld",
+        [
+            "Agent", "AgentLogic", "Applications", "Deployments", "HostClient", "HostSupport", "Identity",
+            "InterceptedCalls", "Placement", "Planning", "Primitives", "SidecarProtocol", "Simulator",
+            "SystemIO",
+            "Volumes", "Workloads",
+        ], settings: busy),
+    tests("Simulation/PlannerTests", ["PlannerWorld", "Planning", "Primitives"]),
     tests(
         "Simulation/PlacementTests",
         [
@@ -356,6 +384,7 @@ let testTargets: [Target] = [
             "Identity", "Primitives", "SidecarProtocol", "SystemIO", "Transport", "Workloads", nioCore,
             nioPosix,
         ]),
+    probe("Benchmarks/PlannerProbe", ["PlannerWorld"]),
     probe("Benchmarks/OverlayProbe", ["Primitives", "Simulator"]),
     probe(
         "Benchmarks/PlacementProbe",

@@ -24,26 +24,21 @@ final class HostAgent {
     /// The shortest time between two looks.
     private static let lookMilliseconds = 2_000
 
-    private enum JobKey: Hashable {
-        case volume(VolumeJob)
-        case other(String)
-    }
-
     private let paths = MeshPaths.current()
     private var host = ""
     /// Nil while this host is alone.
     private var socket: HostSocket?
     private let caller = SharedCaller(.current())
-    private var schedule = JobSchedule<JobKey>()
+    private var schedule = JobSchedule<AgentJob.Key>()
     /// The time of the last look, by the schedule's clock.
     private var scheduledAt = MonotonicTime.current()
     /// Each with a descriptor that has input once the job has ended.
-    private var jobs: [pid_t: (key: JobKey, end: Int32)] = [:]
+    private var jobs: [pid_t: (key: AgentJob.Key, end: Int32)] = [:]
     private var watch: RevisionWatch?
     private var pace = LookPace(at: monotonicMilliseconds())
     private var connections: Set<pid_t> = []
     private let slots = RequestSlots()
-    private var controller = VolumeController()
+    private var volumes = VolumeJobs(.current())
     private var troubles = DomainTroubles()
 
     static func run() -> Never {
@@ -92,8 +87,10 @@ final class HostAgent {
 
     private func nextLook(after lookedAt: Int) -> Int {
         let shortest: Int = HostAgent.lookMilliseconds
-        if controller.isTakeoverPending || socket == nil && !host.isEmpty { return lookedAt + shortest / 4 }
-        guard !controller.isWaiting, watch?.isOpen == true else { return lookedAt + shortest }
+        if volumes.controller.isTakeoverPending || socket == nil && !host.isEmpty {
+            return lookedAt + shortest / 4
+        }
+        guard !volumes.controller.isWaiting, watch?.isOpen == true else { return lookedAt + shortest }
         let untilJob: Int =
             schedule.next(after: scheduledAt).map { Int(($0 - scheduledAt).milliseconds) + 1 } ?? .max
         return lookedAt + max(shortest, min(untilJob, pace.pause(atLeast: shortest, at: lookedAt)))
@@ -125,18 +122,22 @@ final class HostAgent {
         }
     }
 
-    /// Runs a job unless it runs, or has run within the last minute.
-    private func start(
-        _ subject: String, as key: JobKey? = nil, retry: MonotonicTime.Duration = .seconds(15),
-        pause: MonotonicTime.Duration = .seconds(0),
-        _ body: () throws -> Void
-    ) {
-        let key: JobKey = key ?? .other(subject)
-        guard schedule.begin(key, retry: retry, pause: pause, at: .current()) else { return }
-        guard let process = fork(subject, body) else {
-            return schedule.end(key, hasSucceeded: false, at: .current())
+    /// Runs a job unless it runs, or has run a short time ago.
+    private func start(_ job: AgentJob) {
+        guard
+            schedule.begin(
+                job.key, retry: job.retry, interval: job.interval, pause: job.pause, at: .current())
+        else { return }
+        guard let process = fork(job.subject, job.body) else {
+            return schedule.end(job.key, hasSucceeded: false, at: .current())
         }
-        jobs[process] = (key, mesh_pidfd_open(process))
+        jobs[process] = (job.key, mesh_pidfd_open(process))
+    }
+
+    private func start(
+        _ subject: String, retry: MonotonicTime.Duration = .seconds(15), _ body: @escaping () throws -> Void
+    ) {
+        start(AgentJob(subject, retry: retry, body))
     }
 
     private func reap() {
@@ -154,6 +155,7 @@ final class HostAgent {
     // MARK: Jobs
 
     private func reconcile() throws {
+        let paths: MeshPaths = paths
         let known = try VolumeGroup.known(paths)
         let hasSites = SiteAgent.isNeeded(paths)
         if hasSites { start("sites", retry: .seconds(0)) { try SiteAgent(paths).run() } }
@@ -164,16 +166,7 @@ final class HostAgent {
         let own = ImageHost.ownName(paths)
         let domain: DomainHosts? = own == nil ? nil : DomainHosts.ofVolumes(paths)
         let view: VolumeView? = try domain?.volumeView()
-        let work = VolumeJobs(paths: paths)
-        for job in controller.decide(known, view, work.facts(of: known, domain), at: .current()) {
-            guard let group = known.first(where: job.isFor) else { continue }
-            start(work.subject(of: job, group), as: .volume(job), retry: job.retry, pause: job.pause) {
-                try work.carryOut(job, group, view)
-            }
-        }
-        for group in known where socket != nil && BackupKey.isMissing(for: group, paths) {
-            start("the key of \(group.title)") { try BackupKey.needed(for: group, paths) }
-        }
+        for job in volumes.wanted(for: known, domain, view) { start(job) }
         host = own ?? ""
         guard let domain, let own, let hosts = view?.hosts else { return }
         // Another name lets the job run at once, when an order has changed or an instance has moved.
@@ -191,33 +184,18 @@ final class HostAgent {
             ProjectStore(paths).sweep()
             try ProjectTransfer(paths).fetchMissing()
         }
-        tidy(besides: known.filter { !$0.home.isEmpty })
+        fetchImagesOfCopies()
         if let view { try troubles.note(known, view, domain) }
     }
 
-    /// Fetches the images for this host's copies, and removes the snapshots that no group needs.
-    private func tidy(besides groups: [VolumeGroup]) {
+    private func fetchImagesOfCopies() {
         let copies: [VolumeRecord] = VolumeRecords(paths: paths).all.filter(\.isCopy)
-        let namespaces = Set(
-            copies.flatMap(\.volumes).map { String($0.prefix { $0 != "/" }) })
-        if !namespaces.isEmpty {
-            start("the images of \(namespaces.sorted().joined(separator: ", "))") {
-                try StandbyImages.fetch(of: namespaces, paths)
-            }
+        let namespaces = Set(copies.flatMap(\.volumes).map { String($0.prefix { $0 != "/" }) })
+        guard !namespaces.isEmpty else { return }
+        start("the images of \(namespaces.sorted().joined(separator: ", "))") { [paths] in
+            try StandbyImages.fetch(of: namespaces, paths)
         }
-        for record in copies where HeldCopy.isUnfinished(record, paths) {
-            start("the copy of \(record.volumes[0])") { _ = try HeldCopy(of: record.volumes, paths) }
-        }
-        let unfinished = HeldCopy.abandoned(besides: copies, paths)
-        if !unfinished.isEmpty { start("unfinished copies") { HeldCopy.remove(abandoned: unfinished) } }
-        let used = groups.map { SnapshotStore.directory(.own, of: $0.volumes, in: paths) }
-        let unused = FileBytes.names(in: paths.snapshotsDirectory).filter {
-            $0.hasPrefix("own-") && !$0.hasSuffix(".lock")
-        }
-        .map { "\(paths.snapshotsDirectory)/\($0)" }.filter { !used.contains($0) }
-        if !unused.isEmpty { start("old snapshots") { for path in unused { _ = try? removeTree(path) } } }
     }
-
 }
 
 /// The agent and its processes, which are hidden subcommands.
@@ -229,6 +207,7 @@ package enum AgentProcesses {
         case HostSocket.subcommand: HostSocket.run(isCaller: words.count > 1)
         case SnapshotWorker.subcommand: SnapshotWorker.run(Array(words.dropFirst()))
         case VolumeExamination.subcommand: VolumeExaminer.run(Array(words.dropFirst()))
+        case MeshPaths.ownFilesSubcommand: OwnFiles.markForReboot()
         case VolumeRecord.lastCopiesSubcommand: LastCopies.run()
         case MarkerAttribute.subcommand: MarkerAttribute.run(Array(words.dropFirst()))
         default: return

@@ -8,11 +8,55 @@ import SystemIO
 import Volumes
 import Workloads
 
-struct VolumeJobs {
-    let paths: MeshPaths
+package struct VolumeJobs {
+    private let paths: MeshPaths
+    package private(set) var controller = VolumeController()
 
-    /// - Parameter domain: nil where this host is in none.
-    func facts(of groups: [VolumeGroup], _ domain: DomainHosts?) -> VolumeController.Local {
+    package init(_ paths: MeshPaths) { self.paths = paths }
+
+    /// The jobs that are wanted now.
+    ///
+    /// - Parameters:
+    ///   - groups: those of this host's own orders, and those of the domain.
+    ///   - domain: nil if this host is in none.
+    package mutating func wanted(for groups: [VolumeGroup], _ domain: DomainHosts?, _ view: VolumeView?)
+        -> [AgentJob]
+    {
+        let decided: [VolumeJob] = controller.decide(groups, view, facts(of: groups, domain), at: .current())
+        var jobs: [AgentJob] = decided.compactMap { [self] job in
+            groups.first(where: job.isFor).map { group in
+                AgentJob(job, subject: subject(of: job, group)) { try self.carryOut(job, group, view) }
+            }
+        }
+        guard let view else { return jobs }
+        for group in groups where view.hosts.count > 1 && BackupKey.isMissing(for: group, paths) {
+            jobs.append(
+                AgentJob("the key of \(group.title)") { [paths] in try BackupKey.needed(for: group, paths) })
+        }
+        return jobs + cleanups(besides: groups.filter { !$0.home.isEmpty })
+    }
+
+    /// Finishes interrupted transfers, and removes the snapshots that no group needs.
+    private func cleanups(besides groups: [VolumeGroup]) -> [AgentJob] {
+        let copies: [VolumeRecord] = VolumeRecords(paths: paths).all.filter(\.isCopy)
+        var jobs: [AgentJob] = copies.filter { HeldCopy.isUnfinished($0, paths) }.map { record in
+            AgentJob("the copy of \(record.volumes[0])") { _ = try HeldCopy(of: record.volumes, paths) }
+        }
+        let unfinished: [String] = HeldCopy.abandoned(besides: copies, paths)
+        if !unfinished.isEmpty {
+            jobs.append(AgentJob("unfinished copies") { HeldCopy.remove(abandoned: unfinished) })
+        }
+        let used: [String] = groups.map { SnapshotStore.directory(.own, of: $0.volumes, in: paths) }
+        let unused: [String] = FileBytes.names(in: paths.snapshotsDirectory)
+            .filter { $0.hasPrefix("own-") && !$0.hasSuffix(".lock") }
+            .map { "\(paths.snapshotsDirectory)/\($0)" }.filter { !used.contains($0) }
+        if !unused.isEmpty {
+            jobs.append(AgentJob("old snapshots") { for path in unused { _ = try? removeTree(path) } })
+        }
+        return jobs
+    }
+
+    private func facts(of groups: [VolumeGroup], _ domain: DomainHosts?) -> VolumeController.Local {
         let own: String? = ImageHost.ownName(paths)
         var local = VolumeController.Local()
         local.records = VolumeRecords(paths: paths).all
@@ -46,10 +90,11 @@ struct VolumeJobs {
     }
 
     /// For the log.
-    func subject(of job: VolumeJob, _ group: VolumeGroup) -> String {
+    private func subject(of job: VolumeJob, _ group: VolumeGroup) -> String {
         switch job.kind {
         case .takeOver: "the takeover of \(group.title) from \(group.home) in epoch \(group.epoch)"
         case .repair: "the stale order of \(group.title) for \(group.home) in epoch \(group.epoch)"
+        case .regroup: "the shared snapshots of \(group.title)"
         case .examine: "the volumes of \(group.title)"
         case .renewCopies: "copies of \(group.title) in epoch \(group.epoch)"
         case .sendLog(let host, _): "the log of \(group.title) for \(host)"
@@ -60,14 +105,16 @@ struct VolumeJobs {
     }
 
     /// Runs in a process of its own.
-    func carryOut(_ job: VolumeJob, _ group: VolumeGroup, _ view: VolumeView?) throws {
+    private func carryOut(_ job: VolumeJob, _ group: VolumeGroup, _ view: VolumeView?) throws {
         switch job.kind {
         case .takeOver(let host):
             if let line = try HomeChange.takeOver(job, by: host, paths) { AgentLog.write(line) }
         case .repair(let home):
             if let line = try HomeChange.repair(job, home: home, paths) { AgentLog.write(line) }
+        case .regroup(let keys): try HomeChange.regroup(job, by: keys, paths)
         case .examine: try VolumeExaminer(group, paths).verify(group)
-        case .renewCopies: if let view { _ = try CopySender.renew(group, in: view, tries: 1, paths) }
+        case .renewCopies:
+            if let view { _ = try CopySender.renew(group, in: view, tries: 1, isRoutine: true, paths) }
         case .sendLog(let host, let server): try LogSender(group, to: host, server: server, paths).run()
         case .dropCopies:
             if hasStaleSnapshot(group) { try SnapshotStore(.own, of: group.volumes, in: paths).remove() }

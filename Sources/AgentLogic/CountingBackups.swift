@@ -42,6 +42,11 @@ extension VolumeGroup {
         backups.first.flatMap { record?.backups.counting(for: $0).time } ?? 0
     }
 
+    /// The same, including the backups that a former home has made.
+    func restorableTime(of record: VolumeRecord?) -> UInt64 {
+        backups.first.flatMap { record?.backups.counting(for: $0) }.map { max($0.time, $0.formerTime) } ?? 0
+    }
+
     /// The volumes with data that are in no backup at the present destination, such as one that was added since the last.
     package func volumesWithoutBackup(_ record: (String) -> VolumeRecord?) -> [String] {
         backups.isEmpty ? [] : dataVolumes.filter { backupTime(of: record($0)) == 0 }

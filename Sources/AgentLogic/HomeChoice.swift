@@ -49,6 +49,7 @@ package struct HomeChoice {
         spec.placement.isExclusive = true
         spec.placement.data.epoch = keepsData ? epoch : max(epoch, highest)
         spec.placement.data.leaseOrigin = former?.placement.data.leaseOrigin
+        spec.placement.data.group = former?.placement.data.group ?? ""
         spec.placement.home = home
         spec.placement.data.homeMachine = former?.placement.data.homeMachine ?? 0
         if former?.placement.home != home { spec.setHome(to: home, among: view.hosts) }
@@ -138,7 +139,17 @@ package struct HomeChoice {
         }.map(\.hostStatus.host)
         let before: String = former?.placement.home ?? ""
         if let known = firstFit([before] + running, for: group) { return known }
+        if let shared = projectHome(of: group, homes) { return shared }
         return try choose(for: group, after: before, chosen: homes.chosen)
+    }
+
+    /// A host for new volumes on which the rest of their project has its data, or could have it.
+    private func projectHome(of group: HomeGroup, _ homes: VolumeHomes) -> String? {
+        guard let project = homes.project(of: group.members[0]),
+            view.hosts.deciding(on: group.members).isMajorityAlive
+        else { return nil }
+        return homes.projectHome(of: group.members[0], view)
+            ?? (try? HomeChoice.free(for: project, view.hosts, chosen: homes.chosen))
     }
 
     /// - Parameters:

@@ -1,4 +1,4 @@
-// When the agent's jobs run: each once at a time, again after a minute, and sooner after a failure.
+// When the agent's jobs run: each once at a time, again after a minute, and sooner after a failure or if the job is cheap.
 
 import Primitives
 
@@ -17,16 +17,19 @@ package struct JobSchedule<Key: Hashable> {
 
     /// - Parameters:
     ///   - retry: the wait after a failure.
+    ///   - interval: the shortest time between two starts.
     ///   - pause: how long the job may pause a service, which then runs ten times as long before the next one.
     /// - Returns: whether the job is to be started now.
     package mutating func begin(
-        _ key: Key, retry: MonotonicTime.Duration, pause: MonotonicTime.Duration = .seconds(0),
+        _ key: Key, retry: MonotonicTime.Duration,
+        interval: MonotonicTime.Duration = VolumeController.renewalInterval,
+        pause: MonotonicTime.Duration = .seconds(0),
         at now: MonotonicTime
     ) -> Bool {
         entries = entries.filter { $0.value.isRunning || $0.value.due > now }
         guard entries[key] == nil else { return false }
         entries[key] = Entry(
-            isRunning: true, due: now + VolumeController.renewalInterval, retry: retry, begin: now,
+            isRunning: true, due: now + interval, retry: retry, begin: now,
             pause: pause)
         return true
     }
@@ -39,8 +42,11 @@ package struct JobSchedule<Key: Hashable> {
     package mutating func end(_ key: Key, hasSucceeded: Bool, at now: MonotonicTime) {
         guard var entry = entries[key] else { return }
         entry.isRunning = false
+        let duration: MonotonicTime.Duration = now - entry.begin
+        // A job that is repeated within the minute takes at most a twentieth of the time.
+        let rested: MonotonicTime = entry.begin + min(duration * 20, VolumeController.renewalInterval)
         entry.due = max(
-            hasSucceeded ? entry.due : now + entry.retry, now + min(now - entry.begin, entry.pause) * 10)
+            hasSucceeded ? max(entry.due, rested) : now + entry.retry, now + min(duration, entry.pause) * 10)
         entries[key] = entry
     }
 }

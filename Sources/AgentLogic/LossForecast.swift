@@ -53,6 +53,8 @@ package struct LossForecast {
         package fileprivate(set) var unmet: Protection?
         /// Whether the next host would depend on a registry, since no other host is known to have the images.
         package fileprivate(set) var needsRegistry = false
+        /// The other services of its project whose data can come back from another time.
+        package fileprivate(set) var apart: [String] = []
         /// Nil for a workload without a home.
         package fileprivate(set) var group: VolumeGroup?
     }
@@ -71,11 +73,14 @@ package struct LossForecast {
         after = view.without(lost.host)
         placer = HostPlacer(viewing: after.list, after.hosts.map { ($0.hostStatus, $0.isAlive) })
         if after.hosts.contains(where: \.isAlive) { lines = movedInstances(of: lost) }
-        for group in groups {
+        let units: [VolumeGroup] = groups.flatMap { $0.home == lost.host ? after.units(of: $0) : [$0] }
+        for group in units {
             let isHome: Bool = group.home == host || group.home.isEmpty
             guard let outcome = isHome ? withoutHome(group) : withoutVoter(group) else { continue }
+            let apart: [String] = isHome ? group.servicesApart(among: units) : []
             lines += group.members.filter { isHome || !$0.isStopped }.map { member in
                 var line = Line(workload: member.spec.workload, outcome: outcome, group: group)
+                line.apart = apart + servicesInOtherBackups(than: member, of: group, outcome)
                 line.unmet = LossForecast.shortfall(of: outcome, for: group)
                 return line
             }
@@ -164,11 +169,24 @@ package struct LossForecast {
         guard let settings = group.backups.first,
             settings.host != host, let details = before.status(of: host)?.details,
             let time = (group.volumes.prefix(1) + group.dataVolumes).map({
-                group.backupTime(of: details.record(of: $0))
+                group.restorableTime(of: details.record(of: $0))
             }).min(),
             time > 0
         else { return .losesData }
         return .waitsForBackup(age: max(0, before.now - Int(clamping: time)), place: settings.repository)
+    }
+
+    /// The last backups may be from before the project was joined.
+    private func servicesInOtherBackups(
+        than member: VolumeGroup.Member, of group: VolumeGroup, _ outcome: Outcome
+    )
+        -> [String]
+    {
+        guard case .waitsForBackup = outcome, group.hasSeveralParts,
+            before.status(of: host)?.details.record(of: group.dataVolumes[0])?.backups.jointKey.isEmpty
+                == true
+        else { return [] }
+        return group.workloads.filter { !group.part(with: member.spec.volumes[0]).workloads.contains($0) }
     }
 
     private func withoutVoter(_ group: VolumeGroup) -> Outcome? {

@@ -47,7 +47,7 @@ package struct ProtectionLoss: Equatable, Sendable {
             return member
         }
         var found: [String: Set<Protection>] = [:]
-        for group in VolumeGroup.all(of: members) {
+        for group in VolumeGroup.parts(of: members) {
             let held: [Protection] = Protection.allCases.filter { protection in
                 switch protection {
                 case .copies: group.copies > 1

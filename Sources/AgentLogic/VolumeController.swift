@@ -17,6 +17,8 @@ package struct VolumeJob: Hashable, Sendable {
         case takeOver(by: String)
         /// The order names an earlier epoch than the data of this host has, or than voters have promised.
         case repair(home: String)
+        /// These members get other keys of `ProjectGroups`.
+        case regroup([WorkloadName: String])
         /// The home's volumes lack a lineage, or the order's epoch.
         case examine
         /// The first of these hosts that take a snapshot get it, until there are so many instances.
@@ -50,11 +52,16 @@ package struct VolumeJob: Hashable, Sendable {
         group.volumes == volumes && group.home == home && group.epoch == epoch
     }
 
+    /// The shortest interval between two runs. Copies are renewed often if that costs little.
+    package var interval: MonotonicTime.Duration {
+        if case .renewCopies = kind { .seconds(9) } else { VolumeController.renewalInterval }
+    }
+
     /// The wait after a failure.
     package var retry: MonotonicTime.Duration {
         switch kind {
         case .takeOver, .repair, .examine: .seconds(2)
-        case .renewCopies, .sendLog, .dropCopies, .retire: .seconds(15)
+        case .regroup, .renewCopies, .sendLog, .dropCopies, .retire: .seconds(15)
         case .backUp: .seconds(600)
         }
     }
@@ -114,6 +121,9 @@ package struct VolumeController {
         dueSince = [:]
         isTakeoverPending = false
         var jobs: [VolumeJob] = []
+        let shared: [WorkloadSpec] = groups.filter { !$0.home.isEmpty }.flatMap(\.members).map(\.spec)
+        let keys: [WorkloadName: String] =
+            local.operated.isEmpty ? [:] : ProjectGroups(among: view?.hosts ?? []).keys(of: shared)
         for group in groups {
             let isHome: Bool = group.home.isEmpty || group.home == view?.list.host
             let isHeld: Bool = group.volumes.contains { local.lineages[$0]?.hold != nil }
@@ -126,6 +136,7 @@ package struct VolumeController {
             }
             if group.members.allSatisfy({ local.operated.contains($0.spec.workload) }),
                 let kind = VolumeController.homeChange(of: group, among: groups, view)
+                    ?? VolumeController.regrouping(of: group, by: keys, view)
             {
                 let job = VolumeJob(kind, group)
                 let since: MonotonicTime = before[job] ?? now
@@ -162,6 +173,17 @@ package struct VolumeController {
         return view.successor(of: group).map { .takeOver(by: $0.host) }
     }
 
+    private static func regrouping(of group: VolumeGroup, by keys: [WorkloadName: String], _ view: VolumeView)
+        -> VolumeJob.Kind?
+    {
+        var changes: [WorkloadName: String] = [:]
+        for spec in group.members.map(\.spec) where keys[spec.workload] != spec.placement.data.group {
+            changes[spec.workload] = keys[spec.workload]
+        }
+        return changes.isEmpty || !view.isAlive(group.home) || !view.hosts.isMajorityAlive
+            ? nil : .regroup(changes)
+    }
+
     /// Whether other services have gone on elsewhere with the group's volumes. Each service has an order of its own, so a change
     /// of the home may break off between two of them, or a stale order undo a part of it.
     private static func hasLeft(_ rest: VolumeGroup, _ group: VolumeGroup, _ view: VolumeView) -> Bool {
@@ -169,11 +191,18 @@ package struct VolumeController {
             let there = view.status(of: rest.home), group.volumes.allSatisfy(there.volumes.contains),
             let here = view.status(of: group.home), let lineages = here.details.lineages
         else { return false }
-        // Earlier releases have made second volumes of one name, which stay apart until a person decides.
-        return group.volumes.contains { volume in
-            guard rest.volumes.contains(volume), let id = there.details.lineages?[volume]?.lineage?.id else {
+        func isTakenAlong(_ volume: String) -> Bool {
+            guard group.key != nil, rest.key == group.key, let record = there.details.lineages?[volume] else {
                 return false
             }
+            return record.chosenOver.map { $0 >= group.epoch }
+                ?? (record.lineage?.point.epoch ?? 0 > group.epoch)
+        }
+        // Earlier releases have made second volumes of one name, which stay apart until a person decides.
+        return group.volumes.contains { volume in
+            guard rest.volumes.contains(volume) || isTakenAlong(volume),
+                let id = there.details.lineages?[volume]?.lineage?.id
+            else { return false }
             guard let own = lineages[volume]?.lineage else { return here.details.record(of: volume) == nil }
             return own.id == id || lineages[volume]?.hold?.reason == .missing
         }
@@ -189,7 +218,10 @@ package struct VolumeController {
             // A status may arrive before the order that explains it, so the first turn stays empty.
             operators.insert("", at: 0)
         }
-        return .seconds(UInt64(operators.firstIndex(of: view.list.host) ?? operators.count) * turnSeconds)
+        var turns: Int = operators.firstIndex(of: view.list.host) ?? operators.count
+        // A member with a stale order is recognized by its key, so its repair has to come first.
+        if case .regroup(let keys) = kind, keys.values.contains("") { turns += operators.count + 2 }
+        return .seconds(UInt64(turns) * turnSeconds)
     }
 
     // MARK: The home

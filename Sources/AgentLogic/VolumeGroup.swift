@@ -1,4 +1,4 @@
-// Services that share data, with all their volumes. They are paused, copied, moved and started together.
+// Services that share data or their snapshots, with all their volumes. They are paused, copied, moved and started together.
 
 import Identity
 import Placement
@@ -40,17 +40,39 @@ package struct VolumeGroup {
     }
     package var epoch: UInt64 { members.map(\.spec.placement.data.epoch).max() ?? 0 }
 
+    /// The sets of members that share volumes.
+    package var parts: [VolumeGroup] { VolumeGroup.parts(of: members) }
+    package var hasSeveralParts: Bool { members.count > 1 && key != nil && parts.count > 1 }
+    /// See `ProjectGroups`.
+    var key: String? { members.map(\.spec.placement.data.group).first { !$0.isEmpty } }
+
     package static func all(of members: [Member]) -> [VolumeGroup] {
-        var groups: [VolumeGroup] = []
-        for member in members {
-            func shares(_ group: VolumeGroup) -> Bool {
-                group.home == member.spec.placement.home
-                    && group.volumes.contains(where: member.spec.volumes.contains)
-            }
-            let joined = VolumeGroup(members: groups.filter(shares).flatMap(\.members) + [member])
-            groups = groups.filter { !shares($0) } + [joined]
+        joining(members) { spec in
+            let key: String = spec.placement.data.group
+            return spec.volumes + (key.isEmpty ? [] : ["\(spec.workload.namespace) \(key)"])
         }
-        return groups
+    }
+
+    package static func parts(of members: [Member]) -> [VolumeGroup] { joining(members, by: \.volumes) }
+
+    private static func joining(_ members: [Member], by ties: (WorkloadSpec) -> [String]) -> [VolumeGroup] {
+        var groups: [(home: String, ties: Set<String>, members: [Member])] = []
+        for member in members {
+            let home: String = member.spec.placement.home
+            var (all, joined): (Set<String>, [Member]) = ([], [])
+            let own: [String] = ties(member.spec)
+            groups.removeAll { group in
+                guard group.home == home, own.contains(where: group.ties.contains) else { return false }
+                (all, joined) = (all.union(group.ties), joined + group.members)
+                return true
+            }
+            groups.append((home, all.union(own), joined + [member]))
+        }
+        return groups.map { VolumeGroup(members: $0.members) }
+    }
+
+    package func part(with volume: String) -> VolumeGroup {
+        parts.first { $0.volumes.contains(volume) } ?? self
     }
 
     /// Whether the files of all members let them run there.
@@ -62,6 +84,7 @@ package struct VolumeGroup {
     package func isUnderstood(by host: HostStatus) -> Bool {
         host.details.copiesVolumes
             && (host.details.lineages != nil || !mounts.contains(where: \.isRedirected))
+            && (host.details.generation >= HostStatus.Details.currentGeneration || !hasSeveralParts)
     }
 
     /// Why that host couldn't start a member, in its own words; nil where it knows of no reason.

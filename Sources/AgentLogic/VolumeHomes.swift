@@ -1,6 +1,7 @@
 // The homes of volumes during one command: those of the current orders, and those that the command has chosen.
 
 import Identity
+import Placement
 import Workloads
 
 package struct VolumeHomes {
@@ -11,6 +12,8 @@ package struct VolumeHomes {
     /// For each volume, the applied workloads that mount it.
     private var users: [String: Set<WorkloadName>] = [:]
 
+    /// For each workload that can share its project's snapshots, all those that it would share them with.
+    private var projects: [WorkloadName: HomeGroup] = [:]
     /// The home of each workload whose group has been placed.
     var decided: [WorkloadName: String] = [:]
     /// How many new workloads each host has got.
@@ -31,6 +34,36 @@ package struct VolumeHomes {
             applied[spec.workload] = spec
             for volume in spec.volumes { users[volume, default: []].insert(spec.workload) }
         }
+    }
+
+    /// Finds the services that are to share a home, among the applied ones and those that have an order.
+    package mutating func findProjects(besides current: [WorkloadSpec], among hosts: [ViewedHost]) {
+        let namespaces = Set(applied.keys.map(\.namespace))
+        var specs: [WorkloadSpec] =
+            applied.values
+            + current.filter { applied[$0.workload] == nil && namespaces.contains($0.workload.namespace) }
+        for index in specs.indices { specs[index].placement.home = "" }
+        for (_, members) in ProjectGroups(among: hosts).joinable(specs) {
+            let project = HomeGroup(members)
+            for spec in members { projects[spec.workload] = project }
+        }
+    }
+
+    package func project(of name: WorkloadName) -> HomeGroup? { projects[name] }
+
+    /// The host that has most of the volumes of the workload's project; nil if none has a home, or the project may not run there.
+    package func projectHome(of name: WorkloadName, _ view: VolumeView) -> String? {
+        guard let project = projects[name] else { return nil }
+        var known: [String] = project.volumes.compactMap { homes[$0]?.min() }
+        // Data may have outlived its orders.
+        if known.isEmpty {
+            known = project.volumes.compactMap { view.copies(of: [$0], home: "").all.first?.host }
+        }
+        let counts: [String: Int] = Dictionary(known.map { ($0, 1) }, uniquingKeysWith: +)
+        return view.hosts.filter { counts[$0.hostStatus.host] != nil && project.mayStart(on: $0) }.map(
+            \.hostStatus.host
+        )
+        .max { (counts[$0] ?? 0, $1) < (counts[$1] ?? 0, $0) }
     }
 
     package mutating func note(_ volumes: [String], on home: String) {

@@ -39,3 +39,15 @@ extension VolumeView {
         }
     }
 }
+
+extension VolumeSplit {
+    package var problem: (what: String, fix: String) {
+        let halves: [String] = hosts.map { host in
+            "on \(host) for \((users[host] ?? []).map(\.description).joined(separator: ", "))"
+        }
+        return (
+            "the volume \(volume) has several homes, each with its own data: \(halves.joined(separator: "; "))",
+            "choose the data to keep, and the rest is set aside: mesh volume accept \(volume) --on HOST"
+        )
+    }
+}

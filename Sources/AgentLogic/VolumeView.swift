@@ -135,7 +135,18 @@ package struct VolumeView {
         func id(of volume: String, on host: String) -> UInt64? {
             status(of: host)?.details.lineages?[volume]?.lineage?.id
         }
+        let keys = Set(
+            list.works.filter { $0.home == list.host && $0.volumes.contains(where: volumes.contains) }
+                .map(\.placement.data.group)
+        ).subtracting([""])
         for work in list.works where work.home != list.host && work.placement.data.epoch > epoch {
+            for volume in volumes where keys.contains(work.placement.data.group) {
+                guard let there = status(of: work.home)?.details.lineages?[volume],
+                    there.chosenOver.map({ $0 >= epoch }) == true,
+                    there.lineage?.id == id(of: volume, on: list.host)
+                else { continue }
+                return true
+            }
             for volume in work.volumes where volumes.contains(volume) {
                 guard let own = id(of: volume, on: list.host) else { continue }
                 // The order may arrive before the status that shows the volume on its new home.

@@ -73,11 +73,13 @@ extension ImageStore {
     }
 
     /// Only the first host learns an image's health check from its source. The others find it in the orders.
-    package func healthCheck(ofImage digest: String, named name: ImageName) -> HealthCheck? {
+    ///
+    /// - Parameter versions: see `StoredOrders.versions`.
+    package func healthCheck(ofImage digest: String, named name: ImageName, among versions: [WorkloadSpec])
+        -> HealthCheck?
+    {
         image(name, digest: digest)?.healthCheck
-            ?? StoredOrders.versions(in: paths).lazy.filter {
-                $0.imageNames.first == name && $0.images[name] == digest
-            }
+            ?? versions.lazy.filter { $0.images[name] == digest && $0.imageNames.first == name }
             .compactMap(\.healthOfImage).first
     }
 }

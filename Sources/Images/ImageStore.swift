@@ -45,7 +45,7 @@ package struct ImageStore {
     }
 
     package func image(_ name: ImageName) -> StoredImage? {
-        images().first { $0.name == name.full && FileStatus(paths.imageTree($0)) != nil }
+        image(at: paths.imageFile(name)).flatMap { FileStatus(paths.imageTree($0)) == nil ? nil : $0 }
     }
 
     /// The image that this host runs for an ordered digest, even if its name now refers to another.

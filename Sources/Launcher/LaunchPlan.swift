@@ -33,6 +33,8 @@ struct LaunchPlan {
     var isProcessOne = false
     /// Whether a runner starts the program again after every end.
     var isService = false
+    /// Whether root's launcher has become another user, whose right to the workload's name only the running node knows.
+    var isForOtherUser = false
     /// The signal that the program gets in place of SIGTERM.
     var stopSignal = SIGTERM
     /// Descriptors of the caller's that the program keeps.

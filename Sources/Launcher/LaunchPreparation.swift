@@ -71,8 +71,12 @@ struct LaunchPreparation {
         if arguments.action == .launch {
             try LaunchPreparation.makeDirectories(system, account)
             system = try SystemNode.meet(system, account)
+            try RunDirectories.make(for: configuration)
         }
         let owner = try owner(configuration, images, executable, instance, system)
+        if arguments.action == .launch, image == nil, !configuration.isGateway {
+            MaskPlan.makeMultiplexerDirectory(owner.account)
+        }
         let masks = try MaskPlan.survey(
             configuration, configurationFile: configurationFile, paths: owner.paths, account: owner.account)
         var plan = LaunchPlan(
@@ -85,6 +89,7 @@ struct LaunchPreparation {
         plan.ownAddress = owner.address.moved(
             to: try WorkloadRange.choose(configuration, in: owner.paths, keeps: arguments.action == .launch))
         plan.digest = owner.digest
+        plan.isForOtherUser = owner.account.userID != account.userID
         plan.published = published
         plan.isProcessOne = image != nil && wantsProcessOne(configuration)
         plan.isService = isManaged && configuration.restart == .always && !configuration.schedule.isSet
@@ -230,7 +235,7 @@ struct LaunchPreparation {
         }
     }
 
-    private static func makeDirectories(_ paths: MeshPaths, _ account: Account) throws(LaunchFailure) {
+    static func makeDirectories(_ paths: MeshPaths, _ account: Account) throws(LaunchFailure) {
         // The state directory first: the runtime directory may lie in it, and parents made on the way are readable by all.
         for (directory, variable) in [
             (paths.state, "MESH_STATE_DIR"), (paths.runtime, "MESH_RUNTIME_DIR"),
@@ -363,14 +368,17 @@ extension LaunchPlan {
 
     /// resolv.conf and hosts are written to the instance's directory, and seen at their usual places.
     fileprivate mutating func addNameFiles() {
-        masks.binds.append(
-            MaskPlan.Bind(instanceDirectory + "/resolv.conf", at: "/etc/resolv.conf", isReadOnly: true))
-        if Directories.exists("/etc/hosts") {
-            masks.binds.append(
-                MaskPlan.Bind(instanceDirectory + "/hosts", at: "/etc/hosts", isReadOnly: true))
+        for name in ["resolv.conf", "hosts"] {
+            // The mount covers a link itself, so the link's target may change or be replaced.
+            let entry: String = MaskPlan.unfollowed("/etc/" + name)
+            let target: String = MaskPlan.resolved(entry)
+            for path in masks.hides(target) ? [entry, target] : [entry] {
+                masks.binds.append(MaskPlan.Bind("\(instanceDirectory)/\(name)", at: path, isReadOnly: true))
+            }
         }
         if let notify {
-            masks.binds.append(MaskPlan.Bind(notify.relay, at: notify.inside, isReadOnly: false))
+            masks.binds.append(
+                MaskPlan.Bind(notify.relay, at: MaskPlan.unfollowed(notify.inside), isReadOnly: false))
         }
     }
 }

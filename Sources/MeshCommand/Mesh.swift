@@ -56,9 +56,7 @@ package enum MeshProcess {
     }
 
     private static func runCommand(_ words: [String]) throws {
-        if words.count == 1, ReceivedCommand.subcommands.contains(words[0]) {
-            return try ReceivedCommand.run()
-        }
+        if try ReceivedCommand.runIfNamed(words) { return }
         if words.count == 2, words[0] == HostsAdd.memberSubcommand {
             return try HostsAdd.answerAsMember(of: words[1])
         }

@@ -37,10 +37,12 @@ enum Daemon {
     /// Returns only by an error: the process ends where it decides to.
     private static func serve(_ directory: RuntimeDirectory, isForeground: Bool) throws(FileError) {
         let paths = directory.paths
-        let watch = try ProcessWatch(signals: [SIGTERM, SIGINT, SIGHUP])
+        let watch = try ProcessWatch(signals: [SIGTERM, SIGINT, SIGHUP, SIGIO])
         let sockets = NodeSockets(
             topics: try directory.listen(at: paths.topicsSocket),
             issuer: try directory.listen(at: paths.issuerSocket))
+        var notice = DirectoryNotice(signal: SIGIO)
+        notice.watch(paths.nodeDirectory, for: [.deleted, .repeatedly])
         try Directory.makePrivate(paths.state)
         let issuerLog = try LogPipe()
         var issuer = IssuerProcess(listener: sockets.issuer, logPipe: issuerLog.writer)
@@ -78,6 +80,7 @@ enum Daemon {
         watch.run { event in
             switch event {
             case .signal(SIGHUP): reload()
+            case .signal(SIGIO): eventLoop.execute { server.value.checkDirectory() }
             case .signal: eventLoop.execute { server.value.stop("signal") }
             case .ended(let token) where token == issuer.token:
                 logger.error("issuer ended with status \(issuer.reap()); it is started again")

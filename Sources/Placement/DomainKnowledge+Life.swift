@@ -161,7 +161,10 @@ extension DomainKnowledge {
 
     /// When the next living host is taken for dead if it stays silent, or the next absent one's assignments end.
     var nextSilence: MonotonicTime? {
-        let next: MonotonicTime? = awaited.reduce(nil) { next, name in
+        let reboot: MonotonicTime? = rebooting.compactMap { hosts[$0]?.heardAt }.min().map {
+            $0 + Limits.rebootDuration
+        }
+        let next: MonotonicTime? = awaited.reduce(reboot) { next, name in
             dead.contains(name) ? next : .earlier(next, hosts[name]?.deadline)
         }
         return absent.reduce(next) { next, name in
@@ -178,12 +181,27 @@ extension DomainKnowledge {
                 || hosts[name].map { $0.beats == 0 && now - $0.heardAt < paced(Limits.returnDuration) }
                     == true
         }
+        noteRebooting(among: dead, at: now)
         guard dead != self.dead || absent != self.absent || areHostsChanged else { return }
         let living: Set<String> = Set(hosts.keys).subtracting(dead)
         for name in living.symmetricDifference(self.living).union(absent.symmetricDifference(self.absent)) {
             if let known = hosts[name] { doubtAssignments(of: known.hostStatus) }
         }
         (self.living, self.dead, self.absent, areHostsChanged, changedAt) = (living, dead, absent, false, now)
+    }
+
+    private mutating func noteRebooting(among dead: Set<String>, at now: MonotonicTime) {
+        let awaited: Set<String> = dead.filter { name in
+            guard let known = hosts[name], known.beats > 0 else { return false }
+            return !known.hostStatus.details.returning.isEmpty && now - known.heardAt < Limits.rebootDuration
+        }
+        if awaited != rebooting { doubtAll() }
+        rebooting = awaited
+    }
+
+    /// Whether another host keeps the workload for after its reboot.
+    func isKeptOverReboot(_ name: WorkloadName) -> Bool {
+        living.union(rebooting).contains { hosts[$0]?.hostStatus.details.returning.contains(name) == true }
     }
 
     private mutating func hold(_ lost: Set<String>, at now: MonotonicTime) {
@@ -215,6 +233,8 @@ extension Limits {
     static let refutationDuration = MonotonicTime.Duration.milliseconds(1_500)
     /// For so long after a host was taken for dead by a short silence, it may be silent for twice as long.
     static let unsteadyDuration = MonotonicTime.Duration.seconds(600)
+    /// How long a workload with data in its own files waits for a host that was shut down.
+    package static let rebootDuration: MonotonicTime.Duration = .seconds(300)
     /// How long this host waits after its start to hear from the hosts that it knows from the disk.
     package static let returnDuration = MonotonicTime.Duration.seconds(8)
     /// Beyond so many hosts, those of earlier releases share this number of heartbeats a second.

@@ -45,6 +45,8 @@ struct DomainKnowledge: Sendable {
     var absent: Set<String> = []
     /// Until when the assignments of hosts count that have fallen silent together with many others.
     var held: [String: MonotonicTime] = [:]
+    /// The silent hosts that have announced a reboot, and are still awaited.
+    var rebooting: Set<String> = []
     /// When a host came or went last.
     var changedAt = MonotonicTime(nanoseconds: 0)
     /// Whether a host was added or forgotten since the last decision.
@@ -168,6 +170,7 @@ struct DomainKnowledge: Sendable {
     mutating func doubtChanges(from old: HostStatus?, to new: HostStatus) {
         guard let old else { return doubtAssignments(of: new) }
         guard old.duty == new.duty, old.labels == new.labels else { return doubtAll() }
+        doubts.formUnion(old.details.returning.symmetricDifference(new.details.returning))
         for (slot, claim) in new.assignments where old.assignments[slot] != claim {
             doubts.insert(slot.workload)
         }

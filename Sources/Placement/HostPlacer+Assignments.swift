@@ -226,7 +226,8 @@ extension HostPlacer {
         {
             return false
         }
-        return known.duty == .drained && !spec.ignoresDuty || known.assignments[slot]?.standing == .leaving
+        let stays: Bool = spec.ignoresDuty || known.details.returning.contains(slot.workload)
+        return known.duty == .drained && !stays || known.assignments[slot]?.standing == .leaving
             || !spec.placement.conditions.allSatisfy(known.meets)
     }
 }

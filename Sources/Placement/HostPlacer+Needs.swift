@@ -22,6 +22,16 @@ extension HostPlacer {
         }
     }
 
+    /// A needed workload that is being changed is about to end, so its former version counts only if that change has failed.
+    func isMetForFirstStart(_ need: Need) -> Bool {
+        guard !isMet(need, byNewest: true) else { return true }
+        guard isMet(need), let needed = specs[need.workload] else { return false }
+        return isRefused(need.workload, isClaimed: true)
+            || instances(of: needed).contains {
+                $0.claim.version == needed.version && !$0.claim.signs.isDisjoint(with: [.ended, .unhealthy])
+            }
+    }
+
     /// The first need that a later start, or a change, waits for.
     func awaitedNeed(of spec: PlacedSpec, byNewest: Bool = false) -> Need? {
         spec.needs.first { !isMet($0, byNewest: byNewest) && !isLost($0.workload) }

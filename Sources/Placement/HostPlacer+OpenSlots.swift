@@ -11,7 +11,7 @@ extension HostPlacer {
         var loads: HostLoads?
         for name in openSlots.keys.sorted() {
             guard let spec = specs[name] else { continue }
-            let areMet = spec.needs.allSatisfy { isMet($0) }
+            let areMet = spec.needs.allSatisfy(isMetForFirstStart)
             refuseWithoutRoom(spec)
             for slot in openSlots[name] ?? []
             where isWanted(slot, spec, mayBegin: areMet || isReplacement(slot, spec), &loads, at: now) {
@@ -62,7 +62,7 @@ extension HostPlacer {
                 }
                 return holders(of: slot).allSatisfy { isLeaving(slot, $0) }
             }
-            if !open.isEmpty { openSlots[name] = open }
+            if !open.isEmpty, !knowledge.isKeptOverReboot(name) { openSlots[name] = open }
         }
         knowledge.doubts = []
     }
@@ -87,6 +87,11 @@ extension HostPlacer {
     private mutating func isWanted(
         _ slot: Slot, _ spec: PlacedSpec, mayBegin: Bool, _ loads: inout HostLoads?, at now: MonotonicTime
     ) -> Bool {
+        if hostStatus.details.returning.contains(slot.workload), hostStatus.assignments[slot] == nil,
+            mayTake(slot, spec, hostStatus)
+        {
+            return mayBegin
+        }
         let epoch = nextEpoch(of: slot)
         // A reservation with an earlier epoch was already answered by an assignment.
         if let own = hostStatus.reservations[slot], own.epoch < epoch { withdraw(slot) }

@@ -59,15 +59,20 @@ extension HostPlacer {
     /// A domain gives a program several tries, on several hosts, and counts it once it is ready. For a host's own orders a
     /// program counts once it runs, and its first end is a failure.
     ///
-    /// - Parameter isChange: one instance has to have shown that the version works.
-    package func progress(of name: WorkloadName, in scope: OrderScope, isChange: Bool = false) -> Progress {
+    /// - Parameters:
+    ///   - isChange: one instance has to have shown that the version works.
+    ///   - awaitsHealth: a host's own program counts only once it is ready, too.
+    package func progress(
+        of name: WorkloadName, in scope: OrderScope, isChange: Bool = false, awaitsHealth: Bool = false
+    ) -> Progress {
         var progress = Progress()
         guard let spec = specs[name] else { return progress }
         let all = lastingInstances(of: spec)
         let newest = all.filter { $0.claim.version == spec.version }
         progress.wanted = spec.isForEachHost ? max(1, all.count) : Int(spec.count)
         progress.running = newest.filter { instance in
-            instance.claim.signs.contains(.settled) && (scope == .host || instance.claim.isServing)
+            instance.claim.signs.contains(.settled)
+                && (scope == .host && !awaitsHealth || instance.claim.isServing)
         }
         progress.former = all.filter { $0.claim.version != spec.version && $0.claim.standing != .starting }
         if Set(progress.running.map(\.slot)).count >= Int(spec.count),
@@ -144,7 +149,7 @@ extension HostPlacer {
         instance.claim.signs.contains(.unhealthy) || scope == .host && instance.claim.signs.contains(.ended)
     }
 
-    private func isRefused(_ name: WorkloadName, isClaimed: Bool) -> Bool {
+    func isRefused(_ name: WorkloadName, isClaimed: Bool) -> Bool {
         let answers = answers(to: name)
         let isTried = answers.contains(where: \.isStarting)
         func has(_ kind: HostStatus.Refusal.Kind) -> Bool { answers.contains { $0.refusal?.kind == kind } }
@@ -169,7 +174,7 @@ extension HostPlacer {
         let all = instances(of: spec)
         let need: Need?
         if all.count < max(1, Int(spec.count)) {
-            need = spec.needs.first { !isMet($0) }
+            need = spec.needs.first { !isMetForFirstStart($0) }
         } else if all.contains(where: { $0.claim.version != spec.version }) {
             need = awaitedNeed(of: spec, byNewest: true)
         } else {

@@ -35,10 +35,14 @@ extension HostStatus {
         package var pressure: HostPressure?
         /// The ports of its gateway. Nil on hosts of earlier releases, which have none and update no images.
         package var ports: [GatewayPort]?
+        /// The workloads whose own files look like data, while the host shuts down and just after its boot. Other hosts leave
+        /// them to this one for `Limits.rebootDuration`.
+        package var returning: Set<WorkloadName> = []
         /// Tells which behaviour other hosts may rely on; 0 up to release 0.3.0.
         package var generation: UInt64 = 0
 
-        /// Such a host counts majorities among the invited hosts, and reports whether a program reads its input.
+        /// Such a host counts majorities among the invited hosts, reports whether a program reads its input, and knows the
+        /// groups of projects.
         package static let currentGeneration: UInt64 = 1
 
         package init() {}
@@ -73,6 +77,7 @@ extension HostStatus {
             static let filesOf: UInt64 = 130
             static let runs: UInt64 = 132
             static let generation: UInt64 = 134
+            static let returning: UInt64 = 136
             static let leases: UInt64 = 160
             static let pressure: UInt64 = 140
             static let ports: UInt64 = 142
@@ -82,7 +87,7 @@ extension HostStatus {
         static let keys: Set<UInt64> = [
             Key.volumeTimes, Key.operates, Key.own, Key.volumeRecords, Key.pressure, Key.ports, Key.leases,
             Key.instances, Key.lineages, Key.machine, Key.imagesOf, Key.needsRegistry, Key.filesOf, Key.runs,
-            Key.generation,
+            Key.generation, Key.returning,
         ]
 
         func write(into fields: inout CBORFields) {
@@ -108,6 +113,7 @@ extension HostStatus {
             if !runs.isEmpty { fields[Key.runs] = runs.item }
             for (key, names) in [
                 (Key.own, own), (Key.imagesOf, imagesOf), (Key.needsRegistry, needsRegistry),
+                (Key.returning, returning),
             ] where !names.isEmpty {
                 fields[key] = .array(names.sorted().map { .array([.text($0.namespace), .text($0.name)]) })
             }
@@ -143,6 +149,7 @@ extension HostStatus {
             own = try workloads(Key.own)
             imagesOf = try workloads(Key.imagesOf)
             needsRegistry = try workloads(Key.needsRegistry)
+            returning = try workloads(Key.returning)
             if fields.has(Key.filesOf) {
                 filesOf = Set(try fields.texts(Key.filesOf, "namespaces with files"))
             }

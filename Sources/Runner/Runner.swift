@@ -54,6 +54,8 @@ final class Runner {
     let launch: Launch
     let log: (String) -> Void
     let listener: Int32
+    var listenerToken: UInt64 = 0
+    var recovery = RuntimeRecovery()
     private let signals: Int32
     private let epoll = mesh_epoll_create()
     var supervisor = InstanceSupervisor()
@@ -127,7 +129,7 @@ final class Runner {
         alerting = Alerting(files.paths)
         troubles = HostTroubles(
             files.paths, known: alerting.status.troubles.filter { [own] in $0.host == own.host })
-        watch(listener, as: .listener)
+        listenerToken = watch(listener, as: .listener)
         watch(signals, as: .signals)
     }
 
@@ -169,6 +171,7 @@ final class Runner {
     ///
     /// - Returns: false if it is to end.
     private func work() -> Bool {
+        guard recoverRuntime(at: MonotonicTime.current()) else { return false }
         if calm.hasEvent, !calm.isCalm { leanAt = MonotonicTime.current() + .seconds(5) }
         if closing == nil {
             clock.look(at: Now.current(), for: &supervisor)
@@ -207,7 +210,7 @@ final class Runner {
         let times = [
             supervisor.next, nextEnding, own.next, nextScheduled(at: now), scaling.next, idleUntil,
             nextHistory(at: now), hostAgent.next(at: now), placing?.leases.next, gateway.nextCheckAt,
-            draining.values.compactMap(\.next).min(),
+            draining.values.compactMap(\.next).min(), recovery.next,
             admissions.values.compactMap(\.retryAt).min(), clock.next(for: supervisor, at: now),
         ]
         return times.compactMap { $0 }.min()
@@ -233,7 +236,15 @@ final class Runner {
         case .listener?: accept()
         case .signals?:
             var signal = mesh_signal()
-            while mesh_read_signal(signals, &signal) == 0 {}
+            var isAskedToEnd: Bool = false
+            while mesh_read_signal(signals, &signal) == 0 {
+                if signal.number == recovery.notice.signal {
+                    recovery.checkAt = MonotonicTime.current() + RuntimeRecovery.delay
+                } else {
+                    isAskedToEnd = true
+                }
+            }
+            guard isAskedToEnd else { return }
             // If only the runner ends, the next one takes over. When the host shuts down, there is no next one.
             if handsOverUntil == nil, HostShutdown.isNear {
                 beginHandOver(at: MonotonicTime.current())
@@ -437,9 +448,10 @@ final class Runner {
         guard let wanted = supervisor.kept[name.slot]?.watches[name.question]?.check else { return }
         endCheck(name)
         do throws(RunnerFailure) {
-            guard let path = instances.orders(of: process) else {
-                throw RunnerFailure("it hasn't begun yet", fix: "")
-            }
+            // Until the program has run, a check would judge the files that its previous run has left.
+            guard name.question != .health || supervisor.lasting.contains(process),
+                let path = instances.orders(of: process)
+            else { throw RunnerFailure("it hasn't begun yet", fix: "") }
             guard !FileBytes.isLocked(files.paths.pauseMark(of: process)) else {
                 throw RunnerFailure("it is paused for a snapshot", fix: "")
             }

@@ -30,6 +30,8 @@ package enum RunnerProgram {
 
     /// - Parameter ready: gets a byte once `mesh` can ask, and whoever waits there sees the log no more.
     private static func serve(ready: Int32?) -> Int32 {
+        // A runner that `mesh` has started would pass that command's label on to its preparation steps.
+        SecurityModule.leaveGrantingProfile()
         // Not in /run/user, which goes with the user's last session.
         let paths = MeshPaths.of(isUsable: { _ in false })
         do throws(RunnerFailure) {
@@ -47,14 +49,14 @@ package enum RunnerProgram {
             let launch = Launch(
                 files: files, program: try launcher(), environment: LaunchEnvironment.own(), lock: lock)
             let listener = try RunnerSocket.listen(at: paths.runnerSocket)
-            let signals = endingSignals()
+            let signals = awaitedSignals()
             if let ready {
                 try takeLog(paths.runnerLog)
                 _ = write(ready, [1], 1)
                 close(ready)
             }
             Runner(files: files, launch: launch, listener: listener, signals: signals, log: note).run()
-            unlink(paths.runnerSocket)
+            if launch.holdsLock { unlink(paths.runnerSocket) }
             return 0
         } catch {
             printError(error.description)
@@ -63,7 +65,7 @@ package enum RunnerProgram {
     }
 
     /// Held until this process ends, and by launches that are just beginning. Nil where another runner serves.
-    private static func lock(_ paths: MeshPaths) throws(RunnerFailure) -> Int32? {
+    static func lock(_ paths: MeshPaths) throws(RunnerFailure) -> Int32? {
         let lock = open(paths.runnerLock, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard lock >= 0 else { throw RunnerFailure("can't make \(paths.runnerLock)", code: errno) }
         for _ in 0..<2_000 {
@@ -95,10 +97,10 @@ package enum RunnerProgram {
         return String(path)
     }
 
-    private static func endingSignals() -> Int32 {
+    private static func awaitedSignals() -> Int32 {
         var signals = sigset_t()
         sigemptyset(&signals)
-        for signal in [SIGTERM, SIGINT, SIGHUP] { sigaddset(&signals, signal) }
+        for signal in [SIGTERM, SIGINT, SIGHUP, SIGIO] { sigaddset(&signals, signal) }
         sigprocmask(SIG_BLOCK, &signals, nil)
         return mesh_signal_descriptor(&signals)
     }
@@ -161,7 +163,7 @@ package enum RunnerProgram {
         gmtime_r(&now, &parts)
         var buffer = [CChar](repeating: 0, count: 32)
         let count = strftime(&buffer, buffer.count, "%Y-%m-%dT%H:%M:%SZ", &parts)
-        let stamp = String(decoding: buffer[..<count].map { UInt8(bitPattern: $0) }, as: UTF8.self)
+        let stamp = String(decoding: buffer[..<count].map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
         let line = Array("\(stamp) \(text)\n".utf8)
         _ = write(2, line, line.count)
     }

@@ -61,6 +61,13 @@ package enum FileBytes {
 }
 
 extension FileBytes {
+    /// Whether the path still leads to the file that the descriptor has open.
+    package static func isSameFile(_ descriptor: Int32, as path: String) -> Bool {
+        var (held, found) = (stat(), stat())
+        return fstat(descriptor, &held) == 0 && stat(path, &found) == 0 && held.st_dev == found.st_dev
+            && held.st_ino == found.st_ino
+    }
+
     /// Whether a process holds an exclusive flock(2) on the file.
     package static func isLocked(_ path: String) -> Bool {
         let file = open(path, O_RDONLY | O_CLOEXEC)

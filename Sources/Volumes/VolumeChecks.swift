@@ -69,8 +69,13 @@ package enum VolumeChecks {
                 host.volumes.filter { $0.contains("@") }.sorted().map { "\($0) on \(host.host)" }
             }
         guard let first = names.first else { return failures }
+        let later: [Finding] =
+            (ManagedVolume.all(in: paths).map(\.title) + hosts.filter { $0.host != own }.flatMap(\.volumes))
+            .sorted().compactMap { title in
+                ManagedVolume.advice(onAside: title).map { .note("volumes", "\(title) \($0)", fix: "") }
+            }
         let more = names.count > 1 ? " and \(names.count - 1) more are" : " is"
-        return failures + [
+        return failures + later + [
             .note(
                 "volumes", "\(first)\(more) set aside, and no service has that data",
                 fix: "mesh volume backup reads such a volume, and mesh volume remove frees its room")

@@ -20,6 +20,8 @@ final class ProgramServer {
     /// Set until the program reads an input that is only offered.
     private var watch: ReadWatch?
     private var written: Int = 0
+    /// The secrets and configs that came with a run, which go when it ends.
+    private var sentFiles: [String] = []
 
     init(_ query: HostQuery, _ server: QueryServer) throws {
         guard let workload = query.name, let instance = query.details["instance"].text,
@@ -53,13 +55,17 @@ final class ProgramServer {
         var variables: [[UInt8]] = []
         // The order's variables may be secrets.
         let orderFile: InheritedFile? = query.kind == .exec ? try InheritedFile(order.encoded()) : nil
-        defer { withExtendedLifetime(orderFile) {} }
+        let specFile: InheritedFile? = query.kind == .run ? try sentSpec(query) : nil
+        defer { withExtendedLifetime((orderFile, specFile)) {} }
         if let orderFile {
             if query.details["interactive"].bool == true { words.append(Array("-i".utf8)) }
             if order.hasTerminal { words.append(Array("-t".utf8)) }
             if let directory = order.directory { words.append("--workdir=".utf8 + directory) }
             if let program = order.program { words.append(Array("--program=\(program)".utf8)) }
             variables = [Array("\(OrderedRun.orderVariable)=\(orderFile.descriptor)".utf8)]
+        } else if let specFile {
+            variables = order.environment.filter { $0.starts(with: "TERM=".utf8) }
+            variables.append(Array("\(OrderedRun.specVariable)=\(specFile.descriptor)".utf8))
         } else {
             variables = order.environment.filter { $0.starts(with: "TERM=".utf8) }
             // On this host the image's name may lead to another version than the ordered one.
@@ -95,9 +101,21 @@ final class ProgramServer {
         for stream in Set(streams) { close(stream) }
     }
 
+    /// The service as the caller's file has it; nil if the applied version is to run.
+    private func sentSpec(_ query: HostQuery) throws -> InheritedFile? {
+        guard let text = query.details["spec"].text else { return nil }
+        // The caller's key was checked for the query's name alone.
+        guard let bytes = [UInt8](hex: text), let spec = try? WorkloadSpec(canonical: bytes),
+            spec.workload.description == query.name, spec.typed?.workload == spec.workload,
+            spec.files.allSatisfy({ GeneratedVolume.isNameOfFile($0.name) })
+        else { throw HostMessage.unexpected }
+        sentFiles = spec.files.map { server.paths.volumeDirectory($0.name, of: spec.workload.namespace) }
+        return try InheritedFile(bytes)
+    }
+
     private func execute(_ words: [[UInt8]], _ variables: [[UInt8]], _ streams: [Int32]) -> Never {
         func copy(_ bytes: [UInt8]) -> UnsafeMutablePointer<CChar>? {
-            strdup((bytes + [0]).map { CChar(bitPattern: $0) })
+            strdup((bytes + [0]).map { CChar(truncatingIfNeeded: $0) })
         }
         setsid()
         if terminal != nil { _ = ioctl(streams[0], UInt(TIOCSCTTY), 0) }
@@ -111,6 +129,7 @@ final class ProgramServer {
     func run() throws {
         let ending = mesh_pidfd_open(process)
         do {
+            defer { for file in sentFiles { unlink(file) } }
             while try !step(ending) { try server.checkKey() }
         } catch {
             kill(process, SIGHUP)

@@ -5,6 +5,7 @@ import HostClient
 import HostSupport
 import Inspection
 import SystemIO
+import Volumes
 import Workloads
 
 final class QueryServer {
@@ -42,6 +43,9 @@ final class QueryServer {
                 try pause(milliseconds: min(max(interval, 200), 3_600_000))
             }
         case .exec, .run: try ProgramServer(query, self).run()
+        case .ports: try send(ClosedPorts.answer(query, from: link.peer.host, paths).bytes)
+        case .ownFiles:
+            try send(JSON.list(OwnFiles.here(paths).filter { covers($0.workload) }.map(\.json)).bytes)
         case .upgrade: try upgrade(query)
         }
         try link.send(.done)

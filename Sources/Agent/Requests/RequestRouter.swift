@@ -9,19 +9,19 @@ import SystemIO
 import Volumes
 import Workloads
 
-final class RequestRouter {
+package final class RequestRouter {
     private let link: HostLink
     private let paths: MeshPaths
     /// Made at the first request that isn't a query: only queries are answered before this host hears its domain.
     private var volumes: VolumeRequests?
 
     /// Returns once the caller has proved its host.
-    init(_ connection: Int32, _ paths: MeshPaths) throws {
+    package init(_ connection: Int32, _ paths: MeshPaths) throws {
         link = try HostLink(connection, isCaller: false, paths)
         self.paths = paths
     }
 
-    func serve(in slots: RequestSlots) throws {
+    package func serve(in slots: RequestSlots) throws {
         var hasSlot = false
         link.stream.setTimeout(seconds: HostLink.workSeconds)
         defer { volumes?.resume() }
@@ -65,6 +65,10 @@ final class RequestRouter {
                     OriginDirectory.returnData(of: try volumes.operated(volume), paths).joined(
                         separator: "\n"
                     ).utf8))
+        case .useAside(let title):
+            return .bytes(Array(try volumes.useAside(title).joined(separator: "\n").utf8))
+        case .edits(let volume, let workload, let bytes):
+            return .bytes(try volumes.edit(volume, of: workload, bytes))
         case .log(let volume, let hasLineages):
             try HeldLog.receive(volume, hasLineages: hasLineages, over: link, paths)
         case .key(let volume):

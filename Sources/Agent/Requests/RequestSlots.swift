@@ -8,7 +8,7 @@ import HostClient
 import HostSupport
 import Inspection
 
-struct RequestSlots {
+package struct RequestSlots {
     enum Kind: CaseIterable {
         /// Copies, moves, backups, certificates, upgrades, and queries that are answered once.
         case work
@@ -38,6 +38,8 @@ struct RequestSlots {
 
     private let file: Int32 = mesh_memory_file("request slots")
 
+    package init() {}
+
     /// Takes a place for the rest of this process's life.
     func take(_ kind: Kind) throws(CommandError) {
         let first: Int = Kind.allCases.prefix { $0 != kind }.reduce(0) { $0 + $1.maximum }
@@ -64,7 +66,7 @@ extension HostQuery {
         case .watch: .stream
         case .logs: (try? LogSelection(details))?.follows == true ? .stream : .work
         case .top: details["milliseconds"].integer == nil ? .work : .stream
-        case .flows, .endedFlows, .refusals, .edges, .status, .ends, .upgrade: .work
+        case .flows, .endedFlows, .refusals, .edges, .status, .ends, .ports, .ownFiles, .upgrade: .work
         }
     }
 }

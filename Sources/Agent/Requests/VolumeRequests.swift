@@ -144,12 +144,22 @@ final class VolumeRequests {
         try refuseUninvited(group)
         let records = VolumeRecords(paths: paths)
         guard let record = records.copies(of: group.volumes).first, record.time >= time else {
+            let lineages = LineageRecords(paths: paths)
+            // Another group of the lost home has had its volumes in the same copy.
+            if isLoss, group.dataVolumes.allSatisfy({ lineages.record(of: $0)?.chosenOver != nil }),
+                group.dataVolumes.contains(where: { records.record(of: $0)?.takeover?.source == group.home })
+            {
+                return
+            }
             throw CommandError(
                 "it no longer has that copy of \(group.title)'s data", fix: "see mesh volume list")
         }
-        try HeldCopy(of: record.volumes, paths).adopt(record, only: group.volumes)
+        // The adoption ends the copy, which may be the only one of services that were in this group until a moment ago.
+        let wanted: [String] =
+            isLoss ? try hosts.groups().filter { $0.home == group.home }.flatMap(\.volumes) : group.volumes
+        try HeldCopy(of: record.volumes, paths).adopt(record, only: wanted.filter(record.volumes.contains))
         let note = record.takeover(at: VolumeRecords.clock)
-        for volume in record.volumes where isLoss && group.volumes.contains(volume) {
+        for volume in record.volumes where isLoss && wanted.contains(volume) {
             try? records.update(volume) { $0.takeover = note }
         }
     }
@@ -193,6 +203,28 @@ final class VolumeRequests {
 
     // MARK: The home
 
+    func useAside(_ title: String) throws -> [String] {
+        let group: VolumeGroup = try operated(String(title.prefix { $0 != "@" }))
+        guard group.home == own.host else {
+            throw CommandError("its order has \(group.title) on \(group.home)", fix: "try again")
+        }
+        try ManagedVolume(title, in: paths).replaceOriginal(paths)
+        return OriginDirectory.returnData(of: group, paths)
+    }
+
+    /// An operator could make the same changes by an order that mounts the volume. The workload needs no order yet.
+    func edit(_ volume: String, of workload: String, _ edits: [UInt8]) throws -> [UInt8] {
+        let managed = ManagedVolume(volume, in: paths)
+        guard link.peer.mayOperate([workload]), workload.hasPrefix(managed.namespace + "/"),
+            (try? ConfigurationGrammar.volumeName(managed.name)) != nil
+        else {
+            throw CommandError(
+                "\(link.peer.host) has no operator's key for \(workload)",
+                fix: "type this on a host that operates the domain (mesh hosts)")
+        }
+        return try EditWriter.run(edits, on: managed, paths)
+    }
+
     func renew(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> HostMessage {
         guard group.home == own.host else {
             throw CommandError("its order has \(group.title) on \(group.home)", fix: "try again")
@@ -217,6 +249,7 @@ final class VolumeRequests {
         if isLast {
             // A full disk may have no room for the receipt. The volumes are then set aside, and not removed.
             try? KeyFiles.replace(CopySender.receipt(group, paths), sender.receipt(from: host))
+            MovedBind.noteDeparture(of: group, paths)
             resumptions = []
         }
         return sender.answer([host])

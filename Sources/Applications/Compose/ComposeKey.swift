@@ -28,7 +28,7 @@ package struct ComposeKey: Sendable {
             case .updates: "a service that was changed is restarted at once"
             case .kernel: "the kernel's settings are the host's, and mesh decides which rights a program has"
             case .pauses: "it starts again after 0.1 s, then after growing delays of up to a minute"
-            case .mounts: "mounts are linked to the host's in the usual way"
+            case .mounts: "a mount always includes those below it, and has no further options"
             case .spreading: "hosts are chosen by their free capacity"
             }
         }

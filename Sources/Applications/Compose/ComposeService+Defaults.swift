@@ -3,7 +3,7 @@
 import Workloads
 
 extension ComposeService {
-    static let protectionKeys: [String] = ["copies", "takeover", "backup", "pause"]
+    static let protectionKeys: [String] = ["copies", "takeover", "backup", "pause", "independent"]
     static let exceptionKeys: [String] = ["scratch", "shared", "local"]
 
     /// - Parameter outer: the `x-mesh` at the top.

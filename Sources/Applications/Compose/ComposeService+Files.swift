@@ -40,11 +40,14 @@ extension ComposeService {
         }
         guard parts.count > 1 else { return try mount(.named(nameless(text)), at: text, item) }
         var isReadOnly = false
+        var propagation: MountPropagation = .none
         for option in parts.count > 2 ? parts[2].split(separator: ",") : [] {
             switch option.lowercased() {
             case "ro", "readonly": isReadOnly = true
             case "rw", "z", "u", "nocopy", "cached", "delegated", "consistent": break
-            case "shared", "rshared", "slave", "rslave", "private", "rprivate", "rbind", "bind": break
+            case "shared", "rshared", "slave", "rslave", "private", "rprivate":
+                propagation = MountPropagation(String(option)) ?? .none
+            case "rbind", "bind": break
             default:
                 throw item.note(
                     "the volume \"\(text)\" has the option \(option), which isn't known",
@@ -53,7 +56,8 @@ extension ComposeService {
         }
         try mount(
             try source(parts[0], item), at: parts[1], isReadOnly: isReadOnly,
-            isMade: ComposeService.isPath(parts[0]) && !ComposeService.isFile(parts[0], at: parts[1]), item)
+            isMade: ComposeService.isPath(parts[0]) && !ComposeService.isFile(parts[0], at: parts[1]),
+            propagation: propagation, item)
     }
 
     private static func isPath(_ source: String) -> Bool {
@@ -82,7 +86,11 @@ extension ComposeService {
             let isMade =
                 try item["bind"]?["create_host_path"]?.flag("create_host_path") ?? !ComposeService.isFile(
                     source, at: target)
-            try mount(.path(path), at: target, isReadOnly: isReadOnly, isMade: isMade, item)
+            let word: String = try item["bind"]?["propagation"]?.string("propagation") ?? ""
+            // Earlier releases accepted any word here.
+            try mount(
+                .path(path), at: target, isReadOnly: isReadOnly, isMade: isMade,
+                propagation: MountPropagation(word) ?? .none, item)
         case "tmpfs":
             try mount(.memory(try item["tmpfs"]?["size"]?.bytes("size") ?? 0), at: target, item)
         case let type:
@@ -163,7 +171,7 @@ extension ComposeService {
 
     mutating func mount(
         _ source: Volume.Source, at target: String, isReadOnly: Bool = false, isMade: Bool = false,
-        _ item: ComposeValue
+        propagation: MountPropagation = .none, _ item: ComposeValue
     ) throws(FileNote) {
         if case .path(let path) = source, ComposeService.isDockerSocket(path) {
             return try mountDockerSocket(at: target, item)
@@ -180,11 +188,16 @@ extension ComposeService {
         if case .path(let path) = source {
             workload.hostPaths.append(
                 .init(path: path, isMade: isMade, file: item.source.path, line: item.line))
+            if let difference = propagation.difference(at: location, isReadOnly: isReadOnly) {
+                tell(difference, at: item.line)
+            }
         }
         configuration.image.volumes.removeAll { $0.target == location }
         // A directory in memory would stay empty.
         let isMemory = if case .memory = source { true } else { false }
-        configuration.image.volumes.append(Volume(source, at: location, isReadOnly: isReadOnly && !isMemory))
+        configuration.image.volumes.append(
+            Volume(
+                source, at: location, isReadOnly: isReadOnly && !isMemory, followsHost: propagation != .none))
     }
 
     mutating func readVolumesFrom(_ value: ComposeValue) throws(FileNote) {

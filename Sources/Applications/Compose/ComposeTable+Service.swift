@@ -85,7 +85,9 @@ extension ComposeKey {
                         "bind", .asWritten, "",
                         .keys([
                             ComposeKey("create_host_path"),
-                            ComposeKey("propagation", .withoutEffect(.mounts)),
+                            ComposeKey(
+                                "propagation", .asWritten,
+                                "`rslave` shows later mounts in a writable bind; none go back to the host"),
                             ComposeKey("recursive", .withoutEffect(.mounts)),
                             ComposeKey("selinux", .withoutEffect(.mounts)),
                         ])),

@@ -274,7 +274,13 @@ extension ManifestField {
                 "volumeMounts", .asWritten, "",
                 .fields(
                     all("name", "mountPath", "readOnly", "subPath", "subPathExpr")
-                        + all("mountPropagation", "recursiveReadOnly", fate: .withoutEffect(.mounts)))
+                        + [
+                            ManifestField(
+                                "mountPropagation", .asWritten,
+                                "`HostToContainer` shows later mounts in a writable `hostPath`; none go back to the host"
+                            )
+                        ]
+                        + all("recursiveReadOnly", fate: .withoutEffect(.mounts)))
             ) { (pod, value) throws(FileNote) in try pod.readMounts(value) },
             ManifestField(
                 "livenessProbe", .asWritten,

@@ -242,8 +242,16 @@ extension PodReader {
             configuration.image.volumes.removeAll { $0.target == target }
             // A read-only volume in memory would stay empty.
             let isMemory = if case .memory = source.0 { true } else { false }
+            let word: String = try item["mountPropagation"]?.string("mountPropagation") ?? ""
+            let propagation: MountPropagation = MountPropagation(word) ?? .none
             var mounted = Volume(
-                source.0, at: target, isReadOnly: !isMemory && (isReadOnly || source.isReadOnly))
+                source.0, at: target, isReadOnly: !isMemory && (isReadOnly || source.isReadOnly),
+                followsHost: propagation != .none)
+            if case .path = source.0,
+                let difference = propagation.difference(at: target, isReadOnly: mounted.isReadOnly)
+            {
+                tell(difference, line: item.line)
+            }
             if case .shared(let name, _) = volume {
                 // Containers that mount the same part of the volume share its files.
                 mounted.sharing = try self.name(part.isEmpty ? name : "\(name)/\(part)", item)

@@ -61,6 +61,10 @@ package struct MountRoles {
 
     private let services: [Service]
     private let surroundings: Surroundings
+    /// The binds with data of the project's current orders, for each directory that a service is read from.
+    private var standingRoots: [String: BindRoots] = [:]
+    /// The paths that the project's current orders write to as the host's own, each with the hosts that run its service.
+    private lazy var writtenPaths: [(path: String, hosts: Set<String>)] = findWrittenPaths()
 
     /// - Parameter services: of one namespace.
     package init(_ services: [Service], _ surroundings: Surroundings) throws(ConfigurationError) {
@@ -69,6 +73,9 @@ package struct MountRoles {
         mounts = services.map(MountRoles.mounts)
         for service in services { surroundings.binds.add(service.configuration, service.spec) }
         for case let path? in mounts.joined().map(\.path) { try surroundings.binds.refuseEscape(of: path) }
+        for directory in Set(services.map(\.spec.directory)) {
+            standingRoots[directory] = BindRoots(findStandingRoots(in: directory), surroundings.binds)
+        }
         let marks: [Mark] = try marks()
         for (index, service) in services.enumerated() {
             for (number, mount) in mounts[index].enumerated() {
@@ -146,6 +153,14 @@ package struct MountRoles {
             if part == ".." { _ = parts.popLast() } else { parts.append(part) }
         }
         return "/" + parts.joined(separator: "/")
+    }
+
+    package static func relative(_ path: String, to directory: String) -> String {
+        let (parts, base): ([Substring], [Substring]) = (
+            path.split(separator: "/"), directory.split(separator: "/")
+        )
+        let shared: Int = zip(parts, base).prefix { $0 == $1 }.count
+        return (base.dropFirst(shared).map { _ in ".." } + parts.dropFirst(shared)).joined(separator: "/")
     }
 
     // MARK: The file's exceptions
@@ -269,11 +284,7 @@ package struct MountRoles {
 
     // MARK: Binds
 
-    private struct Root {
-        let volume: String
-        /// On the applying host.
-        let path: String
-    }
+    private typealias Root = BindRoots.Root
 
     /// The name of the volume that a new bind of a project gets.
     package static func volumeName(ofBind path: String, in directory: String) -> String {
@@ -293,8 +304,9 @@ package struct MountRoles {
     }
 
     /// The binds with data of the project's standing orders, at the paths that they have in this checkout.
-    private func standingRoots(beside service: Service) -> [Root] {
-        surroundings.standing.filter { $0.workload.namespace == service.spec.workload.namespace }.flatMap {
+    private func findStandingRoots(in project: String) -> [Root] {
+        let namespace: String? = services.first?.spec.workload.namespace
+        return surroundings.standing.filter { $0.workload.namespace == namespace }.flatMap {
             spec in
             spec.mounts.flatMap { mount -> [Root] in
                 guard mount.role == .data, let path = mount.path, path.hasSuffix(mount.subpath) else {
@@ -308,7 +320,7 @@ package struct MountRoles {
                     let key: String = MountRoles.key(of: root, in: directory)
                     if MountRoles.volumeName(ofKey: key) == mount.volume {
                         // A file that spells the whole path means the same data in every checkout, too.
-                        return [MountRoles.whole(key, in: service.spec.directory), root].map {
+                        return [MountRoles.whole(key, in: project), root].map {
                             Root(volume: mount.volume, path: $0)
                         }
                     }
@@ -319,13 +331,7 @@ package struct MountRoles {
     }
 
     private func standingRoot(of path: String, in service: Service) -> Root? {
-        standingRoots(beside: service).filter { isInside(path, $0.path) }.min {
-            $0.path.count < $1.path.count
-        }
-    }
-
-    private func isInside(_ path: String, _ root: String) -> Bool {
-        surroundings.resolve(path).isWithin(path: surroundings.resolve(root))
+        standingRoots[service.spec.directory]?.enclosing(path).min { $0.path.count < $1.path.count }
     }
 
     private mutating func nameBinds(_ marks: [Mark]) throws(ConfigurationError) {
@@ -336,17 +342,13 @@ package struct MountRoles {
                 roots.append(standingRoot(of: path, in: service) ?? Root(volume: name, path: path))
             }
         }
-        roots.sort {
-            (surroundings.resolve($0.path).count, $0.volume) < (
-                surroundings.resolve($1.path).count, $1.volume
-            )
-        }
+        let all = BindRoots(roots.sorted { $0.volume < $1.volume }, surroundings.binds)
+        var used: [String: [Root]] = [:]
         for (index, service) in services.enumerated() {
-            let standing: [Root] = standingRoots(beside: service)
             for (number, mount) in mounts[index].enumerated() {
                 guard let path = mount.path else { continue }
                 if mount.role == .local { mounts[index][number].origin = Mount.Origin(host: "", path: path) }
-                guard let root = roots.first(where: { isInside(path, $0.path) }),
+                guard let root = all.enclosing(path).first,
                     service.spec.placement.count != .eachHost,
                     mount.role != .local
                         || marks.contains(where: { $0.covers(mount, of: service.spec.workload) })
@@ -356,11 +358,18 @@ package struct MountRoles {
                         "\(path) is \(mount.role.rawValue), and lies within \(root.path), which is data",
                         fix: "give both the same role, or move one out of the other")
                 }
-                for inner in standing where inner.volume != root.volume && isInside(inner.path, root.path) {
+                used[service.spec.directory, default: []].append(root)
+                let isStanding: Bool =
+                    standingRoots[service.spec.directory]?.volumes.contains(root.volume) == true
+                mounts[index][number] = bind(mount, in: root, isStanding: isStanding)
+            }
+        }
+        for (directory, roots) in used {
+            let outer = BindRoots(roots, surroundings.binds)
+            for inner in standingRoots[directory]?.roots ?? [] {
+                for root in outer.enclosing(inner.path) where root.volume != inner.volume {
                     absorbed[inner.volume] = root.path
                 }
-                mounts[index][number] = bind(
-                    mount, in: root, isStanding: standing.contains { $0.volume == root.volume })
             }
         }
         for index in mounts.indices {
@@ -388,17 +397,22 @@ package struct MountRoles {
     }
 
     /// The hosts on which the project's standing orders write to a directory as the host's own.
-    private func hosts(writing root: String) -> Set<String> {
+    private mutating func hosts(writing root: String) -> Set<String> {
+        Set(writtenPaths.filter { $0.path.isWithin(path: root) }.flatMap(\.hosts))
+    }
+
+    private func findWrittenPaths() -> [(path: String, hosts: Set<String>)] {
         let namespace: String? = services.first?.spec.workload.namespace
-        let writers: [WorkloadSpec] = surroundings.standing.filter { spec in
-            spec.workload.namespace == namespace && spec.placement.count != .eachHost
-                && (spec.typed?.images.flatMap(\.volumes) ?? []).contains { volume in
-                    guard case .path(let path) = volume.source, !volume.isReadOnly, spec.needs(path: path)
-                    else { return false }
-                    return MountRoles.whole(path, in: spec.directory).isWithin(path: root)
-                }
+        var found: [(path: String, hosts: Set<String>)] = []
+        for spec in surroundings.standing
+        where spec.workload.namespace == namespace && spec.placement.count != .eachHost {
+            guard let hosts = surroundings.running[spec.workload] else { continue }
+            for volume in spec.typedWithoutPeers?.images.flatMap(\.volumes) ?? [] where !volume.isReadOnly {
+                guard case .path(let path) = volume.source, spec.needs(path: path) else { continue }
+                found.append((MountRoles.whole(path, in: spec.directory), hosts))
+            }
         }
-        return Set(writers.flatMap { surroundings.running[$0.workload] ?? [] })
+        return found
     }
 
     // MARK: Volumes of images

@@ -21,6 +21,7 @@ package final class WritableBinds {
     /// Each link is read once, so that a workload can't change it between two decisions.
     private var targets: [String: String?] = [:]
     private var roots: Set<String> = []
+    private var resolutions: [String: String] = [:]
 
     /// - Parameter readLink: the target of a link; nil for any other path.
     package init(readLink: @escaping (String) -> String? = { _ in nil }) { self.readLink = readLink }
@@ -40,7 +41,12 @@ package final class WritableBinds {
     }
 
     /// The path with all links followed, as far as it exists.
-    package func resolved(_ path: String) -> String { follow(path).real }
+    package func resolved(_ path: String) -> String {
+        if let known = resolutions[path] { return known }
+        let real: String = follow(path).real
+        resolutions[path] = real
+        return real
+    }
 
     /// Nil if the path enters no writable directory.
     package func passage(of path: String) -> Passage? { follow(path).passage }

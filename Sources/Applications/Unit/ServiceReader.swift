@@ -195,7 +195,7 @@ package struct ServiceReader {
     private func formerIDFile() throws(FileNote) -> [Preparation.Step] {
         guard let (name, _) = try last("PIDFile") else { return [] }
         let path = name.hasPrefix("/") ? name : try specifiers.expand("%t/", 1) + name
-        return [.init(words: ["/bin/rm", "-f", path], mayFail: true, isPrivileged: true)]
+        return [Preparation.Step(removingPIDFile: path)]
     }
 
     private func steps(_ key: String) throws(FileNote) -> [Preparation.Step] {

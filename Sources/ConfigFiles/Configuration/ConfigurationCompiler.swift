@@ -1,5 +1,6 @@
 // Compiles a config file to a `WorkloadConfiguration`, or reports all its errors.
 
+import Applications
 import HostSupport
 import Identity
 import Primitives

@@ -1,3 +1,4 @@
+import Applications
 import HostSupport
 
 /// Detects syntax that a shell would expand, but that mesh passes on literally.

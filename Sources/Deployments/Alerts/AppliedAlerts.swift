@@ -16,33 +16,20 @@ package struct AppliedAlerts {
         self.receivers = receivers
     }
 
-    /// Before anything is changed.
-    package func refuse(_ directories: MeshDirectories, isDryRun: Bool) throws {
-        guard
-            let runner = isDryRun
-                ? try RunnerClient.connectIfWorkloadsExist(directories)
-                : try RunnerClient.started(directories),
-            StoredAlerts.isWithoutRight(try DomainHosts(runner, begins: !isDryRun))
-        else { return }
-        throw CommandError(
-            "alerts are the whole domain's, and this host is no manager; nothing was changed",
-            fix: OperatingHosts.advice(runner.paths, or: "mesh trust operator-key"))
+    /// The line of `mesh apply --diff`.
+    package func preview(_ paths: MeshPaths) throws -> String {
+        guard try StoredAlerts(paths).settings.receivers != receivers else { return "nothing changes" }
+        return "would go to "
+            + (receivers.isEmpty ? "nobody" : receivers.map(\.label).joined(separator: ", "))
     }
 
     /// Waits until the living managers have them.
     ///
     /// - Returns: notes.
-    package func carryOut(_ directories: MeshDirectories, isDryRun: Bool, _ outcomes: inout ManagedOutcomes)
-        throws
+    package func carryOut(_ directories: MeshDirectories, _ outcomes: inout ManagedOutcomes) throws
         -> [String]
     {
-        var stored = try StoredAlerts(directories.paths)
-        let isSame = stored.settings.receivers == receivers
-        guard !isDryRun else {
-            let list = receivers.isEmpty ? "nobody" : receivers.map(\.label).joined(separator: ", ")
-            outcomes.add(alerts: isSame ? "nothing changes" : "would go to \(list)")
-            return []
-        }
+        var stored: StoredAlerts
         let runner = try RunnerClient.started(directories)
         let paths = runner.paths
         let hosts = try DomainHosts(runner)

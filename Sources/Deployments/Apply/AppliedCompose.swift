@@ -5,6 +5,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Planning
 import Primitives
 import SystemIO
 import Workloads
@@ -18,6 +19,7 @@ package struct AppliedCompose {
     package private(set) var missing: [ComposeFinding] = []
     package let networks: SharedNetworks
     let inputs: ComposeInputs
+    private let received: ReceivedProject?
 
     /// - Parameters:
     ///   - files: whole paths; a later file overrides those before it.
@@ -30,6 +32,7 @@ package struct AppliedCompose {
         let directory = ComposeDirectory(files, isExact: !options.file.isEmpty)
         source = directory.files[0]
         inputs = directory.inputs
+        received = options.received
         do {
             let surroundings = try directory.readerContext(options)
             let project = try ComposeProject(directory.files, directory: directory.directory, surroundings)
@@ -129,8 +132,8 @@ package struct AppliedCompose {
             let hasBinds: Bool = spec.mounts.contains {
                 !$0.isReadOnly && $0.path?.isWithin(path: spec.directory) == true
             }
-            if SentProject.isReceived,
-                !isOwn || !hasBinds || FilePath.directory(of: spec.source) == SentProject.lastingDirectory
+            if let received,
+                !isOwn || !hasBinds || FilePath.directory(of: spec.source) == received.directory
             {
                 continue
             }
@@ -166,7 +169,7 @@ package struct AppliedCompose {
         let known: [String] = (plan.project.root["services"]?.entries ?? []).map { ProgramName.label($0.key) }
         let names = Set(workloads.map(\.configuration.workload))
         return kept(in: paths).filter {
-            ($0.1.source == source || SentProject.isReceived) && !names.contains($0.0)
+            ($0.1.source == source || received != nil) && !names.contains($0.0)
                 && !known.contains($0.0.name)
         }.map(\.0)
     }

@@ -17,6 +17,16 @@ package enum AppliedImages {
         _ workloads: inout [AppliedWorkload], in paths: MeshPaths, pulls: Bool, isFresh: Bool = false
     ) throws(CommandError) {
         let store = ImageStore(paths: paths)
+        // Decoding a spec's config takes long, so the orders are searched once for each image.
+        lazy var checked: [WorkloadSpec] = StoredOrders.versions(in: paths).filter { $0.health != nil }
+        var checks: [String: HealthCheck?] = [:]
+        func healthCheck(_ digest: String, _ name: ImageName) -> HealthCheck? {
+            let key: String = "\(name.full) \(digest)"
+            let check: HealthCheck? =
+                checks[key] ?? store.healthCheck(ofImage: digest, named: name, among: checked)
+            checks[key] = .some(check)
+            return check
+        }
         for index in workloads.indices {
             let configuration = workloads[index].configuration
             let updated = try updatedSpec(of: workloads[index], in: paths, isFresh: isFresh)
@@ -38,7 +48,7 @@ package enum AppliedImages {
                     (health, isPinned) = (taken.healthCheck, true)
                 } else if !pulls, let digest = store.standingDigest(of: name, in: configuration.workload) {
                     digests[name] = digest
-                    health = store.healthCheck(ofImage: digest, named: name)
+                    health = healthCheck(digest, name)
                 } else {
                     let image =
                         if let known = store.image(name) { known } else if pulls {
@@ -47,7 +57,7 @@ package enum AppliedImages {
                     let ordered = image.map { store.order(of: $0, named: name, after: standing) }
                     (digests[name], origins[name.full]) = (ordered?.digest, ordered?.origin)
                     health = image.flatMap {
-                        $0.healthCheck ?? store.healthCheck(ofImage: $0.digest, named: name)
+                        $0.healthCheck ?? healthCheck($0.digest, name)
                     }
                 }
                 let first = workloads[index].compose?.members.first?.configuration ?? configuration

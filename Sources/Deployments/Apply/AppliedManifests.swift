@@ -96,10 +96,8 @@ package struct AppliedManifests {
     /// The findings that keep the manifests from being applied.
     package var refusals: [ComposeFinding] { findings.filter(\.isRefusal) }
 
-    /// Throws all refusals at once, or else writes the volumes' files.
-    ///
-    /// - Parameter isDryRun: nothing is written.
-    package func prepare(in paths: MeshPaths, isDryRun: Bool) throws {
+    /// Throws all refusals at once.
+    package func refuse() throws(ConfigurationFailure) {
         let problems = refusals.compactMap { finding -> ConfigurationProblem? in
             guard case .refused(let what, let fix) = finding.fate else { return nil }
             return ConfigurationProblem(
@@ -107,7 +105,9 @@ package struct AppliedManifests {
                 ConfigurationError("\(finding.key): \(what)", fix: fix))
         }
         guard problems.isEmpty else { throw ConfigurationFailure(file: files[0], problems: problems) }
-        guard !isDryRun else { return }
+    }
+
+    package func writeFiles(in paths: MeshPaths) throws(CommandError) {
         for file in plan.files { try AppliedManifests.write(file, in: paths) }
     }
 

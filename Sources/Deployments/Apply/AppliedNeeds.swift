@@ -1,5 +1,6 @@
 // The dependencies of applied workloads on each other, and on workloads that are already managed.
 
+import Applications
 import HostClient
 import HostSupport
 import Identity

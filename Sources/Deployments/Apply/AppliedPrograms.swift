@@ -113,7 +113,7 @@ package struct AppliedPrograms {
         workload.spec.environment = program.environment
         workload.spec.stopTimeout = program.timeout
         workload.spec.preparation = program.preparation
-        workload.notes = program.notes.map { ConfigurationProblem(file: $0.file, line: $0.line, $0.error) }
+        workload.notes = program.notes
         return workload
     }
 

@@ -1,5 +1,6 @@
 // Refuses a port or an address that a standing order has, before anything is changed.
 
+import Applications
 import HostClient
 import HostSupport
 import Identity
@@ -47,6 +48,6 @@ enum ClaimChecks {
 
     private static func publishes(_ name: WorkloadName, _ port: ServicePort, _ paths: MeshPaths) -> Bool {
         guard let spec = StoredOrders.spec(of: name, in: paths) else { return false }
-        return (spec.published + (spec.typed?.publish ?? [])).contains { $0.port == port }
+        return (spec.published + (spec.typedWithoutPeers?.publish ?? [])).contains { $0.port == port }
     }
 }

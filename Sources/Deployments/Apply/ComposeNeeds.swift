@@ -16,21 +16,18 @@ package struct ComposeNeeds {
     /// Whether built images are rebuilt, while other images are left alone.
     package var rebuilds: Bool
 
-    package init(paths: MeshPaths, isFresh: Bool, rebuilds: Bool = false) {
+    private let received: ReceivedProject?
+
+    package init(paths: MeshPaths, isFresh: Bool, rebuilds: Bool = false, received: ReceivedProject? = nil) {
         self.paths = paths
         self.isFresh = isFresh
         self.rebuilds = rebuilds
-    }
-
-    /// - Parameter project: all services, whose images these may begin with.
-    package func complete(_ workloads: [AppliedWorkload], among project: [AppliedWorkload]? = nil)
-        throws(CommandError)
-    {
-        try bringImages(workloads, among: project)
-        try writeFiles(workloads)
+        self.received = received
     }
 
     /// Leaves nothing but images behind.
+    ///
+    /// - Parameter project: all services, whose images these may start from.
     package func bringImages(_ workloads: [AppliedWorkload], among project: [AppliedWorkload]? = nil)
         throws(CommandError)
     {
@@ -43,6 +40,7 @@ package struct ComposeNeeds {
             (project ?? workloads).compactMap(\.compose).flatMap(\.services), paths: paths,
             isFresh: isFresh || rebuilds,
             pulls: isFresh)
+        builds.received = received
         let wanted =
             workloads.filter { $0.compose == nil }.map { ($0.configuration.image.name, .whenMissing) }
             + services.map { ($0.configuration.image.name, $0.pulling) }
@@ -62,12 +60,12 @@ package struct ComposeNeeds {
         var files: [(file: ComposeWorkload.ManagedFile, content: [UInt8], namespace: String)] = []
         for case let workload? in workloads.map(\.compose) {
             for file in workload.files {
-                files.append((file, try content(of: file), workload.configuration.workload.namespace))
+                files.append(
+                    (file, try ComposeNeeds.content(of: file), workload.configuration.workload.namespace))
             }
         }
         for (file, content, namespace) in files { try keep(file, content, of: namespace) }
         try SharedVolumes.adopt(workloads, in: paths)
-        BindDirectories.make(workloads, in: paths)
     }
 
     // MARK: Images
@@ -115,7 +113,7 @@ package struct ComposeNeeds {
 
     // MARK: Files
 
-    private func content(of file: ComposeWorkload.ManagedFile) throws(CommandError) -> [UInt8] {
+    static func content(of file: ComposeWorkload.ManagedFile) throws(CommandError) -> [UInt8] {
         switch file.content {
         case .text(let text): Array(text.utf8)
         case .copy(let path): try FileContent.read(path, atMost: 64 << 20)
@@ -136,18 +134,23 @@ package struct ComposeNeeds {
         guard descriptor >= 0 else { throw DiskSpace.failure(location) }
         defer { close(descriptor) }
         fchmod(descriptor, mode_t(file.mode))
-        if let owner = file.owner, owner != "0:0", let launcher = ProgramSearch.own("mesh-launch") {
-            let run = try ToolRun.run([launcher, "--inside-ids", "chown", owner, draft])
-            guard run.hasSucceeded else {
-                unlink(draft)
-                throw CommandError(
-                    "\(file.name) can't belong to \(owner): \(ImageToolErrors.lastOutput(run.errorOutput))",
-                    fix: "take uid and gid out, or have subordinate ids set aside (usermod --add-subuids)")
-            }
+        do { try ComposeNeeds.give(draft, toOwnerOf: file) } catch {
+            unlink(draft)
+            throw error
         }
         guard fsync(descriptor) == 0, Durable.rename(draft, to: location) else {
             throw CommandError(
                 "\(location) can't be written: \(errorText(errno))", fix: "check its directory")
+        }
+    }
+
+    static func give(_ path: String, toOwnerOf file: ComposeWorkload.ManagedFile) throws(CommandError) {
+        guard let owner = file.owner, owner != "0:0" else { return }
+        let run: ToolRun = try UserNamespaceRun.run(["chown", owner, path])
+        guard run.hasSucceeded else {
+            throw CommandError(
+                "\(file.name) can't belong to \(owner): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "take uid and gid out, or have subordinate ids set aside (usermod --add-subuids)")
         }
     }
 }

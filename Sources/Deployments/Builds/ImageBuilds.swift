@@ -14,6 +14,7 @@ import Primitives
 import Workloads
 
 struct ImageBuilds {
+    var received: ReceivedProject?
     private var open: [ImageName: ComposeWorkload] = [:]
     private let names: Set<ImageName>
     private let store: ImageStore
@@ -37,7 +38,8 @@ struct ImageBuilds {
 
     /// Builds each image at most once.
     mutating func build(_ name: ImageName) throws(CommandError) {
-        guard let service = open.removeValue(forKey: name), let order = service.build?.asReceived,
+        guard let service = open.removeValue(forKey: name),
+            let order = service.build.map({ received?.build($0) ?? $0 }),
             isFresh || service.pulling == .builds || store.image(name) == nil
         else { return }
         let location = "\(service.file):\(order.line): \(service.service)"

@@ -96,7 +96,7 @@ package struct ComposeDirectory {
     // MARK: Surroundings
 
     func readerContext(_ options: ComposeSelection) throws(FileNote) -> ComposeProject.ReaderContext {
-        let shell = try ComposeInputs.shell(in: directory)
+        let shell = try ComposeInputs.shell(in: directory, received: options.received)
         let inputs: ComposeInputs = inputs
         var variables = shell
         var missing: [FileNote] = []

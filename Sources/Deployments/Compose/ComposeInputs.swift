@@ -2,7 +2,6 @@
 
 import Applications
 import HostSupport
-import Synchronization
 import Volumes
 
 /// `@unchecked Sendable`: a project is read on one thread.
@@ -30,9 +29,11 @@ final class ComposeInputs: @unchecked Sendable {
     }
 
     /// The shell's variables, over those that `mesh config export` has written into a directory.
-    static func shell(in directory: String) throws(FileNote) -> [String: String] {
+    static func shell(in directory: String, received: ReceivedProject? = nil) throws(FileNote) -> [String:
+        String]
+    {
         var variables: [String: String] = ProcessEnvironment.environment()
-        if let sent = SentProject.received.withLock({ $0?.project.variables }) {
+        if let sent = received?.variables {
             return sent.merging(["HOME": variables["HOME"] ?? "/", "PWD": directory]) { $1 }
         }
         let path: String = "\(directory)/\(FileArchive.exportedVariablesName)"

@@ -1,11 +1,15 @@
 /// The files, profiles and project name that docker compose takes from its command line.
 package struct ComposeSelection {
-    let file: [String]
-    let profile: [String]
-    let envFile: [String]
-    let projectName: String?
+    package var file: [String]
+    package var profile: [String]
+    package var envFile: [String]
+    package var projectName: String?
+    /// Set if another machine has sent the files.
+    package var received: ReceivedProject?
 
-    package init(file: [String], profile: [String], envFile: [String], projectName: String?) {
+    package init(
+        file: [String] = [], profile: [String] = [], envFile: [String] = [], projectName: String? = nil
+    ) {
         self.file = file
         self.profile = profile
         self.envFile = envFile

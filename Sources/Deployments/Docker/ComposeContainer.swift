@@ -1,40 +1,19 @@
 // The containers of a compose project in a docker engine.
 
 import HostSupport
+import Planning
 
-package struct ComposeContainer {
-    package struct Mount {
-        package let isVolume: Bool
-        /// A volume's name, or a bind's path.
-        package let source: String
-        package let target: String
-        package let isWritable: Bool
-    }
-
-    package let id: String
-    package let name: String
-    package let service: String
-    /// Whether `docker compose run` has made it.
-    package let isOneOff: Bool
-    /// The compose files that it was made from.
-    package let files: [String]
-    package let image: String
-    package let isRunning: Bool
-    /// Differs after each start.
-    package let run: String
-    /// As `docker update --restart` takes it.
-    let restart: String
-    package let mounts: [Mount]
-
+extension ComposeContainer {
     private init(_ json: JSON) {
-        id = json["Id"].text ?? ""
-        name = String((json["Name"].text ?? "").drop { $0 == "/" })
         func label(_ key: String) -> String {
             json["Config"]["Labels"][DockerVolumes.composeLabel + key].text ?? ""
         }
-        service = label("service")
+        self.init(
+            id: json["Id"].text ?? "", name: String((json["Name"].text ?? "").drop { $0 == "/" }),
+            service: label("service"))
         isOneOff = label("oneoff").lowercased() == "true"
-        files = label("project.config_files").split(separator: ",").map(String.init)
+        fileOptions = label("project.config_files").split(separator: ",")
+            .map { "-f " + ShellWord.quoted(String($0)) }.joined(separator: " ")
         image = json["Image"].text ?? ""
         isRunning = json["State"]["Running"].bool == true
         run = "\(id) \(json["State"]["StartedAt"].text ?? "")"

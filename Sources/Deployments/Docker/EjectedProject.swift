@@ -76,6 +76,7 @@ package struct EjectedProject {
                     of: service, runningOn: others,
                     besides: redirectedMounts(of: service, in: workload).map(\.target))
                 try addBinds(of: service, in: workload)
+                try addStaleBinds(of: service)
                 guard let image = addImage(of: service, in: id) else { continue }
                 try addUnnamedVolumes(of: service, in: workload, image, isElsewhere: !others.isEmpty)
             }
@@ -155,6 +156,24 @@ package struct EjectedProject {
         return StoredOrders.spec(of: name, in: paths)?.mounts.filter {
             $0.isRedirected && $0.program == program
         } ?? []
+    }
+
+    /// After `mesh down` no order says where the data of a bind is, but its directory's marker does.
+    private mutating func addStaleBinds(of service: ComposeWorkload) throws {
+        guard let view = try domain?.volumeView() else { return }
+        for case .path(let path) in service.configuration.image.volumes.map(\.source) {
+            guard let stale = StaleDirectory(DirectoryMark.all(of: path, paths), view),
+                !binds.contains(where: { $0.volume.title == stale.volume })
+            else { continue }
+            let volume = ManagedVolume(stale.volume, in: paths)
+            if stale.host == view.list.host, volume.linkTarget == nil, volume.namespace == plan.namespace {
+                binds.append((volume, stale.directory, nil))
+            } else if isLocal {
+                notes.append("\(stale.directory) is outdated: its data stays on \(stale.host)")
+            } else {
+                throw CommandError(stale.problem.what, fix: stale.problem.fix)
+            }
+        }
     }
 
     private mutating func addBinds(of service: ComposeWorkload, in workload: ComposeWorkload) throws {

@@ -3,6 +3,7 @@
 import Glibc
 import HostClient
 import HostSupport
+import Planning
 import SystemIO
 import Workloads
 

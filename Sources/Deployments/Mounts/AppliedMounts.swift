@@ -18,7 +18,7 @@ package struct AppliedMounts {
     /// See `MountRoles`.
     package private(set) var reasons: [String: String] = [:]
     /// By `NAMESPACE/NAME`.
-    private(set) var absorbed: [String: String] = [:]
+    package private(set) var absorbed: [String: String] = [:]
 
     package init() {}
 
@@ -90,6 +90,7 @@ package struct AppliedMounts {
                 switch key {
                 case "copies": placement.data.copies = 1
                 case "takeover": placement.data.takesOver = false
+                case "independent": placement.data.isIndependent = false
                 case "pause": break
                 default: placement.data.backup = nil
                 }

@@ -59,10 +59,11 @@ package struct DataWarnings {
         let former: WorkloadSpec? =
             standing[name]
             ?? standing.sorted { $0.key < $1.key }.map(\.value).first {
-                $0.workload.name == name.name && $0.typed?.image.name == workload.configuration.image.name
+                $0.workload.name == name.name
+                    && $0.typedWithoutPeers?.image.name == workload.configuration.image.name
                     && FileStatus($0.source) == nil
             }
-        guard let former, let before = former.typed?.image.volumes else { return [] }
+        guard let former, let before = former.typedWithoutPeers?.image.volumes else { return [] }
         return workload.configuration.image.volumes.compactMap { volume in
             guard case .named(let new) = volume.source,
                 case .named(let old)? = before.first(where: { $0.target == volume.target })?.source,

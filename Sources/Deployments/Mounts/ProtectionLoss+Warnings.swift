@@ -1,6 +1,7 @@
 import AgentLogic
 import HostClient
 import Identity
+import Planning
 import Workloads
 
 extension ProtectionLoss {
@@ -12,12 +13,6 @@ extension ProtectionLoss {
         }
         // Forming the groups of a large project takes time.
         guard current.contains(where: \.placement.data.isProtected) else { return [] }
-        return all(from: current, to: changed).map { loss in
-            "warning: \(loss.volume) loses its \(loss.protections.map(\.rawValue).joined(separator: " and ")), since "
-                + (loss.isMounted
-                    ? "no service that mounts it has that setting any more"
-                    : "it is no longer the data of \(loss.workload): its mount is gone, or belongs to each instance now")
-                + "; the data stays, see mesh volume list"
-        }
+        return all(from: current, to: changed).map(\.warning)
     }
 }

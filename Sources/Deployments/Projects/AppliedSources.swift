@@ -13,6 +13,7 @@ import HostClient
 import HostSupport
 import Identity
 import Placement
+import Planning
 import Primitives
 import SystemIO
 import Volumes
@@ -48,7 +49,8 @@ package struct AppliedSources {
                 others, files: files, directory: commonDirectory(of: files.map(FilePath.directory(of:))))
             sources.fixedPaths = sources.files.filter { !$0.isWithin(path: sources.directory) }
             sources.arguments =
-                files.map { relative($0, to: sources.directory) } + (projectName.map { ["-p", $0] } ?? [])
+                files.map { MountRoles.relative($0, to: sources.directory) }
+                + (projectName.map { ["-p", $0] } ?? [])
             found.append(sources)
         }
         for index in found.indices { found[index].arguments += options }
@@ -74,21 +76,40 @@ package struct AppliedSources {
         variables[ComposeInputs.exportVariable] = compose.plan.namespace
         if project.root["name"]?.text != project.name { variables["COMPOSE_PROJECT_NAME"] = project.name }
         for (name, paths, separator) in compose.inputs.choices where !paths.isEmpty {
-            variables[name] = paths.map { AppliedSources.relative($0, to: project.directory) }.joined(
+            variables[name] = paths.map { MountRoles.relative($0, to: project.directory) }.joined(
                 separator: separator)
         }
     }
 
-    /// Stores the archive, and names it in the workloads' specs.
-    ///
-    /// - Returns: a warning where it can't be kept, which is no reason to leave a service down.
-    package func keep(for workloads: inout [AppliedWorkload], _ paths: MeshPaths) -> String? {
+    /// An archive that the specs name, and that isn't stored yet.
+    package struct Archive {
+        fileprivate let bytes: [UInt8]
+
+        /// - Returns: a warning if the archive can't be kept, which is no reason to leave a service down.
+        package func keep(in paths: MeshPaths) -> String? {
+            do throws(CommandError) {
+                try ProjectStore(paths).keep(bytes, as: FileArchive.digest(of: bytes))
+            } catch {
+                return AppliedSources.warning(error)
+            }
+            return nil
+        }
+    }
+
+    private static func warning(_ failure: CommandError) -> String {
+        "warning: mesh config export won't have these files: \(failure.what)"
+    }
+
+    /// Packs the files, and names their archive in the workloads' specs.
+    package func pack(for workloads: inout [AppliedWorkload], _ paths: MeshPaths, warnings: inout [String])
+        -> Archive?
+    {
         let store = ProjectStore(paths)
         let standing: AppliedSource? = AppliedSource.latest(
             of: names.compactMap { StoredOrders.spec(of: $0, in: paths) }
         ).values.max { $0.time < $1.time }
         var source: AppliedSource? = standing
-        var warning: String?
+        var packed: Archive?
         do throws(CommandError) {
             guard var archive = try archive() else { return nil }
             let salt: [UInt8]? = standing.flatMap { store.archive($0.digest)?.source?.salt }
@@ -96,7 +117,7 @@ package struct AppliedSources {
                 if let salt { salt } else { try KeyFiles.random().withUnsafeBytes { Array($0.prefix(16)) } }
             let bytes: [UInt8] = archive.encoded()
             let digest: String = FileArchive.digest(of: bytes)
-            try store.keep(bytes, as: digest)
+            packed = Archive(bytes: bytes)
             if digest != standing?.digest || AppliedSources.isAway(standing?.host ?? "", paths) {
                 // The later apply has the later time, whatever the hosts' clocks say.
                 let now = WallTime(milliseconds: WallTime.current().milliseconds)
@@ -106,12 +127,12 @@ package struct AppliedSources {
             }
         } catch {
             source = nil
-            warning = "warning: mesh config export won't have these files: \(error.what)"
+            warnings.append(AppliedSources.warning(error))
         }
         for index in workloads.indices where names.contains(workloads[index].spec.workload) {
             workloads[index].spec.appliedSource = source
         }
-        return warning
+        return packed
     }
 
     private static func isAway(_ host: String, _ paths: MeshPaths) -> Bool {
@@ -169,24 +190,16 @@ package struct AppliedSources {
         }
         return common
     }
-
-    static func relative(_ path: String, to directory: String) -> String {
-        let (parts, base): ([Substring], [Substring]) = (
-            path.split(separator: "/"), directory.split(separator: "/")
-        )
-        let shared: Int = zip(parts, base).prefix { $0 == $1 }.count
-        return (base.dropFirst(shared).map { _ in ".." } + parts.dropFirst(shared)).joined(separator: "/")
-    }
 }
 
 extension AppliedWorkload {
     /// The single files of the host that it is given: read-only mounts, secrets, configs and certificates.
-    var readFiles: [String] {
+    package var readFiles: [String] {
         let mounted: [String] = configuration.images.flatMap(\.volumes).compactMap { volume in
             guard volume.isReadOnly, case .path(let given) = volume.source else { return nil }
             let path: String = MountRoles.whole(given, in: spec.directory)
             guard !spec.mounts.contains(where: { $0.path == path }),
-                FileStatus(path).map({ !$0.isDirectory && $0.size <= AppliedPlacement.carriedBytesMaximum })
+                FileStatus(path).map({ !$0.isDirectory && $0.size <= Limits.carriedBytesMaximum })
                     == true,
                 !MountRoles.isOfHost(path, isReadOnly: true, isInProject: path.isWithin(path: spec.directory))
             else { return nil }

@@ -2,8 +2,8 @@
 //
 // Theory of operation
 //
-//   All files arrive beside the place first, so a broken connection changes nothing, and a command that only looks reads them
-//   there. A writable bind gets its files once, when it is new. Any other file is replaced or deleted only while it has a content
+//   All files arrive beside the place first, and the command is planned from there. So neither a broken connection nor a refusal
+//   changes anything. A writable bind gets its files once, when it is new. Any other file is replaced or deleted only while it has a content
 //   that was sent, which the list `sent` tells. A mount that isn't sent this time keeps its files.
 
 import AgentLogic
@@ -12,8 +12,9 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Images
+import Planning
 import Primitives
-import Synchronization
 import SystemIO
 import Volumes
 import Workloads
@@ -24,17 +25,25 @@ package final class ProjectReceiver {
     package let top: String
     private let coming: String
     private var kept: [String: (hash: String, isDirectory: Bool)] = [:]
-    private let isLasting: Bool
+    /// The entries of writable binds that belong to another user than the sender's.
+    private var owners: [(path: String, owner: String)] = []
+    /// The writable binds that get their first files from the sender.
+    private var newBinds: [String] = []
+    /// The read-only binds whose files stay although they weren't sent.
+    private var spared: [String] = []
+    private var isInstalled: Bool = false
+    private var staging: String { coming + "/kept" }
 
-    /// The top below which the command reads the files.
-    package var currentTop: String { isLasting ? top : coming + "/kept" }
+    /// The project as the command reads it now.
+    package var received: ReceivedProject {
+        ReceivedProject(
+            variables: project.variables, top: top, currentTop: isInstalled ? top : staging,
+            contexts: coming + "/context", directory: "\(top)/\(project.directory)")
+    }
 
     /// Reads standard input to the project's end. Waits while another command has the project.
-    ///
-    /// - Parameter isLasting: by the command's words, whether the files are to take their place.
-    package init(isLasting: ([String]) throws -> Bool) throws {
+    package init() throws {
         project = try SentProject(canonical: try ProjectReceiver.frame())
-        self.isLasting = try isLasting(project.words)
         guard let home = ProcessEnvironment.environment()["HOME"], home.hasPrefix("/") else {
             throw CommandError("this login has no home directory", fix: "give its user one")
         }
@@ -54,7 +63,8 @@ package final class ProjectReceiver {
         }
     }
 
-    private static func frame() throws -> [UInt8] {
+    /// The next frame of standard input.
+    package static func frame() throws -> [UInt8] {
         let broken = CommandError(
             "the project hasn't arrived whole, and nothing was changed", fix: "type it again")
         func take(_ count: Int) throws -> [UInt8] {
@@ -79,9 +89,14 @@ package final class ProjectReceiver {
             part != .end
         {
             let entries: [FileArchive.Entry] = try FileArchive(canonical: Array(frame.dropFirst())).entries
-            let tree: String = part == .context ? "context" : part == .seed && isLasting ? "seed" : "kept"
-            do throws(FileError) { try FileArchive.write(entries, into: "\(coming)/\(tree)") } catch {
+            let tree: String = part == .context ? "context" : "kept"
+            do throws(FileError) {
+                try FileArchive.write(entries, into: "\(coming)/\(tree)", keepsModes: part != .kept)
+            } catch {
                 throw WriteFailure.unwritable(error.path, code: error.code)
+            }
+            for entry in entries where part == .seed && entry.user != 0 && entry.user != project.ownUser {
+                owners.append((entry.path, "\(entry.user):\(entry.group)"))
             }
             for entry in entries where part == .kept {
                 kept[entry.path] = (FileArchive.digest(of: entry.content), entry.kind == .directory)
@@ -95,16 +110,51 @@ package final class ProjectReceiver {
         rmdir(top)
     }
 
-    /// Has this process read the project as the sender did, and makes its directory the current one.
+    /// Has this process read the arrived files as the sender did, and makes their directory the current one.
     ///
     /// - Returns: a line for each writable bind.
     package func enter(_ paths: MeshPaths) throws -> [String] {
         let specs: [WorkloadSpec] = StoredOrders.specs(in: paths).values.filter {
             $0.workload.namespace == project.namespace || $0.source.isWithin(path: top)
         }
-        let new: [String] = project.binds.filter { isNew($0, among: specs, paths) }
-        if isLasting { try install(seeding: new, sparing: project.unsent + unsentMounts(of: specs)) }
-        let directory = "\(currentTop)/\(project.directory)"
+        newBinds = project.binds.filter { isNew($0, among: specs, paths) }
+        spared = project.unsent + unsentMounts(of: specs)
+        // The command has to find the files that this host keeps of a path that wasn't sent.
+        for path in project.unsent
+        where FileStatus("\(top)/\(path)") != nil && !newBinds.contains(where: path.isWithin(path:)) {
+            try Directory.make(FilePath.directory(of: "\(staging)/\(path)"), mode: 0o755, parentMode: 0o755)
+            symlink("\(top)/\(path)", "\(staging)/\(path)")
+        }
+        try enter(staging)
+        return project.binds.map { bind in
+            let name: String = MountRoles.relative("/" + bind, to: "/" + project.directory)
+            return "note: ./\(name) "
+                + (newBinds.contains(bind)
+                    ? "begins as \(top)/\(bind), with the files that it has here; no later apply overwrites them"
+                    : FileStatus("\(top)/\(bind)")?.isDirectory != false
+                        && FileBytes.names(in: "\(top)/\(bind)").isEmpty
+                        ? "keeps the data that the project has; mesh volume list shows where"
+                        : "is \(top)/\(bind), and keeps its files")
+        }
+    }
+
+    /// Moves the files into their lasting place, from which the command reads them afterwards.
+    package func install() throws {
+        try install(seeding: newBinds, sparing: spared)
+        isInstalled = true
+        try enter(top)
+    }
+
+    /// The place at which the content of a path of the lasting place can be read now.
+    package func location(of path: String) -> String {
+        guard !isInstalled, path.hasPrefix(top + "/") else { return path }
+        let inner = String(path.dropFirst(top.count + 1))
+        return kept[inner] != nil || newBinds.contains(where: inner.isWithin(path:))
+            ? "\(staging)/\(inner)" : path
+    }
+
+    private func enter(_ currentTop: String) throws {
+        let directory: String = "\(currentTop)/\(project.directory)"
         guard chdir(directory) == 0 else { throw WriteFailure.unwritable(directory) }
         func moved(_ text: String) -> String {
             let isNear: Bool =
@@ -119,17 +169,6 @@ package final class ProjectReceiver {
                     command.words.map(form), in: moved(command.directory), for: moved(command.subject))
                 SecretSources.take(output, of: same)
             }
-        }
-        SentProject.received.withLock { $0 = (project, currentTop, coming + "/context") }
-        return project.binds.map { bind in
-            let name: String = AppliedSources.relative("/" + bind, to: "/" + project.directory)
-            return "note: ./\(name) "
-                + (new.contains(bind)
-                    ? "begins as \(top)/\(bind), with the files that it has here; no later apply overwrites them"
-                    : FileStatus("\(top)/\(bind)")?.isDirectory != false
-                        && FileBytes.names(in: "\(top)/\(bind)").isEmpty
-                        ? "keeps the data that the project has; mesh volume list shows where"
-                        : "is \(top)/\(bind), and keeps its files")
         }
     }
 
@@ -152,7 +191,7 @@ package final class ProjectReceiver {
     /// The binds of current orders that haven't arrived: those of another profile or file, and those that 0.3.0 leaves out.
     private func unsentMounts(of specs: [WorkloadSpec]) -> [String] {
         specs.flatMap { spec -> [String] in
-            (spec.typed?.images.flatMap(\.volumes) ?? []).compactMap { volume in
+            (spec.typedWithoutPeers?.images.flatMap(\.volumes) ?? []).compactMap { volume in
                 guard case .path(let given) = volume.source,
                     case let path = MountRoles.whole(given, in: spec.directory), path.hasPrefix(top + "/"),
                     volume.isReadOnly
@@ -201,28 +240,55 @@ package final class ProjectReceiver {
         let present: Set<String> = spared.union(files.map { "\($0.value) \($0.key)" })
         try KeyFiles.replace(list, former.union(present).flatMap { $0.utf8 + [0] })
         try Directory.make("\(top)/\(project.directory)", mode: 0o755, parentMode: 0o755)
-        for bind in binds where FileStatus("\(coming)/seed/\(bind)") != nil { try seed(bind) }
+        for bind in binds where FileStatus("\(staging)/\(bind)") != nil { try seed(bind) }
         for gone in former.subtracting(present).map(path(in:)) where files[gone] == nil {
             if isInside(gone), isAsSent(gone) { unlink("\(top)/\(gone)") }
         }
         for (path, entry) in kept where entry.isDirectory && isInside(path) {
             try Directory.make("\(top)/\(path)", mode: 0o755, parentMode: 0o755)
         }
-        for path in changed { try move(path, from: "kept") }
+        // A file inside a new writable bind has moved with that bind.
+        for path in changed where FileStatus("\(staging)/\(path)", followsLink: false) != nil {
+            try move(path, to: path)
+        }
         guard Durable.syncDisk(of: top) else { throw DiskSpace.failure(top) }
         try KeyFiles.replace(list, present.flatMap { $0.utf8 + [0] })
     }
 
     /// A bind of the project's own directory finds that made already.
     private func seed(_ bind: String) throws {
-        guard project.directory.isWithin(path: bind) else { return try move(bind, from: "seed") }
-        for name in FileBytes.names(in: "\(coming)/seed/\(bind)") { try seed("\(bind)/\(name)") }
+        guard !project.directory.isWithin(path: bind) else {
+            for name in FileBytes.names(in: "\(staging)/\(bind)") { try seed("\(bind)/\(name)") }
+            return
+        }
+        let foreign: [(path: String, owner: String)] =
+            geteuid() == 0 ? [] : owners.filter { $0.path.isWithin(path: bind) }
+        guard !foreign.isEmpty else { return try move(bind, to: bind) }
+        // An ordinary user can rename another user's directory only within its parent, so the owners change beside the place.
+        let draft: String = bind + ".mesh-seed"
+        _ = try UserNamespaceRun.removeTrees(["\(top)/\(draft)"])
+        try move(bind, to: draft)
+        for (owner, entries) in Dictionary(grouping: foreign, by: \.owner) {
+            let places: [String] = entries.map { "\(top)/\(draft)\($0.path.dropFirst(bind.count))" }
+            for start in stride(from: 0, to: places.count, by: 100) {
+                let run: ToolRun = try UserNamespaceRun.run(
+                    ["chown", "-h", owner, "--"] + places[start...].prefix(100))
+                guard run.hasSucceeded else {
+                    throw CommandError(
+                        "the files of \(top)/\(bind) can't belong to \(owner): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                        fix: "give this host's user subordinate ids (usermod --add-subuids)")
+                }
+            }
+        }
+        guard Durable.rename("\(top)/\(draft)", to: "\(top)/\(bind)") else {
+            throw WriteFailure.unwritable("\(top)/\(bind)")
+        }
     }
 
-    private func move(_ path: String, from tree: String) throws {
-        try Directory.make(FilePath.directory(of: "\(top)/\(path)"), mode: 0o755, parentMode: 0o755)
-        guard rename("\(coming)/\(tree)/\(path)", "\(top)/\(path)") == 0 else {
-            throw WriteFailure.unwritable("\(top)/\(path)")
+    private func move(_ path: String, to target: String) throws {
+        try Directory.make(FilePath.directory(of: "\(top)/\(target)"), mode: 0o755, parentMode: 0o755)
+        guard rename("\(staging)/\(path)", "\(top)/\(target)") == 0 else {
+            throw WriteFailure.unwritable("\(top)/\(target)")
         }
     }
 }

@@ -16,7 +16,7 @@ package struct ProjectSender {
     package private(set) var notes: [String] = []
     /// The read-only binds and secrets that are missing here, or too large to send.
     package private(set) var unsent: [String] = []
-    private var project: SentProject
+    package private(set) var project: SentProject
     /// Each file or directory, with the rules that leave some of its files out.
     private var sources: [(part: SentProject.Part, path: String, ignored: IgnoredFiles)] = []
     private let compose: AppliedCompose?
@@ -41,7 +41,7 @@ package struct ProjectSender {
             name: name, namespace: compose?.plan.namespace ?? "", words: words, origin: origin)
         project.named = SentProject.Named(
             files: try named.files.map(relative), composeFiles: try named.composeFiles.map(relative),
-            envFiles: named.envFiles.map { AppliedSources.relative(envPlace(of: $0), to: origin) })
+            envFiles: named.envFiles.map { MountRoles.relative(envPlace(of: $0), to: origin) })
         let mounted: Set<String> = findMounts(of: workloads)
         let read = Set(others + (compose?.inputs.files ?? []) + workloads.flatMap(\.readFiles))
         for path in read.subtracting(mounted).sorted() where FileStatus(path)?.isDirectory == false {
@@ -53,6 +53,8 @@ package struct ProjectSender {
             withhold(path, because: "it doesn't exist here")
         }
         project.unsent = unsent.compactMap(project.place)
+        let users: [Substring] = workloads.map { $0.configuration.user.spelling.prefix { $0 != ":" } }
+        project.ownUser = users.contains("\(geteuid())") ? nil : geteuid()
         if let compose { takeVariables(of: compose) }
         let services: [ComposeWorkload] = runs ? workloads.compactMap(\.compose).flatMap(\.services) : []
         for case let build? in services.map(\.build) { try add(build) }
@@ -76,7 +78,7 @@ package struct ProjectSender {
                 "\(path) can't go to another host with the project",
                 fix: "name it by a path from the project's directory, with at most two ../", exitCode: 2)
         }
-        return AppliedSources.relative(path, to: project.origin).nonEmpty ?? "."
+        return MountRoles.relative(path, to: project.origin).nonEmpty ?? "."
     }
 
     /// A file of `--env-file` may lie anywhere, and then goes beside the project.
@@ -150,6 +152,30 @@ package struct ProjectSender {
         }
     }
 
+    /// The writable binds that others than their owner and group may write to. Release 0.3.0 drops that permission.
+    package var openBinds: [String] {
+        sources.filter { $0.part == .seed && (FileStatus($0.path)?.permissions ?? 0) & 0o002 != 0 }.map(
+            \.path)
+    }
+
+    /// The files that a workload reads, as the receiver's list `sent` names them.
+    package func listedFiles(of workload: AppliedWorkload) throws(CommandError) -> Set<String> {
+        var read = Set(workload.readFiles)
+        for case .path(let path) in workload.configuration.images.flatMap(\.volumes).map(\.source) {
+            read.insert(MountRoles.whole(path, in: workload.spec.directory))
+        }
+        var lines: Set<String> = []
+        for source in sources where source.part == .kept && read.contains(source.path) {
+            guard let top = project.place(of: source.path) else { continue }
+            try walk(source.path, as: top, source.ignored, .kept) { entry in
+                if entry.kind != .directory {
+                    lines.insert("\(FileArchive.digest(of: entry.content)) \(entry.path)")
+                }
+            }
+        }
+        return lines
+    }
+
     // MARK: Sending
 
     /// - Parameter send: takes each frame.
@@ -162,7 +188,7 @@ package struct ProjectSender {
             var (batch, bytes): ([FileArchive.Entry], Int) = ([], 0)
             for source in sources where source.part == part {
                 guard let top = project.place(of: envPlace(of: source.path)) else { continue }
-                try walk(source.path, as: top, source.ignored, skipsBinds: part == .kept) {
+                try walk(source.path, as: top, source.ignored, part) {
                     (entry) throws(CommandError) in
                     guard entry.kind == .directory || sent.insert(entry.path).inserted else { return }
                     batch.append(entry)
@@ -178,14 +204,14 @@ package struct ProjectSender {
     }
 
     private func walk(
-        _ root: String, as top: String, _ ignored: IgnoredFiles, skipsBinds: Bool,
+        _ root: String, as top: String, _ ignored: IgnoredFiles, _ part: SentProject.Part,
         _ take: (FileArchive.Entry) throws(CommandError) -> Void
     ) throws(CommandError) {
         var open: [String] = [""]
         while let path = open.popLast() {
             let (location, isIgnored): (String, Bool) = (root + path, ignored.has(path))
             guard !isIgnored || ignored.hasExceptions,
-                path.isEmpty || !skipsBinds || !writable.contains(location),
+                path.isEmpty || part != .kept || !writable.contains(location),
                 let status = FileStatus(location, followsLink: path.isEmpty)
             else { continue }
             if status.isDirectory { open += FileBytes.names(in: location).map { "\(path)/\($0)" } }
@@ -197,7 +223,11 @@ package struct ProjectSender {
                     fix: "keep it out of a build by .dockerignore, or build here and push the image",
                     exitCode: 2)
             }
-            if let entry = try FileArchive.Entry(at: location, as: top + path, followsLink: path.isEmpty) {
+            if var entry = try FileArchive.Entry(
+                at: location, as: top + path, followsLink: path.isEmpty, isExact: part != .kept)
+            {
+                // The files of a build belong to root in the image, whoever owns them here.
+                if part == .context { (entry.user, entry.group) = (0, 0) }
                 try take(entry)
             }
         }

@@ -11,7 +11,6 @@
 import Applications
 import HostSupport
 import Primitives
-import Synchronization
 import Workloads
 
 package struct SentProject: Sendable {
@@ -37,21 +36,9 @@ package struct SentProject: Sendable {
         case end
     }
 
-    /// The project that this process has received, with the directory of the files for its builds.
-    package static let received = Mutex<(project: SentProject, top: String, contexts: String)?>(nil)
-    package static var isReceived: Bool { received.withLock { $0 != nil } }
-    /// The received project's directory in its lasting place, also for a command that reads it beside that.
-    static var lastingDirectory: String? {
-        received.withLock {
-            $0.map {
-                "\(FilePath.directory(of: FilePath.directory(of: $0.contexts)))/\($0.project.directory)"
-            }
-        }
-    }
-
-    var name: String
+    package var name: String
     var namespace: String
-    /// The command's arguments.
+    /// The command's arguments, for `receive-project`.
     package var words: [String]
     /// Relative to the project's directory.
     package var named = Named(files: [], composeFiles: [], envFiles: [])
@@ -63,6 +50,8 @@ package struct SentProject: Sendable {
     var binds: [String] = []
     /// The read-only binds that the sender lacks or withholds, below the top. The receiver keeps the files that it has of them.
     var unsent: [String] = []
+    /// The sender's user, unless a service runs as that number. A receiver that isn't root takes this user's files for its own.
+    var ownUser: UInt32?
 
     /// The project's directory below the top.
     var directory: String { "files/of/\(name)" }
@@ -70,8 +59,8 @@ package struct SentProject: Sendable {
     /// The place below the top of a path of the sending machine; nil where it is too far from the project.
     func place(of path: String) -> String? {
         let whole: String = MountRoles.whole(
-            AppliedSources.relative(path, to: origin), in: "/top/\(directory)")
-        let climbs: Int = AppliedSources.relative(path, to: origin).split(separator: "/").count { $0 == ".." }
+            MountRoles.relative(path, to: origin), in: "/top/\(directory)")
+        let climbs: Int = MountRoles.relative(path, to: origin).split(separator: "/").count { $0 == ".." }
         return climbs <= 2 ? String(whole.dropFirst("/top/".count)) : nil
     }
 
@@ -83,7 +72,7 @@ package struct SentProject: Sendable {
             .text(name), .text(namespace), .texts(words), .text(origin), .texts(named.files),
             .texts(named.composeFiles), .texts(named.envFiles),
             .texts(variables.flatMap { [$0.key, $0.value] }),
-            .array(commands), .texts(binds), .texts(unsent),
+            .array(commands), .texts(binds), .texts(unsent), ownUser.map { .unsigned(UInt64($0)) } ?? .null,
         ]).encoded()
     }
 }
@@ -102,22 +91,8 @@ extension SentProject {
         }
         binds = try fields.texts(9)
         if fields.count > 10 { unsent = try fields.texts(10) }
+        ownUser = fields[11]?.asUnsigned.flatMap { UInt32(exactly: $0) }
         try fields.require(name.isPlainRelativePath && !name.contains("/"), "name")
-        try fields.require(binds.allSatisfy(\.isPlainRelativePath), "binds")
-    }
-}
-
-extension ComposeBuild {
-    /// The same build, from the files that came with a received project.
-    var asReceived: ComposeBuild {
-        guard let (_, top, contexts) = SentProject.received.withLock({ $0 }) else { return self }
-        func moved(_ path: String) -> String {
-            path.isWithin(path: top) ? contexts + path.dropFirst(top.count) : path
-        }
-        var build: ComposeBuild = self
-        (build.context, build.dockerfile) = (moved(context), dockerfile.map(moved))
-        build.directories = directories.mapValues(moved)
-        for case (let name, .copy(let path)) in secrets { build.secrets[name] = .copy(moved(path)) }
-        return build
+        try fields.require((binds + unsent).allSatisfy(\.isPlainRelativePath), "binds")
     }
 }

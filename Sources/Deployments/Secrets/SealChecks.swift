@@ -41,9 +41,10 @@ package enum SealChecks {
     }
 
     /// A note if hosts that may not run these workloads will read their orders.
-    static func note(of names: Set<WorkloadName>, _ domain: DomainHosts) throws -> String? {
+    package static func note(of applied: [WorkloadName], _ paths: MeshPaths) throws -> String? {
+        guard let domain = DomainHosts.running(paths) else { return nil }
+        let names: [WorkloadName] = applied.filter(domain.mayOperate)
         let all = try domain.all()
-        let paths = domain.runner.paths
         let earlier = EarlierHosts(all, paths)
         let plain = names.filter(earlier.needPlainText)
         let guests: [String] = KnownHosts.saved(paths).values.filter { host in

@@ -59,6 +59,19 @@ package final class HostCalls {
         calls[host] = Call(process: process, stream: own)
     }
 
+    /// Asks each host a query that has one answer. Hosts that fail, or take more than 20 s, are left out.
+    package func answers(to query: (String) -> HostQuery) -> [String: JSON] {
+        for host in hosts { start(query(host), at: host) }
+        var answers: [String: JSON] = [:]
+        let deadline: Int = monotonicMilliseconds() + 20_000
+        while !open.isEmpty, monotonicMilliseconds() < deadline {
+            for case (let host, .bytes(let bytes)) in events(of: open) {
+                answers[host] = JSON(parsing: bytes)
+            }
+        }
+        return answers
+    }
+
     /// Calls the hosts again whose calls have failed, and whose heartbeats come.
     package func resume(_ query: (String) -> HostQuery) {
         guard calls.count < hosts.count, monotonicMilliseconds() >= retriesAt else { return }

@@ -38,6 +38,10 @@ package enum HostMessage: Equatable {
     case accept(volume: String, Acceptance)
     /// To the origin of binds: their data takes the place of the user's directories. `bytes` answers with a text for the user.
     case returnToOrigin(volume: String)
+    /// To a home: a version that is set aside there, `NAMESPACE/NAME@…`, replaces its volume. `bytes` answers as above.
+    case useAside(String)
+    /// To a home: `FileEdits` for a volume of this workload. `bytes` answers with their result.
+    case edits(volume: String, workload: String, [UInt8])
     /// A home begins to send PostgreSQL's log: each `LogPosition` in `bytes` is answered by a `LogBatch`. With `hasLineages`,
     /// a frame with the volumes' lineages follows each batch.
     case log(volume: String, hasLineages: Bool = false)
@@ -99,6 +103,9 @@ package enum HostMessage: Equatable {
             case .returnToOrigin(let volume): [.unsigned(8), .text(volume)]
             case .log(let volume, let hasLineages):
                 [.unsigned(60), .text(volume)] + (hasLineages ? [.bool(true)] : [])
+            case .useAside(let title): [.unsigned(150), .text(title)]
+            case .edits(let volume, let workload, let bytes):
+                [.unsigned(151), .text(volume), .text(workload), .bytes(bytes)]
             case .bytes(let bytes): [.unsigned(61), .bytes(bytes)]
             case .key(let volume): [.unsigned(62), .text(volume)]
             case .repository(let volume, let id): [.unsigned(63), .text(volume), .text(id)]
@@ -141,6 +148,8 @@ package enum HostMessage: Equatable {
         case 7: self = try .accept(volume: fields.text(0), fields.choice(1))
         case 8: self = try .returnToOrigin(volume: fields.text(0))
         case 60: self = try .log(volume: fields.text(0), hasLineages: fields.isTrue(1))
+        case 150: self = try .useAside(fields.text(0))
+        case 151: self = try .edits(volume: fields.text(0), workload: fields.text(1), fields.bytes(2))
         case 61: self = try .bytes(fields.bytes(0))
         case 62: self = try .key(volume: fields.text(0))
         case 63: self = try .repository(volume: fields.text(0), keyID: fields.text(1))

@@ -10,6 +10,10 @@ package struct HostQuery: Equatable {
         case logs, watch, top
         // A program, with its streams.
         case exec, run
+        // Answered once, by `ClosedPorts`.
+        case ports
+        // Answered once, by `OwnFiles`.
+        case ownFiles
         // An `UpgradeRequest`.
         case upgrade
     }

@@ -133,6 +133,8 @@ package struct OrderedRun {
 
     /// Names the descriptor of an order from another host (`ProgramServer`).
     package static let orderVariable = "MESH_EXEC_ORDER"
+    /// Names the descriptor of the spec for a `mesh run` from another host.
+    package static let specVariable: String = "MESH_RUN_SPEC"
 }
 
 /// Signals that come by a descriptor, unless they were ignored, as by nohup(1).

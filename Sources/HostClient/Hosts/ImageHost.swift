@@ -1,5 +1,6 @@
 // The workload by which a host gives its images to the others: `mesh/images-HOST`.
 
+import Applications
 import ConfigFiles
 import Glibc
 import HostSupport

@@ -4,6 +4,7 @@ import AgentLogic
 import HostSupport
 import Identity
 import Placement
+import SystemIO
 import Workloads
 
 package enum DomainChecks {
@@ -29,7 +30,8 @@ package enum DomainChecks {
                         fix: "see mesh hosts")
                 ]
             }
-            found += hosts.filter { !$0.isAlive }.map(silence)
+            let isAlone: Bool = hosts.count > 2 && hosts.filter(\.isAlive).count <= 1
+            found += hosts.filter { !$0.isAlive }.map { silence(of: $0, isAlone: isAlone) }
             // `VolumeChecks` has those that wait for a decision about their data.
             found += try PendingWorkload.all(domain).filter { !$0.isHeld }.map { work in
                 .bad(
@@ -44,12 +46,20 @@ package enum DomainChecks {
         }
     }
 
-    private static func silence(of host: ViewedHost) -> Finding {
+    /// Missing heartbeats don't tell on which side the trouble is.
+    ///
+    /// - Parameter isAlone: this host hears none of several others.
+    private static func silence(of host: ViewedHost, isAlone: Bool) -> Finding {
         let name: String = host.hostStatus.host
-        let fix = "switch it on, or give it up: mesh hosts remove \(name)"
-        return host.hostStatus.duty == .drained
-            ? .note("hosts", "\(name) is off, after a drain or a shutdown", fix: fix)
-            : .bad("hosts", "\(name) doesn't answer", fix: fix)
+        let remedy: String = "switch it on, or give it up: mesh hosts remove \(name)"
+        guard host.hostStatus.duty != .drained else {
+            return .note("hosts", "\(name) is off, after a drain or a shutdown", fix: remedy)
+        }
+        let doubt: String =
+            isAlone ? "this host hears no other, so check its own network and load first; " : ""
+        return .bad(
+            "hosts", "\(name) doesn't answer",
+            fix: HostLoad.explaining("\(doubt)if \(name) is off, \(remedy)"))
     }
 
     private static func updates(_ hosts: DomainHosts) throws -> [Finding] {

@@ -24,7 +24,7 @@ extension DomainHosts {
     ///   - version: that of the order which was sent; nil for the one that holds now.
     ///   - isChange: one instance has to show that the new version works.
     package func waitUntilPlaced(
-        _ name: WorkloadName, version: UInt64? = nil, isChange: Bool = false
+        _ name: WorkloadName, version: UInt64? = nil, isChange: Bool = false, awaitsHealth: Bool = false
     ) throws(CommandError) -> Outcome {
         let begin = monotonicMilliseconds()
         var version = version
@@ -33,7 +33,7 @@ extension DomainHosts {
             let view = try view()
             version = version ?? view.specs[name]?.version
             guard view.specs[name]?.version == version else { return try replaced(name, version) }
-            let progress = view.progress(of: name, in: scope, isChange: isChange)
+            let progress = view.progress(of: name, in: scope, isChange: isChange, awaitsHealth: awaitsHealth)
             if progress.state == .done { return .runs(progress.running) }
             let waitReason = try progress.waitReason.map { (waitReason) throws(CommandError) in
                 try resolved(waitReason)

@@ -93,33 +93,35 @@ package struct DomainHosts {
                 \.workload))
     }
 
-    /// - Parameters:
-    ///   - fallback: holds in its place should its version fail before it has proved itself.
-    ///   - hostKeyID: see `PlacementOrder.hostKeyID`.
-    package func send(
-        _ subject: PlacementOrder.Subject, fallback: PlacementOrder.Subject? = nil, hostKeyID: [UInt8]? = nil
-    ) throws(CommandError) {
-        var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
+    /// Sends a single order, whichever one holds so far.
+    ///
+    /// - Parameter hostKeyID: see `PlacementOrder.hostKeyID`.
+    package func send(_ subject: PlacementOrder.Subject, hostKeyID: [UInt8]? = nil) throws(CommandError) {
+        let (new, last): (PlacementOrder, PlacementOrder?) = stamped(subject)
+        var order: PlacementOrder = new
         order.hostKeyID = hostKeyID
         if case .host(let name, PlacementOrder.removedDuty, _) = subject {
-            let view: VolumeView = try volumeView()
-            order.hostRun = view.lastRun(of: name)
+            order.hostRun = try volumeView().lastRun(of: name)
         }
-        let last = StoredOrders.order(order.key, scope, in: runner.paths)
         order.subject = subject.continuingLease(of: last?.spec, at: VolumeRecords.clock)
-        // The order must be later than the last order and its fallback, whatever the hosts' clocks say.
-        if let last { order.issuedAt = max(order.issuedAt, last.fallbackTime + .milliseconds(1)) }
-        let host = ImageHost.ownName(runner.paths)
-        order.origin = host.map { PlacementOrder.Origin(host: $0, after: last) }
         _ = try ask(.place(try encoded(order)))
-        guard let fallback else { return }
-        var next = PlacementOrder(domain: order.domain, issuedAt: order.fallbackTime, subject: fallback)
-        next.subject = fallback.continuingLease(of: order.spec, at: VolumeRecords.clock)
-        next.origin = host.map { PlacementOrder.Origin(host: $0, after: order) }
-        _ = try ask(.placeFormer(try encoded(next)))
     }
 
-    private func encoded(_ order: PlacementOrder) throws(CommandError) -> [UInt8] {
+    /// An order with its time and origin, and the one that it follows.
+    func stamped(_ subject: PlacementOrder.Subject) -> (order: PlacementOrder, last: PlacementOrder?) {
+        var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
+        let last: PlacementOrder? = StoredOrders.order(order.key, scope, in: runner.paths)
+        // The order must be later than the last order and its fallback, whatever the hosts' clocks say.
+        if let last { order.issuedAt = max(order.issuedAt, last.fallbackTime + .milliseconds(1)) }
+        if scope == .domain {
+            order.origin = ImageHost.ownName(runner.paths).map {
+                PlacementOrder.Origin(host: $0, after: last)
+            }
+        }
+        return (order, last)
+    }
+
+    func encoded(_ order: PlacementOrder) throws(CommandError) -> [UInt8] {
         guard scope == .domain else { return order.unsigned() }
         guard let key else {
             throw CommandError(

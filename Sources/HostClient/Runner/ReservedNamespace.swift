@@ -1,6 +1,7 @@
 // The namespace `mesh` is for mesh's own workloads: every host may run them, and their orders aren't sealed. Releases up to 0.2.0
 // let users' projects in, which are shown so that they can be removed.
 
+import Applications
 import HostSupport
 import Identity
 import Workloads

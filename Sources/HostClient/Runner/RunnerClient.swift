@@ -55,11 +55,22 @@ package final class RunnerClient {
         return client
     }
 
-    /// Nil where no runner runs. A runner of an earlier release is ended first; its programs go on, and the next one finds them.
-    private static func current(_ paths: MeshPaths) throws(CommandError) -> RunnerClient? {
+    /// Replaces a runner of 0.3.0 or earlier, which takes no batches of orders.
+    package static func replaceIfEarlier(_ directories: MeshDirectories) throws(CommandError) {
+        guard try RunnerClient(directories.paths) != nil,
+            try current(directories.paths, knowing: .own(.commit)) == nil
+        else { return }
+        _ = try started(directories)
+    }
+
+    /// Nil where no runner runs. A runner that doesn't know the request is ended first; its programs go on, and the next one finds
+    /// them.
+    private static func current(_ paths: MeshPaths, knowing request: RunnerRequest = .own(.orderAfter("~")))
+        throws(CommandError) -> RunnerClient?
+    {
         guard let client = try RunnerClient(paths), let line = client.line else { return nil }
         let process = line.connection.peer
-        line.connection.send(RunnerRequest.own(.orderAfter("~")).encoded())
+        line.connection.send(request.encoded())
         // An earlier release's runner hangs up at a request that it doesn't know.
         guard line.connection.receive(within: 30) == .end else { return client }
         guard let process, let again = try RunnerClient(paths), (try? again.list()) != nil else { return nil }
@@ -96,6 +107,16 @@ package final class RunnerClient {
         return directoryPaths.allSatisfy { FileBytes.names(in: $0).isEmpty } ? nil : try started(directories)
     }
 
+    /// False for a runner of 0.3.0 or earlier, which hangs up at an empty batch.
+    func takesBatches() throws(CommandError) -> Bool {
+        if line == nil { line = try Line(paths) }
+        line?.connection.send(RunnerRequest.own(.commit).encoded())
+        let answer = line?.connection.receive(within: 30)
+        if case .frame? = answer { return true }
+        hangUp()
+        return answer != .end
+    }
+
     /// From now on no request is sent twice: for a command that only looks, and waits for no change.
     package func keepAnswers() { answers = [:] }
 
@@ -109,7 +130,7 @@ package final class RunnerClient {
         else {
             throw CommandError(
                 "mesh-runner at \(paths.runnerSocket) doesn't answer",
-                fix: "try again, or see \(paths.runnerLog)")
+                fix: HostLoad.explaining("try again, or see \(paths.runnerLog)"))
         }
         guard case .refused(let why, let fix) = answer else {
             answers?[bytes] = answer

@@ -10,6 +10,9 @@ import SystemIO
 import Workloads
 
 extension VolumeGroup {
+    package static let placementAdvice: String =
+        "no other host may run it: apply it without --on, or allow more hosts in its hosts: or its constraints"
+
     /// The groups of this host's own orders, which have no home, and those of the domain.
     package static func known(_ paths: MeshPaths) throws -> [VolumeGroup] {
         guard let runner = try RunnerClient(paths) else { return [] }
@@ -18,7 +21,15 @@ extension VolumeGroup {
 
     /// Gives all members another home, in an epoch above all that any host has seen.
     package func rehome(on host: String, _ hosts: DomainHosts) throws {
-        for order in try hosts.volumeView().orders(moving: self, to: host) { try hosts.send(order) }
+        let orders: [PlacementOrder.Subject] = try hosts.volumeView().orders(moving: self, to: host)
+        let entries: [DomainHosts.BatchEntry] = try zip(members, orders).map { member, order in
+            let last: PlacementOrder.Subject? = try hosts.acceptedOrder(.order(member.spec.workload))?.subject
+            return DomainHosts.BatchEntry(
+                order.continuingLease(of: last?.spec, at: VolumeRecords.clock), expecting: last)
+        }
+        guard try hosts.place(entries) else {
+            throw CommandError("another command has just changed \(title)", fix: "see mesh ps, and try again")
+        }
     }
 }
 
@@ -52,7 +63,17 @@ extension DomainHosts {
             }
             members.append(VolumeGroup.Member(spec: spec, isStopped: isStopped, turn: turn))
         }
-        return VolumeGroup.all(of: members)
+        if scope == .host {
+            // No other host has to agree on these groups.
+            let keys: [WorkloadName: String] = ProjectGroups(among: []).keys(of: members.map(\.spec))
+            for (index, member) in members.enumerated() {
+                members[index].spec.placement.data.group = keys[member.spec.workload] ?? ""
+            }
+        }
+        let groups: [VolumeGroup] = VolumeGroup.all(of: members)
+        guard scope == .domain, groups.contains(where: \.hasSeveralParts) else { return groups }
+        let view = VolumeView(try placed(), hosts: try all(), seen: [:], now: WallClock.now())
+        return groups.flatMap(view.units)
     }
 
     /// - Parameter text: `shop/data`, or `data` where one namespace has it.
@@ -88,12 +109,5 @@ extension DomainHosts {
 }
 
 extension VolumeSplit {
-    package var error: CommandError {
-        let halves: [String] = hosts.map { host in
-            "on \(host) for \((users[host] ?? []).map(\.description).joined(separator: ", "))"
-        }
-        return CommandError(
-            "the volume \(volume) has several homes, each with its own data: \(halves.joined(separator: "; "))",
-            fix: "choose the data to keep, and the rest is set aside: mesh volume accept \(volume) --on HOST")
-    }
+    package var error: CommandError { CommandError(problem.what, fix: problem.fix) }
 }

@@ -67,6 +67,16 @@ package struct ForecastReport {
         }
     }
 
+    /// Adds that a directory in a container's own files, which looks like data, stays on its host.
+    package mutating func note(ownFiles directory: String, of name: String, on host: String, fix: String) {
+        for index in rows.indices
+        where rows[index].lost == host && rows[index].line.workload.description == name {
+            rows[index].text += "; it loses its own files in \(directory)"
+            guard rows[index].state == .ok else { continue }
+            (rows[index].state, rows[index].fix) = (.note, fix)
+        }
+    }
+
     /// The worst result for these workloads, in one line; nil where no loss touches them.
     package func summary(of names: Set<WorkloadName>) -> (text: String, isWell: Bool)? {
         let own: [Row] = rows.filter { names.contains($0.line.workload) }
@@ -152,6 +162,7 @@ extension ForecastReport.Row {
             kind = "needs"
             text = "lacks \(other), which is down then"
         }
+        if age != nil { describeRestorePoint() }
         if line.needsRegistry {
             state = .note
             text += ", if a registry has its image"
@@ -159,6 +170,21 @@ extension ForecastReport.Row {
                 "no host that could take it has the image yet; on one of them: mesh image pull, or mesh image import"
         }
         if line.unmet != nil { describeShortfall(view) }
+    }
+
+    private mutating func describeRestorePoint() {
+        if !line.apart.isEmpty {
+            state = .note
+            text +=
+                "; its data and that of \(line.apart.joined(separator: ", ")) can come back from different times"
+            guard fix.isEmpty else { return }
+            fix =
+                "give them one home with mesh volume move, and the same hosts:, takeover: and backup:; "
+                + "or write independent: true"
+        } else if line.group?.hasSeveralParts == true {
+            text +=
+                "; all data of its project returns to that time (independent: true gives a service its own)"
+        }
     }
 
     private mutating func describeShortfall(_ view: VolumeView) {
@@ -171,7 +197,10 @@ extension ForecastReport.Row {
             fix =
                 view.hosts.count(where: \.isAlive) < 2 || line.group?.home.isEmpty == true
                 ? "its copies need another host: mesh invite"
-                : "its copy isn't there yet: see mesh volume list"
+                : view.hosts.contains {
+                    $0.hostStatus.host != lost && line.group?.fits($0.hostStatus) == true
+                }
+                    ? "its copy isn't there yet: see mesh volume list" : VolumeGroup.placementAdvice
         default: break
         }
     }

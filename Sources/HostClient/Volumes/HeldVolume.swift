@@ -9,7 +9,8 @@ package struct HeldVolume {
     /// As `NAMESPACE/NAME`.
     package let volume: String
     package let hold: LineageRecord.Hold
-    private let location: String
+    /// The user's directory of a bind; empty for other volumes.
+    package let location: String
     private let disks: [String]
     /// Empty for a host that is alone.
     private let home: String
@@ -62,21 +63,24 @@ package struct HeldVolume {
     }
 
     package var advice: [String] {
+        // A directory that has its marker lies on the right disk.
+        let mayLackDisk: Bool = ![.behind, .emptied].contains(hold.reason)
         let mount: [String] =
-            hold.reason == .behind
-            ? [] : ["if a disk isn't mounted, mount it, and the service goes on by itself"]
+            mayLackDisk ? ["if a disk isn't mounted, mount it, and the service goes on by itself"] : []
         let accept: String =
             hold.reason == .missing ? "to begin without data" : "to go on with the directory as it is"
-        guard let copy else {
-            return mount + [
-                "from a backup: mesh volume restore \(volume) FILE, or with --backup",
-                "\(accept): mesh volume accept \(volume)",
+        var choices: [String] = [
+            "from a backup: mesh volume restore \(volume) FILE, or with --backup",
+            "\(accept): mesh volume accept \(volume)",
+        ]
+        if let copy {
+            let silence: String = copy.standing == .here ? "" : "once that host answers, "
+            choices = [
+                "\(copy.host) has a copy, which \(copies.wording(of: copy)); \(silence)this goes on with it: mesh volume restore \(volume)",
+                "\(accept), and set that copy aside: mesh volume accept \(volume)",
             ]
         }
-        let silence: String = copy.standing == .here ? "" : "once that host answers, "
-        return mount + [
-            "\(copy.host) has a copy, which \(copies.wording(of: copy)); \(silence)this goes on with it: mesh volume restore \(volume)",
-            "\(accept), and set that copy aside: mesh volume accept \(volume)",
-        ]
+        // People replace the directories of their projects more often than they mount disks there.
+        return location.isEmpty || hold.reason == .unmounted ? mount + choices : choices + mount
     }
 }

@@ -37,7 +37,7 @@ package struct HostReports {
                 "ends": .list(HostReports.told(by: found)),
                 "ended": .list(lastRights(of: name).map { .text($0.hex) }),
             ])
-        case .logs, .watch, .top, .exec, .run, .upgrade: throw HostMessage.unexpected
+        case .logs, .watch, .top, .exec, .run, .ports, .ownFiles, .upgrade: throw HostMessage.unexpected
         }
     }
 

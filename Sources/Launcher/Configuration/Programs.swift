@@ -11,7 +11,7 @@ struct Programs: Equatable, Sendable {
         let count = try checked(
             readlink("/proc/self/exe", &buffer, buffer.count - 1), "can't read /proc/self/exe",
             fix: { _ in "mount /proc" })
-        let path = String(decoding: buffer[..<count].map { UInt8(bitPattern: $0) }, as: UTF8.self)
+        let path = String(decoding: buffer[..<count].map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
         let end = path.lastIndex(of: "/") ?? path.startIndex
         return Programs(directory: String(path[..<end]))
     }

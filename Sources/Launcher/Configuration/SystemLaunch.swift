@@ -85,7 +85,8 @@ enum IssuerConnection {
         if answer == nil { answer = try exchange(grant, paths) }
         guard let answer else {
             throw LaunchFailure(
-                "the issuer at \(paths.issuerSocket) doesn't answer", fix: "read its node's log")
+                "the issuer at \(paths.issuerSocket) doesn't answer",
+                fix: HostLoad.explaining("read its node's log"))
         }
         guard answer != IssuerGrant.taken else { return }
         let reason =

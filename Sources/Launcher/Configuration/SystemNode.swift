@@ -55,7 +55,7 @@ enum SystemNode {
         }
         throw LaunchFailure(
             "the node of this host doesn't answer at \(MeshPaths.systemNodeDirectory)",
-            fix: "as root: systemctl restart mesh-system")
+            fix: HostLoad.explaining("as root: systemctl restart mesh-system"))
     }
 
     /// A node that ends is started again by its unit after a tenth of a second.

@@ -2,13 +2,12 @@
 //
 // Theory of operation
 //
-//   init has a copy of the host's mounts. In this order:
+//   init has a copy of the host's mounts, with a fresh /proc and /sys. In this order:
 //   1. the image's files and the workload's changes are joined by an overlay, which stays aside for now;
-//   2. what is to lie in it of mesh's own directories is held by detached copies: names, kept volumes;
-//   3. the host's tree is made what a program of the host's would see of it: a fresh /proc and /sys, masks;
-//   4. only then the volumes that are directories of the host's are copied, so that none shows what a mask hides;
-//   5. the overlay becomes the root, and the host's tree is gone;
-//   6. all that is held is attached, by paths that lead nowhere but into the image's own tree.
+//   2. what is to lie in it is held by detached copies: names, devices, volumes;
+//   3. the overlay becomes the root, and the host's tree is gone;
+//   4. all that is held is attached, by paths that lead nowhere but into the image's own tree. A directory of the host that
+//      contains a masked path gets its masks (`MaskedTree`) before anything deeper is attached.
 //   The workload's mount namespace belongs to B, a lesser user namespace: there, all of this is locked.
 
 import CLinuxShims
@@ -17,35 +16,40 @@ import Workloads
 
 struct ImageMounts {
     let image: ImagePlan
-    let plan: LaunchPlan
+    let mounts: WorkloadMounts
+
+    private var plan: LaunchPlan { mounts.plan }
 
     private struct Held {
         let tree: Int32
         let target: String
-        let isReadOnly: Bool
+        /// Set for a directory of the host that needs masks.
+        var masked: MaskedTree?
     }
 
     private static let devices = ["null", "zero", "full", "random", "urandom", "tty"]
 
     func apply() throws(LaunchFailure) {
         umask(0o022)
-        try takeNames()
-        try MountSetup.isolate()
         let root = try mountFiles()
         var held = try holdNames()
         var volumes = try holdKept(root)
         let devices = try ImageMounts.devices.map { (name) throws(LaunchFailure) in
             try hold("/dev/\(name)", at: name)
         }
-        let hasOwnDevices = try MountSetup(masks: masks, launcher: plan.launcher).apply()
         let processes = try hold("/proc", at: "/proc", isRecursive: true)
-        let system = hasOwnDevices ? try hold("/sys", at: "/sys") : nil
-        for socket in image.sockets { held.append(try hold(socket, at: socket)) }
+        let system = mounts.hasOwnDevices ? try hold("/sys", at: "/sys") : nil
+        for socket in image.sockets {
+            held.append(try holdOfHost(MaskPlan.resolved(socket), at: socket, access: .writable))
+        }
         for volume in image.volumes {
             guard case .host(let path) = volume.source else { continue }
-            volumes[volume.target] = try hold(
-                path, at: volume.target, isReadOnly: volume.isReadOnly, isRecursive: true,
-                followsLinks: !volume.isNested)
+            // A link is followed only if no workload can have made it.
+            let real: String = volume.isNested ? path : MaskPlan.resolved(path)
+            try ImagePlan.refuse(hidden: real, plan.masks)
+            volumes[volume.target] = try holdOfHost(
+                real, at: volume.target,
+                access: volume.isReadOnly ? .readOnly : volume.followsHost ? .following : .writable)
         }
         try checked(fchdir(root), "can't enter the image's files")
         close(root)
@@ -66,26 +70,13 @@ struct ImageMounts {
     }
 
     /// The host's name and its shared memory are the workload's own. So is what /proc says of its control group.
-    private func takeNames() throws(LaunchFailure) {
+    static func takeNames(of image: ImagePlan) throws(LaunchFailure) {
         try checked(
             mesh_unshare(Int32(MESH_NEW_HOST_NAME | MESH_NEW_IPC)),
             "can't make a namespace for the host's name")
         _ = mesh_unshare(Int32(MESH_NEW_CONTROL_GROUPS))
         try checked(
             sethostname(image.hostName, image.hostName.utf8.count), "can't take the name \(image.hostName)")
-    }
-
-    /// The masks for the host's tree, which depend on whether any of it is shown.
-    private var masks: MaskPlan {
-        let showsHost =
-            !image.sockets.isEmpty
-            || image.volumes.contains { if case .host = $0.source { true } else { false } }
-        guard !showsHost else { return plan.masks }
-        var none = plan.masks
-        none.directories = []
-        none.files = []
-        none.binds = []
-        return none
     }
 
     // MARK: Before the root changes
@@ -112,17 +103,36 @@ struct ImageMounts {
             open(location, Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC), "can't open \(location)")
     }
 
-    /// - Parameter followsLinks: false refuses a link that a workload has made since the path was checked.
+    /// - Parameters:
+    ///   - followsLinks: false refuses a link that a workload has made since the path was checked.
+    ///   - followsHost: later mounts of the host appear in the copy.
     private func hold(
         _ source: String, at target: String, isReadOnly: Bool = false, isRecursive: Bool = false,
-        followsLinks: Bool = true
+        followsLinks: Bool = true, followsHost: Bool = false
     ) throws(LaunchFailure) -> Held {
         let depth: Int32 = isRecursive ? 1 : 0
         let tree: Int32 = try checked(
             followsLinks ? mesh_open_tree(source, depth) : mesh_open_tree_without_links(source, depth),
             "can't hold \(source)")
+        if !followsHost {
+            try checked(mesh_make_private(tree), "can't hold \(source)") {
+                $0 == ENOSYS ? "images need Linux 5.12 or later" : ""
+            }
+        }
         if isReadOnly { try checked(mesh_make_read_only(tree, 1), "can't make \(source) read-only") }
-        return Held(tree: tree, target: target, isReadOnly: isReadOnly)
+        return Held(tree: tree, target: target)
+    }
+
+    /// - Parameter source: a real path.
+    private func holdOfHost(_ source: String, at target: String, access: MaskedTree.Access)
+        throws(LaunchFailure) -> Held
+    {
+        let isProtected: Bool = plan.masks.binds.contains { $0.target == source && $0.isReadOnly }
+        var held = try hold(
+            source, at: target, isReadOnly: access == .readOnly || isProtected, isRecursive: true,
+            followsLinks: false, followsHost: access == .following && !isProtected)
+        if plan.masks.concerns(source) { held.masked = try mounts.prepareTree(of: source, access: access) }
+        return held
     }
 
     private func holdNames() throws(LaunchFailure) -> [Held] {
@@ -134,7 +144,7 @@ struct ImageMounts {
         return held
     }
 
-    /// Holds the volumes that masks are going to hide, keyed by their mount points.
+    /// Holds the volumes that lie in mesh's own directories, keyed by their mount points.
     private func holdKept(_ root: Int32) throws(LaunchFailure) -> [String: Held] {
         var held: [String: Held] = [:]
         for volume in image.volumes {
@@ -163,7 +173,7 @@ struct ImageMounts {
                 ? "there is a \(isDirectory ? "file, and the volume is a directory" : "directory, and the volume is a file")"
                 : ""
         }
-        close(held.tree)
+        if let masked = held.masked { try masked.start(at: held.tree) } else { close(held.tree) }
     }
 
     /// Replaces an earlier link, which may lead to a former driver. Where a device or a library is mounted, that stays.

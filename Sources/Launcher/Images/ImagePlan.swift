@@ -30,16 +30,15 @@ struct ImagePlan {
         return variables.variables
     }
 
-    /// A mask would leave such volumes empty.
     func refuseHiddenVolumes(_ masks: MaskPlan) throws(LaunchFailure) {
-        for volume in volumes {
-            guard case .host(let path) = volume.source, masks.hides(path),
-                !masks.binds.contains(where: { $0.target == path })
-            else { continue }
-            throw LaunchFailure(
-                "\(path) can't be a volume: it leads around the sidecar, or to mesh's own files",
-                fix: "leave it out; a unix socket that the program must have can stand in sockets")
-        }
+        for case .host(let path) in volumes.map(\.source) { try ImagePlan.refuse(hidden: path, masks) }
+    }
+
+    static func refuse(hidden path: String, _ masks: MaskPlan) throws(LaunchFailure) {
+        guard masks.hides(path), !masks.binds.contains(where: { $0.target == path }) else { return }
+        throw LaunchFailure(
+            "\(path) can't be a volume: it leads around the sidecar, or to mesh's own files",
+            fix: "leave it out; a unix socket that the program must have can stand in sockets")
     }
 }
 
@@ -61,6 +60,8 @@ struct MountedVolume: Equatable {
     var isScratch = false
     /// Whether the source lies inside a directory that a workload can write to. Its path was checked, and has no links.
     var isNested: Bool = false
+    /// Whether later mounts of the host appear in it.
+    var followsHost: Bool = false
 
     /// Where its files are for the launcher.
     var place: String? {

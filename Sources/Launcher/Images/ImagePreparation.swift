@@ -234,7 +234,8 @@ struct ImagePreparation {
                 MountedVolume(
                     source: source, target: volume.target, isReadOnly: volume.isReadOnly,
                     isScratch: volume.scratch != nil,
-                    isNested: redirection(at: volume.target)?.subpath.isEmpty == false))
+                    isNested: redirection(at: volume.target)?.subpath.isEmpty == false,
+                    followsHost: volume.followsHost))
         }
         return mounted
     }

@@ -2,6 +2,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 import Workloads
 
 struct ImageRights {
@@ -17,6 +18,7 @@ struct ImageRights {
     ///
     /// - Parameter streams: those that the program gets. Pipes become its user's, as /dev/stdout is opened again by some.
     func take(streams: [Int32]) throws(LaunchFailure) {
+        SecurityModule.enterImageProfile()
         try checked(mesh_bound_capabilities(capabilities), "can't give up capabilities")
         guard !isAlone else { return }
         if user.userID != 0 { for stream in streams { give(stream) } }

@@ -58,16 +58,20 @@ struct LimitTargets {
         }
         let target = target(in: unified)
         guard let directory = given(target, unified) else { return target }
-        let known = FileBytes.text(directory + "/cgroup.controllers") ?? ""
-        if known.split(whereSeparator: \.isWhitespace).contains(Substring(controller.rawValue)) {
-            return target
+        if LimitTargets.has(controller, in: directory) { return target }
+        guard userID != 0, LimitTargets.has(controller, in: unified.top) else {
+            return .nowhere(
+                why: "the controller \(controller.rawValue) isn't available",
+                fix: HostKind.current.advice(forController: controller.rawValue))
         }
         return .nowhere(
-            why:
-                "the controller \(controller.rawValue) isn't given to \(userID == 0 ? "it" : "ordinary users")",
-            fix: userID == 0
-                ? "use a kernel that has it"
-                : "as root: systemctl edit user@.service, and write [Service] Delegate=memory pids cpu")
+            why: "the controller \(controller.rawValue) isn't given to ordinary users",
+            fix: "as root: systemctl edit user@.service, and write [Service] Delegate=memory pids cpu")
+    }
+
+    private static func has(_ controller: Controller, in group: String) -> Bool {
+        let known: String = FileBytes.text(group + "/cgroup.controllers") ?? ""
+        return known.split(whereSeparator: \.isWhitespace).contains(Substring(controller.rawValue))
     }
 
     private func target(in unified: (top: String, own: String)) -> LimitTarget {

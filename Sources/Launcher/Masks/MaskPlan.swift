@@ -1,9 +1,10 @@
 // The parts of the host's file tree that the workload must not see, as a value.
 //
 // Every masked place is a way around the network, or to the keys: sockets of mesh itself, of the session
-// and system buses, of name services, container engines and terminal multiplexers. An empty tmpfs lies
-// over a directory, /dev/null over a single socket. Since the mounts are made in user namespace A, before
-// B is entered, they are locked in B: root inside can't undo them.
+// and system buses, of name services, container engines and terminal multiplexers. The workload sees an empty
+// directory in place of a directory, and /dev/null in place of a single socket.
+
+import SystemIO
 
 package struct MaskPlan: Equatable, Sendable {
     /// A path of the host that is bind-mounted inside.
@@ -26,6 +27,13 @@ package struct MaskPlan: Equatable, Sendable {
     package var files: [String]
     package var binds: [Bind]
     var agents: [SessionAgent] = []
+    let candidates: [String]
+    /// The real paths that candidates have, or will have once they exist.
+    var places: Set<String> = []
+    /// The real paths of /run and /var/run, of which the workload gets a view of its own.
+    var runDirectories: [String] = []
+    /// Masked directories below another mask that programs expect to find.
+    var sessionDirectories: [String] = []
 
     /// - Parameters:
     ///   - candidates: places that may exist.
@@ -36,6 +44,7 @@ package struct MaskPlan: Equatable, Sendable {
         candidates: [String], configurationFile: String?, sockets: [String],
         look: (String) -> (path: String, kind: Kind)?
     ) throws(LaunchFailure) {
+        self.candidates = candidates
         var directories: Set<String> = []
         var files: Set<String> = []
         for candidate in candidates {
@@ -73,8 +82,25 @@ package struct MaskPlan: Equatable, Sendable {
         files.contains(path) || directories.contains { MaskPlan.holds($0, path) }
     }
 
+    /// Whether a directory of the host contains anything that is, or may later be, masked or read-only.
+    func concerns(_ directory: String) -> Bool {
+        !hides(directory)
+            && (places + binds.map(\.target)).contains { $0 != directory && MaskPlan.holds(directory, $0) }
+    }
+
+    /// The directories in which a change can uncover a masked path, or replace a file of the host that is bound.
+    var watchedDirectories: Set<String> {
+        let outside: [String] = places.filter { !runDirectories.contains(Directory.parent(of: $0)) }
+            .filter { place in !directories.contains { $0 != place && MaskPlan.holds($0, place) } }
+        var watched: Set<String> = []
+        for var path in outside + binds.filter({ $0.source == $0.target }).map(\.target) {
+            repeat { path = Directory.parent(of: path) } while watched.insert(path).inserted
+        }
+        return watched
+    }
+
     static func holds(_ directory: String, _ path: String) -> Bool {
-        path == directory || path.hasPrefix(directory + "/")
+        path == directory || path.hasPrefix(directory == "/" ? directory : directory + "/")
     }
 
     /// The paths to mask on any host.
@@ -84,15 +110,13 @@ package struct MaskPlan: Equatable, Sendable {
     ///   - sessionDirectory: $XDG_RUNTIME_DIR, where it is set.
     ///   - multiplexers: the directories that tmux keeps its sockets in.
     package static func candidates(
-        own: [String], sessionDirectory: String?, userID: UInt32, multiplexers: [String]
+        own: [String], sessionDirectory: String?, multiplexers: [String]
     ) -> [String] {
         let services = [
             "mesh", "dbus", "nscd", "systemd", "screen", "docker", "containerd", "podman", "crio",
             "docker.sock", "containerd.sock", "podman.sock", "crio.sock",
         ]
-        // Root could reach every user's session, another user only its own.
-        let sessions = userID == 0 ? "/run/user" : "/run/user/\(userID)"
-        return own + [sessions] + (sessionDirectory.map { [$0] } ?? []) + multiplexers
+        return own + ["/run/user", RunViewStore.path] + (sessionDirectory.map { [$0] } ?? []) + multiplexers
             + services.flatMap { ["/run/\($0)", "/var/run/\($0)"] }
             + ["/var/lib/mesh", "/etc/mesh", "/var/cache/mesh"]
     }

@@ -9,12 +9,18 @@ extension MaskPlan {
     static func survey(
         _ configuration: WorkloadConfiguration, configurationFile: String?, paths: MeshPaths, account: Account
     ) throws(LaunchFailure) -> MaskPlan {
+        let session: String? = Directories.environment("XDG_RUNTIME_DIR")
         var plan = try MaskPlan(
             candidates: candidates(
                 own: [paths.runtime, paths.state, paths.config, paths.cache],
-                sessionDirectory: Directories.environment("XDG_RUNTIME_DIR"), userID: account.userID,
-                multiplexers: multiplexers(account)),
+                sessionDirectory: session, multiplexers: multiplexers(account)),
             configurationFile: configurationFile, sockets: configuration.sockets + systemLog(), look: look)
+        plan.runDirectories = Set(["/run", "/var/run"].compactMap { look($0)?.path }).sorted()
+        plan.places = Set(plan.candidates.map(unfollowed) + plan.directories + plan.files).subtracting(["/"])
+        plan.sessionDirectories = Set(
+            [session, "/run/user/\(account.userID)"].compactMap { $0.flatMap(look)?.path }
+        )
+        .sorted()
         // This workload serves the host's images to other hosts, and can't change them.
         if IdentityPattern.meshOwn.matches(configuration.workload),
             configuration.workload.name.hasPrefix("images-"),
@@ -26,6 +32,21 @@ extension MaskPlan {
         return plan
     }
 
+    /// The same plan, with the masks that the host needs now.
+    func resurveyed() -> MaskPlan {
+        guard
+            let current = try? MaskPlan(
+                candidates: candidates, configurationFile: nil, sockets: [], look: MaskPlan.look)
+        else { return self }
+        var plan: MaskPlan = self
+        (plan.directories, plan.files) = (current.directories, current.files)
+        plan.places.formUnion(current.directories + current.files)
+        return plan
+    }
+
+    /// Makes the user's own directory of tmux, as tmux would. A mask that is in place from the start has no gap.
+    static func makeMultiplexerDirectory(_ account: Account) { mkdir(multiplexers(account)[0], 0o700) }
+
     /// Where systemd's /dev/log leads. A program that logs by syslog(3) isn't told that nobody hears it.
     private static func systemLog() -> [String] {
         ["/run/systemd/journal/dev-log"].filter(Directories.exists)
@@ -34,10 +55,20 @@ extension MaskPlan {
     /// The directories of tmux: one's own alone can be entered, but root can enter all.
     private static func multiplexers(_ account: Account) -> [String] {
         let parent = Directories.environment("TMUX_TMPDIR") ?? "/tmp"
-        let names =
-            account.userID == 0
-            ? FileBytes.names(in: parent).filter { $0.hasPrefix("tmux-") } : ["tmux-\(account.userID)"]
+        let others: [String] =
+            account.userID == 0 ? FileBytes.names(in: parent).filter { $0.hasPrefix("tmux-") } : []
+        let names: [String] = ["tmux-\(account.userID)"] + others
         return names.map { parent + "/" + $0 }
+    }
+
+    /// The real path, as far as the path exists.
+    static func resolved(_ path: String) -> String { look(path)?.path ?? unfollowed(path) }
+
+    /// The real path of the directory entry itself, which may be a link, or missing.
+    static func unfollowed(_ path: String) -> String {
+        guard path.hasPrefix("/"), let name = path.split(separator: "/").last else { return path }
+        let parent: String = resolved(Directory.parent(of: String(path[..<name.endIndex])))
+        return (parent == "/" ? "" : parent) + "/" + name
     }
 
     static func look(_ path: String) -> (path: String, kind: Kind)? {

@@ -1,66 +1,56 @@
-// The workload's view of the file tree, made by init in user namespace A.
+// The mount namespaces of a workload, made by init in user namespace A.
 //
 // Theory of operation
 //
-//   init is the first process of the pid namespace and has a mount namespace of A. In this order:
-//   1. nothing propagates to or from the host any more;
-//   2. what must stay reachable under a mask is held by detached copies of its mounts;
-//   3. a fresh /proc shows this pid namespace, with the files through which root could change the host
-//      read-only; a fresh /sys shows W's devices, where the kernel allows that;
-//   4. masks; 5. the held pieces are attached at their places, which are made again under masks.
-//   The workload's mount namespace belongs to B, a lesser user namespace: there, all of this is locked.
+//   host ─ later mounts ─► outer namespace ─ copy ─► the workload's tree in A ─ copy ─► the workload's own, in B
+//
+//   The outer namespace is init's. It follows the host's mounts, and has a fresh /proc and /sys, but no masks: init takes from
+//   there what the workload is to see. The workload's tree has the masks (`MaskedTree`). Its mounts are shared, so whatever init
+//   attaches later reaches the copies in B. B is a lesser user namespace: there, all earlier mounts are locked.
+//   Nothing propagates back to the host.
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
-struct MountSetup {
-    let masks: MaskPlan
-    let launcher: pid_t
-
+enum MountSetup {
     private static let readOnlyParts = ["sys", "sysrq-trigger", "irq", "bus", "fs"]
     /// Where mounts of the host were replaced altogether.
     static let replaced = ["/proc", "/sys"]
 
-    /// Nothing propagates to or from the host any more.
-    static func isolate() throws(LaunchFailure) {
-        try mounted(mount(nil, "/", nil, MountFlag.recursive | MountFlag.private, nil), "/")
+    /// Nothing propagates to or from other namespaces any more.
+    static func isolate() throws(LaunchFailure) { try setPropagation(MountFlag.private) }
+
+    /// Mounts of the namespace that this one was copied from still arrive, and none go back.
+    static func follow() throws(LaunchFailure) { try setPropagation(MountFlag.slave) }
+
+    /// Later mounts here reach the copies that are made of this namespace from now on.
+    static func share() throws(LaunchFailure) { try setPropagation(MountFlag.shared) }
+
+    /// Continues in a copy of the current mount namespace.
+    static func enterCopy() throws(LaunchFailure) {
+        try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "can't make a mount namespace") {
+            $0 == ENOSPC ? "raise the sysctl user.max_mnt_namespaces" : ""
+        }
     }
 
-    /// - Returns: whether /sys shows W's devices.
-    @discardableResult
-    func apply() throws(LaunchFailure) -> Bool {
-        try MountSetup.isolate()
-        var held: [(bind: MaskPlan.Bind, tree: Int32)] = []
-        for bind in masks.binds {
-            held.append(
-                (
-                    bind,
-                    try checked(
-                        mesh_open_tree(bind.source, 0), "can't hold \(bind.source)",
-                        fix: { $0 == ENOSYS ? "use a kernel of 5.2 or later" : "" })
-                ))
-        }
-        try MountSetup.mountProcesses { ProcessIDs.begin(launcher: launcher) }
-        let hasOwnDevices = MountSetup.mountDevices()
-        for directory in masks.directories { try MountSetup.mask(directory) }
-        for file in masks.files {
-            try MountSetup.mounted(mount("/dev/null", file, nil, MountFlag.bind, nil), file)
-        }
-        for (bind, tree) in held {
-            try MountSetup.attach(tree, bind)
-            close(tree)
-        }
-        return hasOwnDevices
+    static func enter(_ namespace: Int32) throws(LaunchFailure) {
+        try checked(mesh_enter_namespace(namespace, 0), "can't enter a mount namespace")
+    }
+
+    private static func setPropagation(_ kind: UInt) throws(LaunchFailure) {
+        try mounted(mount(nil, "/", nil, MountFlag.recursive | kind, nil), "/")
     }
 
     // MARK: /proc and /sys
 
+    /// The files through which root could change the host become read-only.
+    ///
     /// - Parameter whileWritable: runs before /proc/sys becomes read-only.
     static func mountProcesses(whileWritable: () -> Void = {}) throws(LaunchFailure) {
         let flags = MountFlag.noSetUserID | MountFlag.noDevices | MountFlag.noExecution
         try checked(mount("proc", "/proc", "proc", flags, nil), "can't mount a fresh /proc") { _ in
-            "in a container, let its own /proc be whole (docker: --security-opt systempaths=unconfined, "
-                + "podman: --security-opt unmask=ALL)"
+            HostKind.current.adviceForProcesses
         }
         whileWritable()
         for part in MountSetup.readOnlyParts where Directories.exists("/proc/" + part) {
@@ -72,7 +62,9 @@ struct MountSetup {
 
     /// Shows W's devices instead of the host's. A kernel may refuse, and then the host's stay, which tell
     /// their names but give no way to them.
-    private static func mountDevices() -> Bool {
+    ///
+    /// - Returns: whether /sys shows W's devices.
+    static func mountDevices() -> Bool {
         let groups = mesh_open_tree("/sys/fs/cgroup", 1)
         defer { if groups >= 0 { close(groups) } }
         let flags =
@@ -83,26 +75,19 @@ struct MountSetup {
         return true
     }
 
-    // MARK: Masks
-
-    private static func mask(_ directory: String) throws(LaunchFailure) {
-        var status = stat()
-        let mode = stat(directory, &status) == 0 ? status.st_mode & 0o7777 : 0o700
-        let options = "mode=\(String(mode, radix: 8)),size=16m"
-        let flags = MountFlag.noSetUserID | MountFlag.noDevices
-        try mounted(mount("mesh", directory, "tmpfs", flags, options), directory)
-    }
-
-    private static func attach(_ tree: Int32, _ bind: MaskPlan.Bind) throws(LaunchFailure) {
-        let target = try place(for: bind.target, isDirectory: isDirectory(tree))
-        try checked(mesh_move_mount(tree, target), "can't lay \(bind.source) over \(target)")
-        if bind.isReadOnly { try makeReadOnly(target) }
-    }
+    // MARK: Single mounts
 
     /// Takes the descriptor of a detached copy of mounts.
     static func isDirectory(_ tree: Int32) -> Bool {
         var status = stat()
         return fstat(tree, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
+    }
+
+    /// A detached tmpfs.
+    static func newMemory(mode: mode_t, for path: String) throws(LaunchFailure) -> Int32 {
+        try checked(mesh_new_memory(String(mode & 0o7777, radix: 8)), "can't make a mask for \(path)") {
+            $0 == ENOSYS ? "use Linux 5.9 or later" : ""
+        }
     }
 
     /// - Parameter bytes: the most that it may hold, or 0.
@@ -114,14 +99,27 @@ struct MountSetup {
         try checked(mount("mesh", path, "tmpfs", flags, options), "can't mount \(path)")
     }
 
-    /// Follows a symbolic link to its end, and makes again what a mask hides of it.
-    static func place(for path: String, isDirectory: Bool = false) throws(LaunchFailure) -> String {
+    /// Attaches a detached tree on the file or directory that a descriptor refers to.
+    static func attach(_ tree: Int32, on place: Int32, called path: String, isReadOnly: Bool)
+        throws(LaunchFailure)
+    {
+        // Linux before 5.12 can only change a mount that is attached.
+        let needsRemount: Bool = isReadOnly && mesh_make_read_only(tree, 1) < 0
+        try mounted(mesh_attach_tree(tree, place), path)
+        if needsRemount { try makeReadOnly("/proc/self/fd/\(tree)") }
+    }
+
+    /// Detaches the mount whose root a descriptor refers to, if the descriptor is one.
+    static func detach(_ root: Int32) { umount2("/proc/self/fd/\(root)", Int32(MNT_DETACH)) }
+
+    /// Follows a symbolic link to its end, and makes a missing file there.
+    static func place(for path: String) throws(LaunchFailure) -> String {
         var path = path
         for _ in 0..<16 {
-            var target = [CChar](repeating: 0, count: Int(PATH_MAX))
+            var target = [UInt8](repeating: 0, count: Int(PATH_MAX))
             let count = readlink(path, &target, target.count - 1)
             guard count > 0 else { break }
-            let link = String(decoding: target[..<count].map { UInt8(bitPattern: $0) }, as: UTF8.self)
+            let link = String(decoding: target[..<count], as: UTF8.self)
             path = link.hasPrefix("/") ? link : path[..<path.lastIndex(of: "/")!] + "/" + link
         }
         guard !Directories.exists(path) else { return path }
@@ -130,12 +128,29 @@ struct MountSetup {
             parent += "/" + part
             mkdir(parent, 0o755)
         }
-        if isDirectory, mkdir(path, 0o755) == 0 { return path }
         let file = try checked(open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o644), "can't make \(path)") { _ in
             "make it on the host: touch \(path)"
         }
         close(file)
         return path
+    }
+
+    /// Makes a mount point and its parents below a directory that the workload can change, so it follows no link.
+    static func makePlace(_ path: Substring, below top: Int32, isDirectory: Bool, mode: mode_t = 0o755) {
+        let parts: [String] = path.split(separator: "/").map(String.init)
+        var directory: Int32 = dup(top)
+        for (index, part) in parts.enumerated() where directory >= 0 {
+            let isLast: Bool = index == parts.count - 1
+            if isLast, !isDirectory {
+                mknodat(directory, part, S_IFREG | 0o644, 0)
+            } else {
+                mkdirat(directory, part, isLast ? mode : 0o755)
+            }
+            let next: Int32 = isLast ? -1 : mesh_open_beneath(directory, part)
+            close(directory)
+            directory = next
+        }
+        if directory >= 0 { close(directory) }
     }
 
     /// Keeps the flags that the mount has, since a user namespace may not take any away.
@@ -161,6 +176,8 @@ enum MountFlag {
     static let bind: UInt = 4096
     static let recursive: UInt = 16384
     static let `private`: UInt = 1 << 18
+    static let slave: UInt = 1 << 19
+    static let shared: UInt = 1 << 20
 
     /// The flags that a remount must repeat, from the flags of statvfs(3): the first four are the same bits.
     static func kept(of status: UInt) -> UInt {

@@ -50,7 +50,8 @@ extension MaskPlan {
 
 /// Init's stand-ins for the agents that the workload doesn't have.
 struct AgentNotices {
-    private var waiting: [Int32: SessionAgent] = [:]
+    /// By listener, each with a descriptor of its socket's directory.
+    private var waiting: [Int32: (agent: SessionAgent, directory: Int32)] = [:]
 
     var listeners: [Int32] { Array(waiting.keys) }
 
@@ -68,18 +69,20 @@ struct AgentNotices {
             }
             guard !agent.isAdmitted else { continue }
             if let listener = Socket.listening(at: agent.socket, backlog: 1, isBlocking: true) {
-                waiting[listener] = agent
+                waiting[listener] = (agent, open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC))
             }
         }
     }
 
     /// A program has connected. From now on it finds no agent, and may start its own.
     mutating func tell(_ listener: Int32) {
-        guard let agent = waiting.removeValue(forKey: listener) else { return }
+        guard let (agent, directory) = waiting.removeValue(forKey: listener) else { return }
         StandardStreams.printError(
             "the session's \(agent.name) is hidden from a workload that has a name or publishes a port; "
                 + "to let it use your keys, add --socket \(agent.socket)")
-        unlink(agent.socket)
+        // Init is in another mount namespace by now, where that path is the real agent's socket.
+        unlinkat(directory, String(agent.socket.dropFirst(Directory.parent(of: agent.socket).count + 1)), 0)
+        close(directory)
         close(listener)
     }
 }

@@ -29,7 +29,7 @@ extension IdentityPlan {
             let code = errno
             throw LaunchFailure(
                 "can't write \"\(value.split(separator: "\n").joined(separator: ", "))\" to \(path): "
-                    + errorText(code),
+                    + denialText(code),
                 fix: code == EPERM || code == EACCES
                     ? "where AppArmor restricts user namespaces, as on Ubuntu 24.04, as root: "
                         + "sysctl -w kernel.apparmor_restrict_unprivileged_userns=0; `mesh check` says more"

@@ -94,7 +94,9 @@ struct ProgramNamespace {
     private static func enter(_ tree: Tree, user: Int32?, tell channel: Int32) {
         do throws(LaunchFailure) {
             try checked(mesh_enter_namespace(tree.mounts, 0), "can't enter the image's files")
-            try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "can't make a mount namespace")
+            try MountSetup.enterCopy()
+            // This /proc must not reach the image's tree, whose mounts may be shared.
+            try MountSetup.follow()
             try mountProcesses(keeping: tree.processFiles)
             if let user {
                 try checked(mesh_enter_namespace(user, 0), "can't enter the workload")

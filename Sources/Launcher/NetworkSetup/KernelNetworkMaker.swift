@@ -50,10 +50,10 @@ final class KernelNetworkMaker: NetworkMaker {
     }
 
     func makeVeth() throws(LaunchFailure) {
-        try workloadNetlink!.addVeth(
+        let peerIndex: Int32 = try workloadNetlink!.addVeth(
             NetworkPlan.workloadDevice, peer: NetworkPlan.meshDevice, mtu: NetworkPlan.vethMTU,
             peerNamespace: mesh)
-        meshNetlink!.know(NetworkPlan.meshDevice, index: NetworkPlan.meshDeviceIndex)
+        meshNetlink!.know(NetworkPlan.meshDevice, index: peerIndex)
         workloadNetlink!.allowPackets(ofBytes: NetworkPlan.vethPacketBytes, on: NetworkPlan.workloadDevice)
         meshNetlink!.allowPackets(ofBytes: NetworkPlan.vethPacketBytes, on: NetworkPlan.meshDevice)
     }

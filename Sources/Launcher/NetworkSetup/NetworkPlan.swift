@@ -77,9 +77,6 @@ package struct NetworkPlan: Equatable, Sendable {
     package static let workloadDevice = WorkloadDevice.name
     package static let meshDevice = "m0"
     package static func tapDevice(besideVeth: Bool) -> String { besideVeth ? "tap0" : workloadDevice }
-    /// Devices that are made with these indexes needn't be asked for theirs; lo's is always 1.
-    package static let workloadDeviceIndex = WorkloadDevice.index
-    package static let meshDeviceIndex: Int32 = 11
     package static let meshGateway = IPAddress(v4: 0xA9FE_4D01)
     /// fe80::1
     package static let meshGatewayV6 = IPAddress(high: 0xFE80 << 48, low: 1)
@@ -200,12 +197,19 @@ package struct NetworkPlan: Equatable, Sendable {
     ///
     /// - Parameter pingGroups: group ids of user namespace A.
     package static func settings(_ space: Space, pingGroups: ClosedRange<UInt32>) -> [Setting] {
-        // A new namespace may inherit the host's forwarding.
-        let common = [
-            Setting(path: "net/ipv4/ip_forward", value: "0"),
-            // A connection here ends at the sidecar, so nothing is lost or queued on its way, and BBR's pacing would only cost time.
-            Setting(path: "net/ipv4/tcp_congestion_control", value: "reno", isOptional: true),
-        ]
+        // A new namespace inherits the host's forwarding, and its settings for devices. The ends of the veth pair share no
+        // subnet, so hardening such as arp_ignore=2 would cut them off.
+        let inherited: [Setting] = ["all", "default"].flatMap { devices in
+            ["arp_ignore", "arp_filter", "rp_filter", "proxy_arp", "accept_local", "route_localnet"].map {
+                Setting(path: "net/ipv4/conf/\(devices)/\($0)", value: "0", isOptional: true)
+            }
+        }
+        let common =
+            inherited + [
+                Setting(path: "net/ipv4/ip_forward", value: "0"),
+                // A connection here ends at the sidecar, so nothing is lost or queued on its way, and BBR's pacing would only cost time.
+                Setting(path: "net/ipv4/tcp_congestion_control", value: "reno", isOptional: true),
+            ]
         switch space {
         // Deliveries come from the callers' ports, which those use again within a second.
         case .mesh: return common + [Setting(path: "net/ipv4/tcp_tw_reuse", value: "1", isOptional: true)]

@@ -1,5 +1,6 @@
 // Making the networks: in which order, and what happens where the kernel refuses a part.
 
+import SystemIO
 import Workloads
 
 /// The kernel operations that the set-up needs. The process moves: a namespace that `enterNew` makes is the one that settings,
@@ -33,7 +34,8 @@ enum NetworkSetup {
             } catch {
                 guard wanted == .auto else {
                     throw LaunchFailure(
-                        error.description, fix: "load the kernel's module veth, or use --datapath slirp")
+                        error.description,
+                        fix: "use --datapath slirp, or \(HostKind.current.advice(forModule: "veth"))")
                 }
                 maker.abandon(.mesh)
             }
@@ -73,7 +75,9 @@ enum NetworkSetup {
             guard isNeeded else { return false }
             throw LaunchFailure(
                 error.description,
-                fix: "datapath slirp needs /dev/net/tun: modprobe tun; chmod 666 /dev/net/tun")
+                fix: "datapath slirp needs /dev/net/tun: "
+                    + (HostKind.current == .lxc
+                        ? HostKind.lxc.adviceForTUN : "modprobe tun; chmod 666 /dev/net/tun"))
         }
     }
 

@@ -33,6 +33,8 @@ package struct OwnAddress: Equatable, Sendable {
 
     /// How long the node may take to make a local domain, the first time that this user starts anything.
     private static let firstUseMillisecondsMaximum = 5_000
+    /// The same while the node runs, and may be waiting for a slow disk or a busy processor.
+    private static let runningNodeMillisecondsMaximum = 60_000
 
     /// Reads the domain's bundle; where there is none yet, waits for the node that was started to make it.
     ///
@@ -42,7 +44,9 @@ package struct OwnAddress: Equatable, Sendable {
         _ workload: WorkloadName, in paths: MeshPaths, waits: Bool
     ) throws(LaunchFailure) -> OwnAddress {
         let file = paths.trustBundleFile
-        for attempt in 1...firstUseMillisecondsMaximum / 2 {
+        var attempt: Int = 0
+        repeat {
+            attempt += 1
             if let bytes = FileBytes.read(file) {
                 do throws(CertificateError) {
                     let bundle = try TrustBundle(canonical: bytes)
@@ -60,10 +64,16 @@ package struct OwnAddress: Equatable, Sendable {
             guard waits else { return .unknown }
             usleep(2_000)
             try NodeStart.again(attempt, paths)
-        }
+        } while mayWait(after: 2 * attempt, paths)
         throw LaunchFailure(
-            "the node made no trust domain within \(firstUseMillisecondsMaximum / 1_000) s",
-            fix: "read \(paths.state)/node.log")
+            "the node made no trust domain within \(attempt / 500) s",
+            fix: HostLoad.explaining("read \(paths.state)/node.log"))
+    }
+
+    private static func mayWait(after milliseconds: Int, _ paths: MeshPaths) -> Bool {
+        guard milliseconds % firstUseMillisecondsMaximum == 0 else { return true }
+        return milliseconds < runningNodeMillisecondsMaximum
+            && (NodeStart.answering(paths.topicsSocket) != nil || HostLoad.remark != nil)
     }
 }
 

@@ -4,6 +4,7 @@
 import CNetlink
 import Glibc
 import Identity
+import Workloads
 
 final class RouteNetlink {
     private let socket: OpaquePointer
@@ -24,9 +25,10 @@ final class RouteNetlink {
     /// a device whose other end has the same one, and until then says that it isn't running.
     ///
     /// - Parameter peerNamespace: a descriptor of the namespace that gets the other end.
+    /// - Returns: the index of the other end.
     func addVeth(
         _ name: String, peer: String, mtu: UInt32, peerNamespace: Int32
-    ) throws(LaunchFailure) {
+    ) throws(LaunchFailure) -> Int32 {
         guard let link = rtnl_link_veth_alloc() else { throw RouteNetlink.outOfMemory }
         // Freeing the link frees its peer; the getter took a reference of its own.
         defer { rtnl_link_veth_release(link) }
@@ -34,15 +36,20 @@ final class RouteNetlink {
         defer { rtnl_link_put(other) }
         rtnl_link_set_name(link, name)
         rtnl_link_set_mtu(link, mtu)
-        rtnl_link_set_ifindex(link, NetworkPlan.workloadDeviceIndex)
-        rtnl_link_set_ifindex(other, NetworkPlan.meshDeviceIndex)
         rtnl_link_set_name(other, peer)
         rtnl_link_set_mtu(other, mtu)
         rtnl_link_set_ns_fd(other, peerNamespace)
-        try RouteNetlink.check(
-            rtnl_link_add(socket, link, NLM_F_CREATE | NLM_F_EXCL),
-            "can't make the veth pair \(name), \(peer)")
-        know(name, index: NetworkPlan.workloadDeviceIndex)
+        var (result, index): (Int32, Int32) = (-NLE_EXIST, 0)
+        // Each tunnel module of the host adds a device to a new namespace, so the usual index may be taken.
+        for candidate in WorkloadDevice.indexes where result == -NLE_EXIST || result == -NLE_BUSY {
+            index = candidate
+            rtnl_link_set_ifindex(link, index)
+            rtnl_link_set_ifindex(other, index + 1)
+            result = rtnl_link_add(socket, link, NLM_F_CREATE | NLM_F_EXCL)
+        }
+        try RouteNetlink.check(result, "can't make the veth pair \(name), \(peer)")
+        know(name, index: index)
+        return index + 1
     }
 
     /// Records a device's index, which spares asking the kernel.

@@ -122,7 +122,7 @@ struct OrderedProcess {
             path.terminated, CStrings(words).pointers, CStrings(environment.variables).pointers)
         let code = errno
         throw LaunchFailure(
-            "can't execute \(path): \(errorText(code))",
+            "can't execute \(path): \(denialText(code))",
             fix: code == ENOENT ? "its interpreter isn't there" : code == E2BIG ? "shorten the command" : "",
             exitCode: code == ENOENT ? ExitCode.notFound : ExitCode.notExecutable)
     }

@@ -177,7 +177,7 @@ struct OrderedPrograms {
         let number = client.isFollower && number == SIGTERM ? client.stopSignal : number
         if let name = client.run, firstProcesses[name]?.takeDefaultAction(of: number) == true { return }
         // A process that has only just been forked leads no group yet.
-        if !toGroup || kill(-client.process, number) < 0 { kill(client.process, number) }
+        if !toGroup || kill(-client.process, number) < 0 { ProgramSignal.send(number, to: client.process) }
     }
 
     private mutating func leave(_ index: Int) {

@@ -42,6 +42,9 @@ struct GatewayPorts {
         sidecar.send(.port(line, failure: 0), [socket])
     }
 
+    /// Writes the results again, into a new instance directory.
+    mutating func rewriteFile() { note(tried) }
+
     /// Closes the sockets of all other lines.
     ///
     /// - Returns: whether a line has changed or gone.

@@ -11,8 +11,10 @@ struct InitLoop {
     let channel: Int32
     private var leftBehind: OrphanedProcesses
     private var agents: AgentNotices
+    private let follower: HostFollower?
     /// The signal that the program gets in place of SIGTERM.
     private let stopSignal: Int32
+    private let isOfImage: Bool
     private var ordered: OrderedPrograms
     private var direct = DirectSignals()
     /// The workload has been asked to end.
@@ -29,10 +31,12 @@ struct InitLoop {
 
     init(
         _ plan: LaunchPlan, workload: pid_t, channel: Int32, context: ExecutionContext,
-        contexts: [String: ExecutionContext], agents: AgentNotices
+        contexts: [String: ExecutionContext], agents: AgentNotices, follower: HostFollower?
     ) {
         self.agents = agents
+        self.follower = follower
         stopSignal = plan.stopSignal
+        isOfImage = plan.image != nil
         self.workload = workload
         self.channel = channel
         leftBehind = OrphanedProcesses(program: plan.command[0].description)
@@ -46,14 +50,20 @@ struct InitLoop {
     mutating func run() -> Never {
         guard let signals = try? InheritedSignals.descriptor() else { _exit(ExitCode.ownFailure) }
         while true {
+            follower?.act()
             let listeners = agents.listeners
-            var polled = ([signals, channel] + listeners + ordered.connections).map(Poll.Source.input)
-            IdlePoll.wait(for: &polled, milliseconds: advisesAt == nil ? -1 : 200)
+            let tables: [Int32] = follower?.mountTables ?? []
+            var polled =
+                ([signals, channel] + listeners + ordered.connections).map(Poll.Source.input)
+                + tables.map { Poll.Source($0, events: POLLPRI) }
+            IdlePoll.wait(for: &polled, milliseconds: timeout())
             // Signals first: an order may be the echo of one of them.
             takeSignals(signals)
             if polled[1].isReady { takeOrder(signals) }
             for entry in polled[2...] where entry.isReady {
-                if listeners.contains(entry.descriptor) {
+                if tables.contains(entry.descriptor) {
+                    follower?.requestUpdate()
+                } else if listeners.contains(entry.descriptor) {
                     agents.tell(entry.descriptor)
                 } else {
                     ordered.take(from: entry.descriptor)
@@ -61,6 +71,11 @@ struct InitLoop {
             }
             advise()
         }
+    }
+
+    private func timeout() -> Int32 {
+        guard let due = MonotonicTime?.earlier(advisesAt, follower?.dueAt) else { return -1 }
+        return Int32(clamping: (due - MonotonicTime.current()).milliseconds + 1)
     }
 
     /// node, for one, catches SIGTERM and raises it again, which the kernel then drops.
@@ -77,7 +92,7 @@ struct InitLoop {
         while mesh_read_signal(descriptor, &signal) == 0 {
             if signal.number == SIGCHLD, signal.code > 0 {
                 reap()
-            } else {
+            } else if follower?.take(signal) != true {
                 noteEnd(signal.number)
                 // The launcher doesn't pass on a terminal's signals.
                 if signal.code <= 0 {
@@ -111,11 +126,14 @@ struct InitLoop {
                 if let value {
                     mesh_queue_signal(workload, meant, Int(value))
                 } else {
-                    kill(workload, meant)
+                    ProgramSignal.send(meant, to: workload)
                 }
             case .hangUp(let signal):
                 noteEnd(signal)
-                if processOne?.takeDefaultAction(of: signal) != true, !isInOurGroup { kill(workload, signal) }
+                if processOne?.takeDefaultAction(of: signal) != true, !isInOurGroup {
+                    ProgramSignal.send(signal, to: workload)
+                }
+            case .followHost: follower?.requestUpdate()
             case .serve: for connection in packet.descriptors { ordered.admit(connection) }
             case nil: return
             }
@@ -132,6 +150,8 @@ struct InitLoop {
     private mutating func reap() {
         var status: Int32 = 0
         leftBehind.look(at: workload)
+        // The label can be read only until the process is reaped.
+        let label: SecurityModule.Label? = SecurityModule.label(of: workload)
         while true {
             let child = waitpid(-1, &status, WNOHANG | WUNTRACED | WCONTINUED)
             guard child > 0 else { return }
@@ -145,10 +165,20 @@ struct InitLoop {
             case .continued: report(.continued)
             case .exited, .killed:
                 if status == 0, !isEnding { warnOfDaemons() }
+                if status != 0, !isEnding, let label, label.canDeny { mention(label) }
+                follower?.finish()
                 report(.ended(waitStatus: processOne?.status(status) ?? status))
                 _exit(0)
             }
         }
+    }
+
+    /// A program reports a denial as "Permission denied", which suggests a wrong owner or mode.
+    private func mention(_ label: SecurityModule.Label) {
+        StandardStreams.printError(
+            "\(leftBehind.program) ran under the host's AppArmor profile \(label.profile); if that denied it "
+                + "something, the kernel's log says what (journalctl -k)"
+                + (isOfImage ? "; mesh check tells how to keep such profiles out of images" : ""))
     }
 
     /// The kernel has killed all that process 1 left behind, so there only the time tells.

@@ -6,11 +6,14 @@
 //   orders of the launcher, which it carries out on the workload; for its own death, which takes every
 //   process of the namespace with it. It dies by SIGKILL when the launcher does.
 //
+//   It also follows the host's changes (`HostFollower`), from a mount namespace without masks.
+//
 //   It stays in A, where B's root has no power, and is non-dumpable before the workload's first
 //   instruction. Stop signals don't stop it: the kernel spares pid 1.
 
 import CLinuxShims
 import Glibc
+import SystemIO
 import Workloads
 
 struct InitialProcess {
@@ -30,20 +33,12 @@ struct InitialProcess {
         let contexts: [String: ExecutionContext]
         let context: ExecutionContext
         var agents = AgentNotices()
+        let follower: HostFollower?
         do throws(LaunchFailure) {
-            if !plan.sharedMemory.isEmpty { try MountSetup.isolate() }
-            for memory in plan.sharedMemory {
-                try MountSetup.mountMemory(at: memory.path, bytes: memory.bytes)
-            }
-            var makers: [ImagePartMaker] = []
-            for part in plan.parts { makers.append(try ImagePartMaker(part, plan)) }
-            if let image = plan.image {
-                try ImageMounts(image: image, plan: plan).apply()
-            } else {
-                try MountSetup(masks: plan.masks, launcher: plan.launcher).apply()
-                agents = AgentNotices(plan.masks.agents)
-            }
-            (workload, context, contexts) = try startWorkload(makers)
+            let mounts = try WorkloadMounts(plan)
+            if plan.image == nil { agents = AgentNotices(plan.masks.agents) }
+            (workload, context, contexts) = try startWorkload(parts: mounts.parts)
+            follower = try mounts.follow()
         } catch {
             Packet.send(InitReport.failed(error.description).encoded(), to: channel)
             _exit(ExitCode.ownFailure)
@@ -51,13 +46,16 @@ struct InitialProcess {
         // Init's messages about the program go to the log, too.
         if let stream = plan.output.last { dup2(stream, 2) }
         for descriptor in [start] + plan.handed + plan.output { close(descriptor) }
+        SecurityModule.leaveGrantingProfile()
         var loop = InitLoop(
-            plan, workload: workload, channel: channel, context: context, contexts: contexts, agents: agents)
+            plan, workload: workload, channel: channel, context: context, contexts: contexts, agents: agents,
+            follower: follower)
         loop.run()
     }
 
+    /// - Parameter parts: the mount namespaces of the plan's parts.
     private func startWorkload(
-        _ makers: [ImagePartMaker]
+        parts: [Int32]
     ) throws(LaunchFailure) -> (pid_t, ExecutionContext, [String: ExecutionContext]) {
         var mapped: [Int32] = [-1, -1]
         try checked(pipe(&mapped), "pipe")
@@ -74,11 +72,11 @@ struct InitialProcess {
             contexts[program.name] = context
             if program.hasImage { contexts[program.name]?.tree = try tree() }
         }
-        for maker in makers {
-            let (mounts, unlocked) = try maker.finish(in: context.user)
-            var own = ExecutionContext(maker.part, mounts: mounts, beside: context)
-            if plan.isProcessOne { own.tree = ProgramNamespace.Tree(maker.part.image, mounts: unlocked) }
-            contexts[maker.part.name] = own
+        for (part, unlocked) in zip(plan.parts, parts) {
+            var own = ExecutionContext(
+                part, mounts: try part.lockedCopy(of: unlocked, in: context.user), beside: context)
+            if plan.isProcessOne { own.tree = ProgramNamespace.Tree(part.image, mounts: unlocked) }
+            contexts[part.name] = own
         }
         InitName.take()
         // From here on nobody else may read this process, and its files in /proc are root's.

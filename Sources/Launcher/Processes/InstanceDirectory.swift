@@ -16,7 +16,7 @@ struct InstanceDirectory {
     /// Locked for as long as the launcher lives: an unlocked directory is a dead one's.
     private let lock: Int32
     /// Where the sidecar writes what isn't for the workload's terminal.
-    let log: Int32
+    private(set) var log: Int32
     let orders: OrderSocket
 
     init(_ instance: InstanceID, in paths: MeshPaths) throws(LaunchFailure) {
@@ -52,18 +52,7 @@ struct InstanceDirectory {
         if let own = InstanceStatement.ordered {
             try checked(FileBytes.overwrite(path + "/" + InstanceStatement.fileName, with: own.encoded))
         }
-        try checked(
-            FileBytes.overwrite(
-                path + "/resolv.conf", with: InstanceDirectory.resolver(plan.ownAddress.ranges.own),
-                mode: 0o644)
-        )
-        let hosts = NameFiles.hosts(
-            plan.configuration.workload, own: plan.ownAddress.v4,
-            host: plan.image?.hostName ?? InstanceDirectory.hostName(),
-            file: plan.image == nil ? FileBytes.read("/etc/hosts") ?? [] : [],
-            hasState: plan.configuration.hasState, known: plan.configuration.names,
-            callsOwnInstances: plan.configuration.callsOwnInstances)
-        try checked(FileBytes.overwrite(path + "/hosts", with: Array(hosts.utf8), mode: 0o644))
+        try NameFileWriter(plan).write()
         for memory in plan.sharedMemory {
             try checked(mkdir(memory.path, 0o700), "can't make the directory \(memory.path)")
         }
@@ -75,6 +64,28 @@ struct InstanceDirectory {
             try checked(
                 mkdir("\(path)/\(InstanceDirectory.rootName)", 0o700), "can't make a directory in \(path)")
         }
+    }
+
+    /// Whether the files that other processes need are still there.
+    var isComplete: Bool {
+        FileBytes.isSameFile(lock, as: path + "/" + InstanceDirectory.launchName)
+            && [MeshPaths.ordersSocketName, MeshPaths.configurationName].allSatisfy {
+                Directories.exists("\(path)/\($0)")
+            }
+    }
+
+    /// Replaces what is left of this directory. The sidecar then writes its own files, with the current config.
+    func renewed(_ plan: LaunchPlan) throws(LaunchFailure) -> InstanceDirectory {
+        remove()
+        let renewed = try InstanceDirectory(plan.instance, in: plan.paths)
+        try renewed.fill(plan)
+        // Later sidecars get the log by the same descriptor.
+        dup2(renewed.log, log)
+        _ = fcntl(log, F_SETFD, FD_CLOEXEC)
+        for descriptor in [lock, orders.listener, renewed.log] { close(descriptor) }
+        var result: InstanceDirectory = renewed
+        result.log = log
+        return result
     }
 
     /// A lock that is held while a directory is made, and while dead ones are looked for.
@@ -94,16 +105,6 @@ struct InstanceDirectory {
             .unsigned(UInt64(WallTime.current().milliseconds)),
             .unsigned(LaunchProtocolLevel.own),
         ]).encoded()
-    }
-
-    private static func resolver(_ range: MeshRange) -> [UInt8] {
-        Array(NameFiles.resolver(host: FileBytes.read("/etc/resolv.conf") ?? [], range: range).utf8)
-    }
-
-    private static func hostName() -> String {
-        var name = [CChar](repeating: 0, count: 256)
-        guard gethostname(&name, name.count - 1) == 0 else { return "" }
-        return String(decoding: name.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
     /// The end of the sidecar's log, for an error that would otherwise vanish with the directory.

@@ -48,6 +48,7 @@ final class LaunchShutdown {
         supervisor.refusals.finish()
         supervisor.sidecar.leaveTAP()
         supervisor.directory.remove()
+        RunViewStore.remove(of: supervisor.plan.instance)
         releaseResources()
         switch outcome {
         case .failure(let failure):

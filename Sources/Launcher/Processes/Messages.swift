@@ -34,6 +34,8 @@ enum InitOrder: Equatable {
     case hangUp(signal: Int32)
     /// Comes with the connection of a client that may order programs.
     case serve
+    /// The launcher has made files again that the workload has mounted.
+    case followHost
 }
 
 extension BuilderReport {
@@ -107,6 +109,7 @@ extension InitOrder {
             ]).encoded()
         case .hangUp(let signal): CBOR.array([.unsigned(2), .bitPattern(signal)]).encoded()
         case .serve: CBOR.array([.unsigned(3)]).encoded()
+        case .followHost: CBOR.array([.unsigned(4)]).encoded()
         }
     }
 
@@ -119,6 +122,7 @@ extension InitOrder {
                 self = .forward(signal: try fields.bitPattern(0), value: value)
             case (2, 1): self = .hangUp(signal: try fields.bitPattern(0))
             case (3, 0): self = .serve
+            case (4, 0): self = .followHost
             default: return nil
             }
         } catch { return nil }

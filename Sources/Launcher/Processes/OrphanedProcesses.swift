@@ -93,19 +93,12 @@ struct OrphanedProcesses {
     private static func living(besides sessions: Set<pid_t>) -> [Process] {
         FileBytes.names(in: "/proc").compactMap { pid_t($0) }.sorted().filter { $0 != getpid() }.compactMap {
             process in
-            // "23 (name) S …", and the name may have anything in it.
-            guard let bytes = FileBytes.read("/proc/\(process)/stat"),
-                let start = bytes.firstIndex(of: UInt8(ascii: "(")),
-                let end = bytes.lastIndex(of: UInt8(ascii: ")")), end + 2 < bytes.count,
-                !"ZX".utf8.contains(bytes[end + 2])
+            guard let status = ProcessStatus(of: process), !"ZX".utf8.contains(status.state),
+                status.session.map(sessions.contains) != true
             else { return nil }
-            // After the state: parent, group, session. The launcher's session has no number here.
-            let fields = bytes[(end + 2)...].split(separator: UInt8(ascii: " "), maxSplits: 4)
-            let session = fields.count > 3 ? pid_t(String(decoding: fields[3], as: UTF8.self)) : nil
-            guard session.map(sessions.contains) != true else { return nil }
+            // The launcher's session has no number in this namespace.
             return Process(
-                name: String(decoding: bytes[(start + 1)..<end], as: UTF8.self), isDetached: session != 0,
-                isBusy: "RD".utf8.contains(bytes[end + 2]))
+                name: status.name, isDetached: status.session != 0, isBusy: "RD".utf8.contains(status.state))
         }
     }
 

@@ -282,6 +282,8 @@ struct SidecarSupervision {
         endPredecessors()
     }
 
+    func directoryWasRenewed() { if speech > 0 { send(.rewriteFiles) } }
+
     func stopDraining() { if speech >= LaunchProtocolLevel.draining { send(.stopDraining) } }
 
     private func begin() {

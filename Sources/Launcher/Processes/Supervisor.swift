@@ -17,22 +17,14 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// How a launch ended.
-enum Outcome {
-    /// The program's wait status, with the reason where it couldn't be executed.
-    case workload(waitStatus: Int32, failure: LaunchFailure?)
-    case failure(LaunchFailure)
-    /// A signal, before there was a program to give it to.
-    case signal(Int32)
-}
-
 final class Supervisor {
     /// How long a first sidecar may take until it is ready, in nanoseconds.
     static let startTimeout: UInt64 = 30_000_000_000
 
     let plan: LaunchPlan
     let signals: InheritedSignals
-    let directory: InstanceDirectory
+    private(set) var directory: InstanceDirectory
+    private var recovery = DirectoryRecovery()
     let signalDescriptor: Int32
     let launcher = getpid()
     var builder: pid_t
@@ -66,6 +58,7 @@ final class Supervisor {
     private var nodeRequests = 0
     /// Nil once the launch waits for its volumes without a limit.
     private var readyBy: UInt64?
+    private var lateStart = LateStart()
     /// When the work deferred past the program's start is due, in nanoseconds; nil once it is done.
     private var tidyAt: UInt64?
     /// For a workload that `mesh apply` keeps, once it runs.
@@ -142,7 +135,10 @@ final class Supervisor {
     private func timeout() -> Int32 {
         let dues =
             isRunning
-            ? [sidecar.next, group?.next, tidyAt, runner?.next, lease?.next, leaveBy, calls.next] : [readyBy]
+            ? [
+                sidecar.next, group?.next, tidyAt, runner?.next, lease?.next, leaveBy, calls.next,
+                recovery.next,
+            ] : [readyBy]
         guard let due = dues.compactMap({ $0 }).min() else { return -1 }
         let now = MonotonicTime.current().nanoseconds
         return due <= now ? 0 : Int32(min((due - now) / 1_000_000 + 1, 60_000))
@@ -159,6 +155,7 @@ final class Supervisor {
         try? sidecar.act(at: now, launcher: launcher)
         if let due = tidyAt, now >= due { tidy() }
         if let due = leaveBy, now >= due { left() }
+        if let due = recovery.next, now >= due { recover() }
         runner?.act(at: now)
         group?.act()
         if let status = group?.outcome, outcome == nil {
@@ -166,21 +163,27 @@ final class Supervisor {
         }
     }
 
-    /// Fails the launch, unless it may be filling a volume: that takes as long as the disk needs.
     private func handleLateStart() {
-        let after = "after \(Supervisor.startTimeout / 1_000_000_000) s"
-        guard sidecar.isReady else {
-            return fail("mesh-sidecar isn't ready \(after)", fix: directory.logTail())
+        let step: LateStart.Step = !sidecar.isReady ? .sidecar : hasNetwork ? .files : .network
+        switch lateStart.review(step, of: sidecar.isReady ? [builder, initial] : [sidecar.processID], plan) {
+        case .waitAgain: readyBy = MonotonicTime.current().nanoseconds &+ Supervisor.startTimeout
+        case .waitWithoutLimit: readyBy = nil
+        case .fail(let what, let seen): fail(what, fix: seen + (sidecar.isReady ? "" : directory.logTail()))
         }
-        guard plan.image?.hasManagedVolumes == true || plan.parts.contains(where: \.image.hasManagedVolumes)
-        else {
-            return fail(
-                "the program's files aren't mounted \(after)",
-                fix: "check this host's disks and network mounts")
+    }
+
+    /// Makes the instance's files again if they were removed.
+    private func recover() {
+        guard let renewed = recovery.check(directory, plan) else { return }
+        directory = renewed
+        if let former = notify, let new = plan.notify.flatMap({ try? NotifyRelay($0) }) {
+            former.relay()
+            close(former.socket)
+            notify = new
         }
-        readyBy = nil
-        StandardStreams.printError(
-            "still preparing the volumes \(after); a large new volume or a slow disk takes longer")
+        ports.rewriteFile()
+        sidecar.directoryWasRenewed()
+        order(.followHost)
     }
 
     // MARK: Messages
@@ -235,13 +238,7 @@ final class Supervisor {
             workload = sender
             beginIfPossible()
         case .failed(let why): fail(why, fix: "")
-        case .notExecuted(let code):
-            let command = plan.command[0]
-            failure = LaunchFailure(
-                "can't execute \(command): \(errorText(code))",
-                fix: code == ENOENT
-                    ? "its interpreter or the file itself isn't there for the workload"
-                    : code == ESTALE ? "it was changed while it was being started; start it again" : "")
+        case .notExecuted(let code): failure = LaunchFailure(executing: plan.command[0], code: code)
         case .stopped(let signal):
             JobControl.stop(with: signal, until: initChannel)
         case .ended(let status): waitStatus = status
@@ -306,6 +303,7 @@ final class Supervisor {
 
     /// Closes the launcher's copies of the host's ports, and the socket for further programs.
     func closeListeners() {
+        recovery.stop()
         close(directory.orders.listener)
         guard !plan.configuration.isGateway else { return }
         for socket in plan.published { close(socket) }
@@ -314,6 +312,8 @@ final class Supervisor {
 
     /// Starts the node as at the launch. If the node is root's, only root can start the next.
     private func startNode() {
+        // A node ends when its directory is removed, and the instance's may have gone with it.
+        if isRunning { recovery.schedule() }
         var status = stat()
         guard lstat(plan.paths.nodeDirectory, &status) != 0 || status.st_mode & S_IFMT == S_IFDIR else {
             return
@@ -358,7 +358,10 @@ final class Supervisor {
         guard tidyAt != nil else { return }
         tidyAt = nil
         InstanceDirectory.sweep(plan.paths)
-        if !isLast { mesh_release_start_memory() }
+        RunViewStore.sweep()
+        guard !isLast else { return }
+        recover()
+        mesh_release_start_memory()
     }
 
     // MARK: Signals and children
@@ -368,6 +371,7 @@ final class Supervisor {
         while mesh_read_signal(signalDescriptor, &signal) == 0 {
             // The log has reached this process's file size limit; the signal isn't the program's.
             if signal.number == SIGXFSZ, signal.process == launcher { continue }
+            if recovery.take(signal) { continue }
             switch SignalRoute(signal: signal.number, code: signal.code) {
             case .reap: reap()
             case _ where !isRunning || plan.configuration.isGateway: takeEarly(signal.number)
@@ -477,6 +481,8 @@ final class Supervisor {
 
     private func initialEnded(_ status: Int32) {
         initial = 0
+        // Init may have reported and exited since the last reading.
+        takeInitReports()
         guard isRunning else {
             return fail("the workload's first process ended with \(WaitStatus(raw: status).text)", fix: "")
         }

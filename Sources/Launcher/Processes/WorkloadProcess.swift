@@ -15,6 +15,7 @@ struct WorkloadProcess {
 
     func run() -> Never {
         guard WorkloadProcess.awaitByte(mapped) else { _exit(ExitCode.ownFailure) }
+        SecurityModule.leaveGrantingProfile()
         do throws(LaunchFailure) {
             if plan.identity.isKept {
                 try checked(mesh_drop_capabilities(), "can't give up capabilities")

@@ -31,6 +31,14 @@ package enum ExitCode {
 /// The text of an errno, as libc words it.
 func errorText(_ code: Int32) -> String { String(cString: strerror(code)) }
 
+/// The text of an errno. A permission error also names the security module that confines this process, if one does.
+func denialText(_ code: Int32) -> String {
+    guard code == EACCES || code == EPERM, let suspect = SecurityModule.suspect() else {
+        return errorText(code)
+    }
+    return "\(errorText(code)) (\(suspect))"
+}
+
 /// Passes a system call's result on, or says what failed.
 ///
 /// - Parameters:
@@ -42,7 +50,7 @@ func checked<T: SignedInteger>(
 ) throws(LaunchFailure) -> T {
     guard result < 0 else { return result }
     let code = errno
-    throw LaunchFailure("\(stage()): \(errorText(code))", fix: fix(code))
+    throw LaunchFailure("\(stage()): \(denialText(code))", fix: fix(code))
 }
 
 /// Writes a file, or says why that failed.

@@ -45,6 +45,8 @@ struct Packet {
                 socket, buffer.baseAddress, buffer.count, &descriptors, descriptors.count, &count, &sender)
             filled = max(size, 0)
         }
+        // A peer that exits with unread packets causes this error once. The packets that it has sent are still queued.
+        if size < 0, errno == ECONNRESET { return receive(from: socket) }
         if size < 0 { return errno == EAGAIN ? .nothing : .end }
         if size == 0 { return .end }
         return .packet(

@@ -23,7 +23,7 @@ package struct SystemText: Hashable, Sendable, CustomStringConvertible {
     var text: String? { String(validating: bytes, as: UTF8.self) }
 
     /// As C takes it.
-    var terminated: [CChar] { bytes.map { CChar(bitPattern: $0) } + [0] }
+    var terminated: [CChar] { bytes.map { CChar(truncatingIfNeeded: $0) } + [0] }
 
     /// The words of this process's command line, its own name first.
     static let arguments = list(mesh_arguments())

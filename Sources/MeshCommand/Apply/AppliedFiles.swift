@@ -4,7 +4,6 @@
 // at whose names promise one of these.
 
 import Applications
-import ArgumentParser
 import ConfigFiles
 import Deployments
 import Glibc
@@ -43,14 +42,14 @@ struct AppliedFiles {
     ///   - directories: where kept specs lie.
     ///   - runsCommands: whether the commands of secrets run.
     init(
-        _ paths: [String], trustDomain: String?, options: ComposeOptions? = nil,
+        _ paths: [String], trustDomain: String?, selection: ComposeSelection = ComposeSelection(),
         directories: MeshPaths = .current(), runsCommands: Bool = false, isForOtherHost: Bool = false
     ) throws {
         self.trustDomain = trustDomain
         searchPath = isForOtherHost ? nil : getenv("PATH").map { String(cString: $0) } ?? ""
         var composed = [String]()
         var grouped = [String]()
-        for path in try ComposeDirectory.named(paths, options?.value).map(UnitSearch.path) {
+        for path in try ComposeDirectory.named(paths, selection).map(UnitSearch.path) {
             if let (template, unit) = AppliedFiles.template(of: path) {
                 try add(template, as: unit)
                 continue
@@ -90,7 +89,7 @@ struct AppliedFiles {
         for file in composed { try AlertsFile.refuse(inCompose: file) }
         if !composed.isEmpty {
             let project = try AppliedCompose(
-                composed, (options ?? ComposeOptions.parse([])).value, trustDomain: trustDomain,
+                composed, selection, trustDomain: trustDomain,
                 directories: directories,
                 runsCommands: runsCommands)
             take(project.workloads)
@@ -98,7 +97,7 @@ struct AppliedFiles {
         }
         if !grouped.isEmpty {
             let found = try AppliedManifests(
-                grouped, namespace: options?.projectName ?? "default", trustDomain: trustDomain,
+                grouped, namespace: selection.projectName ?? "default", trustDomain: trustDomain,
                 directories: directories)
             take(found.workloads)
             manifests = found
@@ -235,7 +234,7 @@ struct AppliedFiles {
                 ])
         }
         var workload = AppliedWorkload(compiled.configuration, source: path, directory: directory)
-        workload.notes = compiled.notes
+        workload.notes = compiled.notes.map { FileNote($0.line, $0.error, file: $0.file) }
         egressLines[path] = compiled.egressLines
         workload.isUnchecked = compiled.keys.contains("health") && compiled.configuration.health == nil
         return workload
@@ -290,6 +289,14 @@ struct AppliedFiles {
     mutating func takeImages(in paths: MeshPaths, pulls: Bool, isFresh: Bool) throws(CommandError) {
         try AppliedImages.complete(&workloads, in: paths, pulls: pulls, isFresh: isFresh)
         SharedVolumes.complete(&workloads, in: paths)
+    }
+
+    /// Fetches the missing images of one workload, and gives its spec their digests.
+    mutating func takeImages(of name: WorkloadName, in paths: MeshPaths) throws(CommandError) {
+        guard let index = workloads.firstIndex(where: { $0.spec.workload == name }) else { return }
+        var chosen: [AppliedWorkload] = [workloads[index]]
+        try AppliedImages.complete(&chosen, in: paths, pulls: true)
+        workloads[index] = chosen[0]
     }
 
     /// Call it before anything is built or run from the files.

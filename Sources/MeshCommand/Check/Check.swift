@@ -4,6 +4,7 @@ import Deployments
 import Glibc
 import HostClient
 import HostSupport
+import Inspection
 import Sites
 import Volumes
 
@@ -29,6 +30,7 @@ struct Check: Command {
         if let limits = HostLimits.survey() { findings.append(limits.finding) }
         findings += DirectoryChecks.findings(paths)
         findings += ReachChecks.findings(paths)
+        findings += ClosedPorts.findings(of: nil, paths)
         findings += ClockChecks.findings(paths)
         findings += OperatingHosts.findings(paths)
         findings += SealChecks.findings(paths)
@@ -43,7 +45,14 @@ struct Check: Command {
         findings += StoredAlerts.findings(paths)
         findings += DomainChecks.findings(paths)
         var forecast: [ForecastReport.Row] = []
-        do { forecast = try ForecastReport(paths).rows } catch {
+        do {
+            var report = try ForecastReport(paths)
+            for (host, files) in OwnFiles.all(paths) {
+                findings.append(.note("own files", files.warning(on: host), fix: files.advice))
+                report.note(ownFiles: files.directory, of: files.workload, on: host, fix: files.advice)
+            }
+            forecast = report.rows
+        } catch {
             findings.append(.bad("forecast", CommandError(error).what, fix: CommandError(error).fix))
         }
         findings += forecast.map(\.finding)

@@ -3,10 +3,28 @@
 import CLinuxShims
 import Glibc
 import HostSupport
+import SystemIO
 
 enum HostChecks {
     static func findings() -> [Finding] {
-        [kernel(), seccomp(), clock(WallClock.now()), descriptors(), lockedMemory(), programs()]
+        [kernel(kernelRelease), seccomp(), clock(WallClock.now()), descriptors(), lockedMemory(), programs()]
+            + [appArmor(), load()].compactMap { $0 }
+    }
+
+    private static func appArmor() -> Finding? {
+        guard let hasProfile = SecurityModule.hasImageProfile else { return nil }
+        guard !hasProfile else { return .ok("AppArmor", "the host's profiles don't apply inside images") }
+        let settle: String = Directory.parent(of: ProgramSearch.ownDirectory) + "/lib/mesh/settle"
+        return .note(
+            "AppArmor",
+            "the profile \(SecurityModule.imageProfile) isn't loaded, so a program of an image gets the host's profile for its path",
+            fix: access(settle, X_OK) == 0 ? "as root: \(settle) install" : "install mesh as root")
+    }
+
+    private static func load() -> Finding? {
+        HostLoad.remark.map {
+            .note("load", "\($0), so other hosts and programs may seem not to answer", fix: "see mesh top")
+        }
     }
 
     /// Without seccomp every process but the user-space stack still runs, with weaker confinement.
@@ -42,16 +60,22 @@ enum HostChecks {
         return .ok("locked memory", most == .max ? "without limit" : "a process may lock \(most / 1024) KiB")
     }
 
-    /// Linux 5.9 brought the last call that mesh needs, close_range(2).
-    private static func kernel() -> Finding {
+    private static var kernelRelease: String {
         var names = utsname()
         uname(&names)
-        let release = withUnsafeBytes(of: names.release) {
-            String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self)
-        }
+        return withUnsafeBytes(of: names.release) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
+    }
+
+    /// Linux 5.9 brought close_range(2), and 5.12 brought mount_setattr(2), which images need.
+    static func kernel(_ release: String) -> Finding {
         let numbers = release.split { $0 == "." || $0 == "-" }.prefix(2).compactMap { Int($0) }
         guard numbers.count == 2, (numbers[0], numbers[1]) >= (5, 9) else {
-            return .bad("kernel", "Linux \(release) is too old", fix: "use Linux 5.9 or later")
+            return .bad("kernel", "Linux \(release) is too old", fix: "use Linux 5.12 or later")
+        }
+        guard (numbers[0], numbers[1]) >= (5, 12) else {
+            return .note(
+                "kernel", "Linux \(release) runs programs of the host, but no images",
+                fix: "use Linux 5.12 or later")
         }
         return .ok("kernel", "Linux \(release)")
     }

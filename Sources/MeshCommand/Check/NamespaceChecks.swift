@@ -2,6 +2,7 @@
 
 import Glibc
 import HostSupport
+import SystemIO
 import Workloads
 
 enum NamespaceChecks {
@@ -42,7 +43,9 @@ enum NamespaceChecks {
             subject, "can't be made: \(why)",
             fix: code == ENOSPC
                 ? "as root: raise user.max_user_namespaces (now \(sysctl("user.max_user_namespaces") ?? 0))"
-                : "in a container, allow unshare(2) in its seccomp profile")
+                : HostKind.current == .lxc
+                    ? HostKind.lxc.adviceForProcesses
+                    : SecurityModule.suspect() ?? "in a container, allow unshare(2) in its seccomp profile")
     }
 
     private static let appArmor = "kernel.apparmor_restrict_unprivileged_userns"
@@ -73,7 +76,7 @@ enum NamespaceChecks {
         case let code?:
             return .bad(
                 subject, "can't have a /proc of their own: \(errorText(code))",
-                fix: "in a container, let its /proc be unmasked")
+                fix: HostKind.current.adviceForProcesses)
         }
     }
 
@@ -86,11 +89,11 @@ enum NamespaceChecks {
         case EOPNOTSUPP?:
             return .note(
                 subject, "the kernel has no veth devices, so the datapath is slirp",
-                fix: "as root: modprobe veth")
+                fix: HostKind.current.advice(forModule: "veth"))
         case let code?:
             return .note(
                 subject, "a veth device can't be made (\(errorText(code))), so the datapath is slirp",
-                fix: "as root: modprobe veth")
+                fix: HostKind.current.advice(forModule: "veth"))
         }
     }
 
@@ -101,7 +104,7 @@ enum NamespaceChecks {
         guard let status = FileStatus(path) else {
             return .note(
                 subject, "\(path) is missing, \(without)",
-                fix: "as root: mkdir -p /dev/net && mknod -m 0666 \(path) c 10 200 (after modprobe tun)")
+                fix: HostKind.current.adviceForTUN)
         }
         guard status.isCharacterDevice else {
             return .note(
@@ -116,7 +119,7 @@ enum NamespaceChecks {
         if let code = probe.tap, code != 0 {
             return .note(
                 subject, "a TAP device can't be made (\(errorText(code))), \(without)",
-                fix: "as root: modprobe tun")
+                fix: HostKind.current.advice(forModule: "tun"))
         }
         guard dlopen(StackLaunch.library, RTLD_LAZY) != nil else {
             return .note(

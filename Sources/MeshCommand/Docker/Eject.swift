@@ -15,6 +15,7 @@ import HostClient
 import HostSupport
 import Identity
 import Placement
+import Planning
 import Primitives
 import Volumes
 import Workloads
@@ -53,14 +54,15 @@ struct Eject: Command {
     func answer() throws -> CommandOutput {
         let paths = options.directories.paths
         let applied = try AppliedFiles(
-            files, trustDomain: domain.trustDomain, options: compose, directories: paths)
+            files, trustDomain: domain.trustDomain, selection: compose.value, directories: paths)
         guard let file = applied.compose else {
             throw CommandError("none of these is a compose file", fix: "name one", exitCode: 2)
         }
         try file.refuseOutsiders(in: paths)
         let project = try EjectedProject(file, options.directories.value, isLocal: local)
         var ejection = Ejection(
-            project, to: try DockerClient(docker), paths, replaces: replace, isDry: dryRun)
+            project, to: try DockerClient(docker), options.directories.value, replaces: replace, isDry: dryRun
+        )
         try ejection.carryOut()
         if !dryRun { MoveInRecord.forget(file.plan.namespace, paths) }
         let notes = project.notes + ejection.notes
@@ -106,16 +108,19 @@ private struct Ejection {
     private(set) var notes: [String] = []
     private let project: EjectedProject
     private let engine: DockerVolumes
-    private let paths: MeshPaths
+    private let directories: MeshDirectories
+    private var paths: MeshPaths { directories.paths }
     private let replaces: Bool
     private let isDry: Bool
     /// Docker's volumes that this run has made.
     private var made: [String] = []
 
-    init(_ project: EjectedProject, to docker: DockerClient, _ paths: MeshPaths, replaces: Bool, isDry: Bool)
-    {
+    init(
+        _ project: EjectedProject, to docker: DockerClient, _ directories: MeshDirectories, replaces: Bool,
+        isDry: Bool
+    ) {
         self.project = project
-        self.paths = paths
+        self.directories = directories
         self.replaces = replaces
         self.isDry = isDry
         engine = DockerVolumes(docker: docker, project: project.name)
@@ -190,8 +195,8 @@ private struct Ejection {
 
     private mutating func stop() throws {
         for (hosts, names) in project.running {
-            var outcomes = ManagedOutcomes()
-            if !isDry { try OrderChange.stop.carryOut(names, hosts, &outcomes) }
+            var executor = PlanExecutor(directories)
+            if !isDry { try executor.run(.change(.stop, WorkloadSelection(names, in: hosts.scope))) }
             for name in names { tell("service", name.description, "stopped") }
         }
         guard !isDry, !VolumeWriters(of: project.volumes.map(\.title), in: paths).launches.isEmpty else {

@@ -18,6 +18,7 @@ import HostSupport
 import Identity
 import Images
 import Placement
+import Planning
 import SystemIO
 import Volumes
 import Workloads
@@ -38,6 +39,11 @@ struct DockerOptions: ParsableArguments {
             throw ValidationError("--from-docker goes with --replace, and not with --ignore-docker")
         }
     }
+
+    func fill(_ request: inout ProjectRequest) {
+        request.set([.fromDocker: fromDocker, .replace: replace, .ignoreDocker: ignoreDocker])
+        request.dockerCommand = command
+    }
 }
 
 struct MoveIn {
@@ -45,7 +51,7 @@ struct MoveIn {
     private let project: ComposeProject
     private let namespace: String
     private let engine: DockerVolumes
-    private let directories: DirectoryOptions
+    private let directories: MeshDirectories
     /// The services' containers. Those of `docker compose run` are neither moved nor stopped.
     private let containers: [ComposeContainer]
     private let oneOffs: [ComposeContainer]
@@ -59,38 +65,34 @@ struct MoveIn {
     /// Whether mesh has docker's data as it is.
     private var isCopied: Bool { record.runs.map { Set(containers.map(\.run)).isSubset(of: $0) } == true }
 
-    init(_ compose: AppliedCompose, _ options: DockerOptions, _ directories: DirectoryOptions) throws {
+    init(_ compose: AppliedCompose, _ request: ProjectRequest) throws {
         (project, namespace) = (compose.plan.project, compose.plan.namespace)
-        (self.directories, replaces) = (directories, options.replace)
-        engine = DockerVolumes(docker: try DockerClient(options.command), project: project.dockerName)
-        record = try MoveInRecord(of: namespace, directories.paths, locks: options.fromDocker)
+        (directories, replaces) = (request.directories, request.has(.replace))
+        engine = DockerVolumes(docker: try DockerClient(request.dockerCommand), project: project.dockerName)
+        record = try MoveInRecord(of: namespace, request.paths, locks: request.has(.fromDocker))
         let all: [ComposeContainer] = try ComposeContainer.all(of: project.dockerName, engine.docker)
         (containers, oneOffs) = (all.filter { !$0.isOneOff }, all.filter(\.isOneOff))
         dockerVolumes = Set(try engine.volumes())
         let names = Set(compose.workloads.map(\.spec.workload))
-        isRunningInMesh = try StandingWork.all(directories.value).contains {
-            $0.isWanted && names.contains($0.workload)
-        }
+        isRunningInMesh = try DomainHosts.runsAny(of: names, request.directories)
     }
 
     // MARK: Noticing
 
     /// Refuses to start a project beside docker's, or without its data.
     static func refuseBeside(
-        _ compose: AppliedCompose, _ options: DockerOptions, _ directories: DirectoryOptions
+        _ compose: AppliedCompose, _ request: ProjectRequest
     ) throws {
         let variables: [String: String] = ProcessEnvironment.environment()
         let sockets: [String] = ["/var/run/docker.sock", "\(variables["XDG_RUNTIME_DIR"] ?? "")/docker.sock"]
         let mayHaveEngine: Bool =
-            options.command != "docker" || variables["DOCKER_HOST"] != nil
+            request.dockerCommand != "docker" || variables["DOCKER_HOST"] != nil
             || sockets.contains { FileStatus($0) != nil }
-        guard mayHaveEngine, !options.ignoreDocker,
+        guard mayHaveEngine, !request.has(.ignoreDocker),
             case let names = Set(compose.workloads.map(\.spec.workload)),
-            try !StandingWork.all(directories.value).contains(where: {
-                $0.isWanted && names.contains($0.workload)
-            })
+            try !DomainHosts.runsAny(of: names, request.directories)
         else { return }
-        guard let move = try? MoveIn(compose, options, directories) else {
+        guard let move = try? MoveIn(compose, request) else {
             let name: String = compose.plan.project.dockerName
             return Notices.send(
                 "note: docker doesn't answer, so a project \(name) of its own can't be seen; --docker 'sudo docker' asks as root\n"
@@ -127,9 +129,7 @@ struct MoveIn {
     // MARK: Images
 
     /// Takes the very images that the containers have, since a newer one of the same name may not read their data.
-    ///
-    /// - Parameter started: the workloads that this command starts.
-    mutating func takeImages(of workloads: [AppliedWorkload], started: [AppliedWorkload]) throws {
+    mutating func takeImages(of workloads: [AppliedWorkload]) throws {
         guard
             !containers.isEmpty || record.runs != nil
                 || project.namedVolumes.contains(where: { dockerVolumes.contains($0.dockerName) })
@@ -146,7 +146,6 @@ struct MoveIn {
                 "\(namespace) runs in mesh already, and nothing was changed",
                 fix: "mesh stop '\(namespace)/*', and add --replace")
         }
-        try MoveInPlan.refuseLeftovers(containers + oneOffs, started: started)
         let store = ImageStore(paths: paths)
         var taken: [String: StoredImage] = [:]
         for workload in workloads {
@@ -172,28 +171,37 @@ struct MoveIn {
 
     // MARK: Volumes
 
-    /// Stops docker's services, and copies their volumes.
-    mutating func takeData(of applied: AppliedFiles) throws {
-        guard !isCopied || replaces && !isRunningInMesh, let compose = applied.compose else { return }
-        let plan = try MoveInPlan(
-            compose, applied.workloads, applied.mounts, containers: containers, existing: dockerVolumes)
+    /// Docker's project for the planner; nil once its data is here.
+    func pendingProject(of applied: AppliedFiles) throws -> MovingProject? {
+        guard !hasStopped, !isCopied || replaces && !isRunningInMesh else { return nil }
+        var found = MovingProject(namespace: namespace)
+        for workload in applied.workloads {
+            for service in workload.compose?.services ?? [] {
+                let mounts: [Mount] = applied.mounts.all.filter { name, mount in
+                    name.namespace == namespace
+                        && (mount.program.isEmpty ? name.name : mount.program)
+                            == ProgramName.label(service.service)
+                }.map(\.mount)
+                found.services.append(
+                    MovingProject.Service(
+                        name: service.service, workload: workload.spec.workload,
+                        targets: service.configuration.image.volumes.map(\.target), mounts: mounts))
+            }
+        }
+        for volume in project.namedVolumes where dockerVolumes.contains(volume.dockerName) {
+            found.namedVolumes["\(namespace)/\(volume.meshName)"] = volume.dockerName
+        }
+        found.redirectedVolumes = Set(project.redirectedVolumes.map(\.dockerName))
+        found.labelledVolumes = try engine.volumesOfProject()
+        found.containers = containers + oneOffs
+        found.protectedVolumes = replaces ? [] : try storedVolumes().subtracting(record.volumes)
+        return found
+    }
+
+    mutating func stopDocker(for plan: MoveInPlan) throws {
         let volumes: [String: String] = plan.volumes
-        let left: [String] = try engine.volumesOfProject().filter { name in
-            !volumes.values.contains(name) && !containers.flatMap(\.mounts).contains { $0.source == name }
-        }
-        lines +=
-            plan.notes + left.map { "warning: docker's volume \($0) isn't in the file, and stays in docker" }
-        let stored: Set<String> = try storedVolumes()
-        if !replaces,
-            let title = volumes.keys.sorted().first(where: {
-                stored.contains($0) && !record.volumes.contains($0)
-            })
-        {
-            throw CommandError(
-                "mesh has a volume \(title), which may hold other data than docker's",
-                fix: "--replace keeps it aside, and copies docker's in its place")
-        }
         for name in volumes.values { try engine.refuseWriters(to: name, besides: containers.map(\.id)) }
+        lines += plan.notes
         try record.begin(containers, volumes: Array(volumes.keys))
         hasStopped = true
         // A container with `restart: always` would come back with its engine, as a second writer.
@@ -204,6 +212,10 @@ struct MoveIn {
             }
             lines.append("docker's project \(project.dockerName): is stopped, and keeps its data")
         }
+    }
+
+    mutating func copy(_ plan: MoveInPlan) throws {
+        let volumes: [String: String] = plan.volumes
         try engine.clean()
         for (title, name) in volumes.sorted(by: { $0.key < $1.key }) {
             Notices.send("mesh: copies docker's volume \(name)\n")
@@ -220,7 +232,7 @@ struct MoveIn {
     /// A home is chosen by the hosts' statuses, which have to show the new volumes first.
     private func awaitStatus(with volumes: Set<String>) throws {
         guard DomainHosts.couldTakePart(paths), let own = ImageHost.ownName(paths) else { return }
-        let hosts: DomainHosts = try DomainHosts.needed(directories.value)
+        let hosts: DomainHosts = try DomainHosts.needed(directories)
         let isShown: Bool = try hosts.runner.wait(deadline: monotonicMilliseconds() + 60_000) {
             () throws(CommandError) in
             try hosts.all().contains {
@@ -233,10 +245,11 @@ struct MoveIn {
     // MARK: Going back
 
     /// Starts docker's services again, but only once mesh's have ended: both would write to the same binds.
-    mutating func goBack(_ workloads: [WorkloadName], _ options: ReportOptions) -> String? {
+    mutating func goBack(_ workloads: [WorkloadName]) -> String? {
         guard hasStopped || record.isUnfinished else { return nil }
         do {
-            _ = try StandingWork.change(workloads, by: .stop, options)
+            var executor = PlanExecutor(directories)
+            try executor.run(.change(.stop, WorkloadSelection(workloads)))
             try? engine.clean()
             try record.undo(by: engine.docker, among: containers)
             return "docker's project runs as before"

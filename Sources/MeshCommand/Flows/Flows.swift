@@ -37,7 +37,7 @@ struct Flows: Command {
     }
 
     func run() throws {
-        guard watch else { return try say(try answer()) }
+        guard watch else { return try answer().say() }
         var view = try self.view()
         var own = FlowWatch(paths: view.paths, workload: workload)
         let query = HostQuery(kind: .watch, name: workload)

@@ -68,9 +68,9 @@ struct HostsAdd: Command {
     }
 
     private func join(_ machine: NewMachine) throws -> String {
-        let words: [String] =
-            ["--managers", "--json"] + address.flatMap { ["--address", $0] } + options.directories.arguments
-        let invitation: CommandOutput = try Invite.parse(words).answer()
+        let invitation: CommandOutput = try Invitation(
+            addresses: address, managers: true, directories: options.directories.value, isJSON: true
+        ).issue()
         Notices.send(invitation.warning)
         try machine.join(by: JSON(parsing: Array(invitation.text.utf8))?["code"].text ?? "", as: name)
         guard let joined = try machine.membership(options.directories.paths) else {

@@ -6,6 +6,7 @@ import Deployments
 import HostClient
 import HostSupport
 import Identity
+import Planning
 import Primitives
 import Volumes
 import Workloads
@@ -34,8 +35,8 @@ struct JoiningWork {
         )
         stopped = names
         let own = DomainHosts(own: try RunnerClient.started(directories.value))
-        var outcomes = ManagedOutcomes()
-        try OrderChange.stop.carryOut(names, own, &outcomes)
+        var executor = PlanExecutor(directories.value)
+        try executor.run(.change(.stop, WorkloadSelection(names, in: .host)))
         try own.waitUntilEnded(managed)
     }
 
@@ -46,21 +47,21 @@ struct JoiningWork {
         defer { stopped = [] }
         do {
             let own = DomainHosts(own: try RunnerClient.started(directories.value))
-            let taken = try OwnedNames.ofDomain(own.runner)
-            var outcomes = ManagedOutcomes()
+            let taken = try DomainHosts.takenNames(own.runner)
+            var executor = PlanExecutor(directories.value)
             var names = [WorkloadName]()
             for name in stopped {
                 if let (why, fix) = try obstacle(to: name, taken, own) {
-                    outcomes.fail(name, "stays stopped: \(why)", fix: fix)
+                    executor.outcomes.fail(name, "stays stopped: \(why)", fix: fix)
                 } else {
                     names.append(name)
                 }
             }
-            try OrderChange.restart.carryOut(names, own, &outcomes)
-            let answer = outcomes.answer(json: false)
+            try executor.run(.change(.restart, WorkloadSelection(names, in: .host)))
+            let answer = executor.answer(json: false)
             // This host's orders could replace those of a domain that isn't heard yet.
             let domain = hasJoined && taken != nil ? try DomainHosts(own.runner) : nil
-            let notes = domain.map(WorkloadSharing.ofOwnWork) ?? []
+            let notes = domain.map { OwnWork.share(with: $0, directories.value) } ?? []
             return answer.text + answer.warning + notes.map { Table.visible($0) + "\n" }.joined()
         } catch {
             return Table.visible("mesh: this host's work stays stopped: \(error)") + "\n"

@@ -26,9 +26,20 @@ struct ImagePull: Command {
     }
 
     func answer() throws -> CommandOutput {
-        let wanted = try names.map(ImageArgument.name)
-        let login = try login.map { (user) throws(CommandError) in try RegistryLogin(asking: user) }
-        let store = ImageStore(paths: options.directories.paths)
+        _ = try names.map(ImageArgument.name)
+        let login: RegistryLogin? = try login.map { (user) throws(CommandError) in
+            try RegistryLogin(asking: user)
+        }
+        return try ImagePull.pull(names, into: options.directories.paths, timeout: timeout, login: login)
+            .answer(json: options.json)
+    }
+
+    static func pull(_ names: [String], into paths: MeshPaths, timeout: Int = 60, login: RegistryLogin? = nil)
+        throws
+        -> ImageOutcomes
+    {
+        let wanted: [ImageName] = try names.map(ImageArgument.name)
+        let store = ImageStore(paths: paths)
         var outcomes = ImageOutcomes()
         for name in wanted {
             var source = ImageSource(of: name)
@@ -42,6 +53,6 @@ struct ImagePull: Command {
         }
         // The parts of an interrupted pull are kept for the next attempt.
         if !outcomes.hasFailed { try store.clean() }
-        return outcomes.answer(json: options.json)
+        return outcomes
     }
 }

@@ -12,6 +12,7 @@ import HostClient
 import HostSupport
 import Identity
 import Images
+import Planning
 import Primitives
 import Workloads
 
@@ -52,7 +53,7 @@ struct ImageUpdate: Command {
         try store.holding {
             try PrivateDirectory.make(runner.paths.imageUpdatesDirectory, in: runner.paths)
             for hosts in all {
-                var round = UpdateRound(hosts: hosts, isOnce: isOnce)
+                var round = UpdateRound(hosts: hosts, isOnce: isOnce, options.directories.value)
                 try round.carryOut(names.filter { scopes[$0]?.scope == hosts.scope }, &outcomes)
             }
         }
@@ -65,10 +66,12 @@ struct ImageUpdate: Command {
 private struct UpdateRound {
     let hosts: DomainHosts
     let isOnce: Bool
+    private let directories: MeshDirectories
     /// Each tag is asked for once, so that all its workloads get the same image.
     private var newest: [ImageName: Result<StoredImage, CommandError>] = [:]
 
-    init(hosts: DomainHosts, isOnce: Bool) {
+    init(hosts: DomainHosts, isOnce: Bool, _ directories: MeshDirectories) {
+        self.directories = directories
         self.hosts = hosts
         self.isOnce = isOnce
     }
@@ -105,7 +108,10 @@ private struct UpdateRound {
                 specs.append(spec)
             }
         }
-        try Deployment(updating: specs, hosts).carryOut(&outcomes)
+        var executor = PlanExecutor(directories)
+        executor.outcomes = outcomes
+        try executor.run(.update(specs, hosts.scope))
+        outcomes = executor.outcomes
         for spec in specs { try finish(spec) }
     }
 

@@ -1,3 +1,4 @@
+import Applications
 import ArgumentParser
 import ConfigFiles
 import Deployments

@@ -2,6 +2,7 @@
 
 import ArgumentParser
 import HostSupport
+import Planning
 
 struct Stop: Command {
     static let configuration = CommandConfiguration(
@@ -10,10 +11,10 @@ struct Stop: Command {
             "It stays stopped over a reboot. Exit codes: 0 it has ended; 1 there is none of that name."
     )
 
-    @OptionGroup var subjects: ManagedNames
+    @Argument(help: ManagedNames.optionalHelp) var names: [String] = []
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput { try OrderChange.stop.run(subjects, options) }
+    func answer() throws -> CommandOutput { try ManagedNames.answer(.stop, names, options) }
 }
 
 struct Restart: Command {
@@ -23,10 +24,10 @@ struct Restart: Command {
             "Several instances go one after the other; NAME.2 is the second alone. Exit codes: 0 it runs again; 1 it doesn't, or there is none of that name."
     )
 
-    @OptionGroup var subjects: ManagedNames
+    @Argument(help: ManagedNames.optionalHelp) var names: [String] = []
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput { try OrderChange.restart.run(subjects, options) }
+    func answer() throws -> CommandOutput { try ManagedNames.answer(.restart, names, options) }
 }
 
 struct Rm: Command {
@@ -40,7 +41,7 @@ struct Rm: Command {
     @OptionGroup var subjects: ManagedNames
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput { try OrderChange.remove.run(subjects, options) }
+    func answer() throws -> CommandOutput { try ManagedNames.answer(.remove, subjects.names, options) }
 }
 
 struct Rollback: Command {
@@ -54,5 +55,5 @@ struct Rollback: Command {
     @OptionGroup var subjects: ManagedNames
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput { try OrderChange.rollback.run(subjects, options) }
+    func answer() throws -> CommandOutput { try ManagedNames.answer(.rollback, subjects.names, options) }
 }

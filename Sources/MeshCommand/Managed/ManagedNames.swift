@@ -1,19 +1,71 @@
+import Applications
 import ArgumentParser
 import Deployments
 import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Planning
 import Workloads
 
 /// The workloads that an order is for.
 struct ManagedNames: ParsableArguments {
-    @Argument(
-        help: """
-            NAME or NAMESPACE/NAME, as mesh ps shows them, NAMESPACE/* for all of one, or the file that they were applied \
-            from; one or several.
-            """)
-    var names: [String]
+    private static let forms: String =
+        "NAME or NAMESPACE/NAME, as mesh ps shows them, NAMESPACE/* for all of one, or the file that they were applied from"
+    static var optionalHelp: ArgumentHelp {
+        ArgumentHelp(forms + "; by default the compose project of this directory.")
+    }
+
+    @Argument(help: ArgumentHelp(forms + "; one or several.")) var names: [String]
+
+    /// The pattern for all workloads of the compose project in this directory.
+    static func wholeProject() throws(CommandError) -> String {
+        guard let project = ProjectNames(.current()) else {
+            throw CommandError(
+                "no workload is named, and neither this directory nor one above it has a compose.yaml",
+                fix: "name a workload as mesh ps shows it", exitCode: 64)
+        }
+        return project.namespace + "/*"
+    }
+
+    /// Resolves the names, and stops, restarts, removes or rolls back their workloads.
+    static func answer(_ change: LifecycleChange, _ given: [String], _ options: ReportOptions) throws
+        -> CommandOutput
+    {
+        let names: [String] = given.isEmpty ? [try wholeProject()] : given
+        guard let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) else {
+            throw CommandError("no workload is managed here", fix: "mesh apply FILE keeps a program running")
+        }
+        let domain: DomainHosts? = try DomainHosts(runner)
+        var sources: [WorkloadName: String] = [:]
+        for work in try DomainHosts(own: runner).placed().works { sources[work.workload] = work.source }
+        // A runner that has just started may not know the domain's orders yet. This host's own don't wait for that.
+        if (try? ManagedNames.workloads(names, among: sources)) == nil { try? domain?.waitUntilHeard() }
+        for work in try domain?.placed().works ?? [] where sources[work.workload] == nil {
+            sources[work.workload] = work.source
+        }
+        for name in try change == .remove ? domain?.orphans() ?? [] : [] where sources[name] == nil {
+            sources[name] = ""
+        }
+
+        var selection = WorkloadSelection(groups: [])
+        for text in names {
+            // In a domain a name alone is that of the default namespace first.
+            let exact: WorkloadName? =
+                domain == nil ? nil : sources.keys.first { $0.description == "default/\(text)" }
+            let found: [WorkloadName] =
+                try exact.map { [$0] } ?? ManagedNames.workloads([text], among: sources)
+            if let number = InstanceName(text).number, !ManagedNames.called(text, among: found).isEmpty {
+                selection.instances.append(Slot(found[0], number))
+            } else {
+                selection.groups.append(found)
+            }
+        }
+        var executor = PlanExecutor(options.directories.value)
+        executor.outcomes.intruders = ReservedNamespace.intruders(among: sources)
+        try executor.run(.change(change, selection))
+        return executor.answer(json: options.json)
+    }
 
     /// Resolves each name among `sources`, so that no order is sent before all names are known.
     ///

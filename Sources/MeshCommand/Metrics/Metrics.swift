@@ -27,7 +27,7 @@ struct Metrics: Command {
             let paths = options.directories.paths
             server.serve { try? Metrics.text(in: paths).text }
         }
-        try say(try answer())
+        try answer().say()
     }
 
     func answer() throws -> CommandOutput {

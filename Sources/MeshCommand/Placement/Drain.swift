@@ -63,6 +63,12 @@ struct Drain: Command {
         if off { return try giveUp() }
         let hosts = try DomainHosts.needed(options.directories.value)
         let before = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
+        for (_, files) in OwnFiles.all(on: host, options.directories.paths) {
+            let line: String =
+                "warning: \(files.workload) leaves without its own files in \(files.directory), which are set aside on \(host) "
+                + "(mesh volume list); to keep them with the service, add to its volumes: - NAME:\(files.directory)"
+            Notices.send(Table.visible(line) + "\n")
+        }
         var answer = try HostDuty.set(host, .drained, options)
         var failures = try HostDuty.isAlive(host, hosts) ? try ExclusiveHome.empty(host, hosts) : []
         failures += try waitForWork(hosts) + ownWork(hosts) + data(hosts)
@@ -151,37 +157,30 @@ struct Drain: Command {
         sleep(2)
         let aside = try HostDuty.hostStatus(of: host, hosts).volumes.subtracting(before.volumes).filter {
             volume in
-            volume.contains("@") && unseen.contains { volume.hasPrefix("\($0.workload)_") }
+            volume.contains("@") && !volume.contains("_files@")
+                && unseen.contains { volume.hasPrefix("\($0.workload)_") }
         }
         return lines
             + aside.sorted().map { "warning: a volume that an image declares stays on \(host), as \($0)" }
     }
 
-    /// By the operator's word nothing runs there any more, whatever it said last.
     private func giveUp() throws -> CommandOutput {
         let hosts = try DomainHosts.needed(options.directories.value)
-        let hostStatus = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
         // A host that was given up earlier may still have workloads that wait for it.
         if try !hosts.placed().works.contains(where: { $0.home == host }) {
             _ = try HostDuty.hostStatus(of: host, hosts)
         }
-        guard try !HostDuty.isAlive(host, hosts) else {
-            throw CommandError("\(host) isn't off: it answers", fix: "leave --off away")
-        }
+        try LostHome.refuseAlive(host, hosts)
         let pairs = stride(from: 0, to: accepted.count, by: 2).map {
             (age: accepted[$0], workload: accepted[$0 + 1])
         }
         let lost = try LostHome(host, empty: empties, accepted: pairs, hosts)
-        if !yes { try lost.refuseMinority(of: try hosts.all(), host) }
-        let (begun, failures) = lost.carryOut(hosts)
-        let exitCode: Int32 = failures.isEmpty ? 0 : 1
-        if let hostStatus {
-            try hosts.send(.host(host, duty: PlacementOrder.removedDuty, labels: hostStatus.labels))
-        }
+        let (begun, failures) = try lost.giveUp(isConfirmed: yes, hosts)
         let waiting = try PendingWorkload.all(hosts).filter { $0.home == host }
+        let exitCode: Int32 = failures.isEmpty && waiting.isEmpty ? 0 : 1
         guard !options.json else {
             let facts: JSON = .object([
-                "host": .text(host), "duty": .text("off"), "done": .bool(failures.isEmpty),
+                "host": .text(host), "duty": .text("off"), "done": .bool(exitCode == 0),
                 "begun": .list(begun.map { .text($0) }), "waiting": .list(waiting.map(\.json)),
             ])
             return CommandOutput(text: "\(facts)\n", exitCode: exitCode, warning: failures)

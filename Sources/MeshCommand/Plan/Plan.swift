@@ -33,18 +33,25 @@ struct Plan: ProjectCommand {
     @OptionGroup var domain: DomainOption
     @OptionGroup var options: ReportOptions
 
-    var use: ProjectUse { .reads }
+    var request: ProjectRequest {
+        var request = ProjectRequest(.plan, files: files, compose, options)
+        request.givenTrustDomain = domain.given
+        return request
+    }
+}
 
-    func answer() throws -> CommandOutput {
-        var applied = try AppliedFiles(
-            files, trustDomain: domain.trustDomain, options: compose, directories: options.directories.paths)
-        try applied.assignRoles(options.directories.paths)
+enum PlanReport {
+    static func answer(_ project: RequestedProject) throws -> CommandOutput {
+        var applied: AppliedFiles = project.files
+        try applied.assignRoles(project.paths)
         applied.noteIgnoredSettings(
-            isInDomain: DomainHosts.couldTakePart(options.directories.paths), options.directories.paths)
+            isInDomain: DomainHosts.couldTakePart(project.paths), project.paths)
         let refusals = (applied.compose?.refusals ?? []) + (applied.manifests?.refusals ?? [])
         let problems = PlanReport.problems(applied)
         let exitCode: Int32 = refusals.isEmpty && problems.isEmpty ? 0 : 2
-        if options.json { return CommandOutput(text: "\(PlanReport.json(applied))\n", exitCode: exitCode) }
+        if project.request.isJSON {
+            return CommandOutput(text: "\(PlanReport.json(applied))\n", exitCode: exitCode)
+        }
         var text = PlanReport.text(applied)
         guard problems.isEmpty else {
             return CommandOutput(
@@ -56,7 +63,7 @@ struct Plan: ProjectCommand {
         let exclusive = places.filter {
             $0.needsHome && !($0.placement.data.takesOver && !$0.volumes.isEmpty)
         }.map(\.workload.description)
-        if !exclusive.isEmpty, DomainHosts.couldTakePart(options.directories.paths) {
+        if !exclusive.isEmpty, DomainHosts.couldTakePart(project.paths) {
             text +=
                 Table.visible(
                     "\nnote: \(exclusive.joined(separator: ", ")) must never run twice, and so stays on one host; only mesh hosts drain"
@@ -64,13 +71,11 @@ struct Plan: ProjectCommand {
         }
         let limits =
             HostLimits.notes(on: applied.workloads.map(\.configuration))
-            + TakeoverReport.notes(on: places, options.directories.paths) + applied.warnings
+            + TakeoverReport.notes(on: places, project.paths) + applied.warnings
         if !limits.isEmpty { text += "\n" + limits.map { Table.visible($0) + "\n" }.joined() }
         return CommandOutput(text: SecretSources.masked(text), exitCode: exitCode)
     }
-}
 
-enum PlanReport {
     /// Workloads in mesh's own namespace, and those whose times can't be told on this host.
     static func problems(_ applied: AppliedFiles) -> [ConfigurationProblem] {
         ReservedNamespace.problems(of: applied.workloads)

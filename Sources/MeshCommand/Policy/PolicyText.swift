@@ -1,5 +1,6 @@
 // From a `PolicyDocument` to a policy file that compiles to it again.
 
+import Applications
 import ConfigFiles
 import HostSupport
 import Identity

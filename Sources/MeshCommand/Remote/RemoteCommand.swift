@@ -1,5 +1,6 @@
 // `MESH_HOST=ssh://USER@MACHINE`: the command runs on that machine, and its files, ports and terminal are here.
 
+import Applications
 import ArgumentParser
 import CLinuxShims
 import Deployments
@@ -26,21 +27,19 @@ struct RemoteCommand {
         try RemoteCommand.refuseBinaryArguments()
         switch command {
         case is Completion, is Cp: return
-        case let run as Run:
-            execute(try run.wordsForOtherMachine() ?? words, options: streams(readsInput: true))
-        case let up as Up:
-            let begin: Int = monotonicMilliseconds()
-            let (code, applied) = try send(up)
-            guard code == 0, !up.isDetached else { exit(code) }
-            try up.attach(to: applied, since: begin)
-            exit(0)
-        case let project as any ProjectCommand: exit(try send(project).exitCode)
+        case let run as Run: try self.run(run)
+        case let up as Up: try run(up)
+        case let project as any ProjectCommand:
+            exit(try send(try RemoteProject(project.request, to: host, words: words)))
         case let forward as Forward: try run(forward)
         case let page as Page:
             let port: UInt16 = try page.port ?? RemoteCommand.freePort()
             execute(
                 words + ["--port", "\(port)"], options: RemoteCommand.tunnel("127.0.0.1:\(port)", to: port))
         case let exec as Exec: try run(exec)
+        case is Stop where (command as? Stop)?.names.isEmpty == true,
+            is Restart where (command as? Restart)?.names.isEmpty == true:
+            execute(words + [try ManagedNames.wholeProject()], options: streams(readsInput: false))
         case is Stop, is Restart, is Rm, is Rollback, is Logs:
             execute(
                 try words.prefix(1) + words.dropFirst().flatMap(RemoteCommand.workloads),
@@ -157,48 +156,43 @@ struct RemoteCommand {
 
     // MARK: Projects
 
-    private func send(_ command: any ProjectCommand) throws -> (exitCode: Int32, applied: AppliedFiles) {
-        let applied = try AppliedFiles(
-            command.files, trustDomain: nil, options: command.compose, isForOtherHost: true)
-        // A refused service's files wouldn't be sent, and the other host would delete them before it refused too.
-        if command.use == .applies { try applied.compose?.refuse(isForOtherHost: true) }
-        let sender = try ProjectSender(
-            applied.workloads, compose: applied.compose,
-            otherFiles: (applied.manifests?.files ?? []) + [applied.alerts?.source].compactMap { $0 },
-            named: try command.namedFiles(), words: words, runs: command.use != .reads)
-        for note in sender.notes { Notices.send(Table.visible(note) + "\n") }
-        let isPartial: Bool = command.use == .applies && !sender.unsent.isEmpty
-        let subcommand: String = isPartial ? ReceivedCommand.partialSubcommand : ReceivedCommand.subcommand
-        let ssh = ChildProcess(host.words(ofMesh: [subcommand], options: ["-T", "-C"]))
-        guard let (process, pipe) = ssh.spawn(piping: STDIN_FILENO) else {
-            throw CommandError("ssh can't be started: \(errorText(errno))", fix: "check its permissions")
-        }
-        let former = signal(SIGPIPE, SIG_IGN)
-        defer { signal(SIGPIPE, former) }
-        var isOpen = true
-        let sent = Result {
-            try sender.write { (frame) throws(CommandError) in
-                isOpen = FileBytes.write(LengthPrefix.frame(frame), to: pipe)
-                if !isOpen {
-                    throw CommandError("the connection to \(host.name) has ended", fix: "type it again")
-                }
+    private func send(_ project: RemoteProject) throws -> Int32 {
+        guard let (code, output) = try project.send() else { return try EarlierServer(project).send() }
+        try StandardOutput.write(output)
+        return code
+    }
+
+    private func run(_ up: Up) throws -> Never {
+        let begin: Int = monotonicMilliseconds()
+        let project = try RemoteProject(up.request, to: host, words: words)
+        let code: Int32 = try send(project)
+        guard code == 0, !up.isDetached else { exit(code) }
+        try up.attach(to: project.files, since: begin) { names in
+            let stop: [String] = ["stop"] + up.options.directories.arguments + names.map(\.description)
+            guard ChildProcess(host.words(ofMesh: stop, options: ["-T", "-n"])).run() == 0 else {
+                throw ExitCode(1)
             }
         }
-        close(pipe)
-        let code: Int32 = SSHHost.exitCode(of: ChildProcess.wait(for: process))
-        if isOpen || code == 0 { try sent.get() }
-        if code == SSHHost.failureCode {
-            Notices.send("mesh: ssh to \(host.name) has failed; typing the command again finishes it\n")
+        exit(0)
+    }
+
+    private func run(_ run: Run) throws -> Never {
+        let options: [String] = streams(readsInput: true)
+        guard let request = try RunPreparation.project(for: run.request, nil)?.request else {
+            execute(words, options: options)
         }
-        if code == 64, isPartial {
-            Notices.send(
-                Table.visible(
-                    "mesh: if \(host.name) has an earlier release, it refuses, since it would delete its files of "
-                        + "\(sender.unsent.joined(separator: ", ")); see mesh upgrade") + "\n")
-        } else if code == 64, !isOpen {
-            Notices.send("mesh: \(host.name) may have an earlier release; see mesh upgrade\n")
+        let project = try RemoteProject(request, to: host, words: [])
+        guard let (code, output) = try project.send() else {
+            let name: WorkloadName = try EarlierServer(project).unchangedWorkload()
+            let place: [String] =
+                (run.hosts.local ? ["--local"] : []) + (run.hosts.host.map { ["--host", $0] } ?? [])
+            execute(
+                ["run"] + place + run.directories.arguments + [name.description] + run.command,
+                options: options)
         }
-        return (code, applied)
+        guard code == 0 else { exit(code) }
+        execute(
+            [PreparedRun.subcommand, String(decoding: output.dropLast(), as: UTF8.self)], options: options)
     }
 
     // MARK: On the other machine

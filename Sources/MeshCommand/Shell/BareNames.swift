@@ -1,10 +1,12 @@
 // In a compose project's directory, a bare name means that project's service or volume, whether it runs or not.
+// A path means the volume of that bind.
 //
 // The command line is rewritten before anything runs, so that every command, and the host of `MESH_HOST`, gets the full name.
 
 import ArgumentParser
 import Deployments
 import HostSupport
+import Volumes
 import Workloads
 
 /// A command whose arguments name workloads or volumes.
@@ -16,18 +18,24 @@ protocol NamingCommand: ParsableCommand {
 protocol VolumeNamingCommand: NamingCommand {}
 
 enum BareNames {
+    private static func isBind(_ name: String?, of command: any ParsableCommand) -> Bool {
+        command is any VolumeNamingCommand && name.map(BindPaths.isPath) == true
+    }
+
     /// - Returns: the words with full names, and their command.
     static func qualify(_ given: [String], of parsed: any ParsableCommand) -> ([String], any ParsableCommand)
     {
         guard var command = parsed as? any NamingCommand,
-            command.subjectNames.contains(where: { $0?.contains("/") == false }),
-            let project = ProjectNames(.current())
+            command.subjectNames.contains(where: { $0?.contains("/") == false || isBind($0, of: parsed) })
         else { return (given, parsed) }
+        let project: ProjectNames? = ProjectNames(.current())
         var words: [String] = given
         for case (let position, let name?) in command.subjectNames.enumerated() {
             guard
-                let full = command is any VolumeNamingCommand
-                    ? project.volume(called: name) : project.workload(called: name)
+                let full = isBind(name, of: command)
+                    ? BindPaths(.current()).volume(at: name, namespace: project?.namespace)
+                    : command is any VolumeNamingCommand
+                        ? project?.volume(called: name) : project?.workload(called: name)
             else { continue }
             // The same word may also be an option's value, or an argument of a program. Only the parser can tell.
             for (index, word) in words.enumerated() where word == name || word.hasSuffix("=" + name) {
@@ -45,8 +53,8 @@ enum BareNames {
 }
 
 extension Exec: NamingCommand { var subjectNames: [String?] { [workload] } }
-extension Stop: NamingCommand { var subjectNames: [String?] { subjects.names } }
-extension Restart: NamingCommand { var subjectNames: [String?] { subjects.names } }
+extension Stop: NamingCommand { var subjectNames: [String?] { names } }
+extension Restart: NamingCommand { var subjectNames: [String?] { names } }
 extension Rm: NamingCommand { var subjectNames: [String?] { subjects.names } }
 extension Rollback: NamingCommand { var subjectNames: [String?] { subjects.names } }
 extension ImageUpdate: NamingCommand { var subjectNames: [String?] { subjects.names } }

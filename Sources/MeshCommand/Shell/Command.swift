@@ -10,12 +10,14 @@ protocol Command: ParsableCommand {
 }
 
 extension Command {
-    func run() throws { try say(try answer()) }
+    func run() throws { try answer().say() }
+}
 
-    func say(_ answer: CommandOutput) throws {
-        if !answer.warning.isEmpty { StandardError.write(answer.warning) }
-        try StandardOutput.write(Array(answer.text.utf8))
-        if answer.exitCode != 0 { throw ExitCode(answer.exitCode) }
+extension CommandOutput {
+    func say() throws {
+        if !warning.isEmpty { StandardError.write(warning) }
+        try StandardOutput.write(Array(text.utf8))
+        if exitCode != 0 { throw ExitCode(exitCode) }
     }
 }
 

@@ -18,7 +18,11 @@ struct DirectoryOptions: ParsableArguments {
     }
     var paths: MeshPaths { value.paths }
 
-    /// These options as they were given.
+    var arguments: [String] { value.arguments }
+}
+
+extension MeshDirectories {
+    /// The options that name these directories.
     var arguments: [String] {
         (runtimeDirectory.map { ["--runtime-dir", $0] } ?? [])
             + (stateDirectory.map { ["--state-dir", $0] } ?? [])

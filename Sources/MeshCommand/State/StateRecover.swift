@@ -26,7 +26,7 @@ struct StateRecover: Command {
     var subject: String
 
     @Flag(name: .customLong("dry-run"), help: "Only say which replica it would be, and how far its log goes.")
-    var isDryRun = false
+    var onlyReports = false
 
     @OptionGroup var options: ReportOptions
 
@@ -40,7 +40,7 @@ struct StateRecover: Command {
         let location = "entry \(end.index) of term \(end.term)"
         var report = "\(slot): the log goes to \(location)\n"
         var moved: [String] = []
-        if !isDryRun {
+        if !onlyReports {
             let directory = paths.stateDataDirectory(workload)
             for old in slots { moved.append(try move(old)) }
             var log = try StateLogRun(

@@ -35,7 +35,7 @@ struct Top: Command {
     }
 
     func run() throws {
-        if once || options.json { return try say(try answer()) }
+        if once || options.json { return try answer().say() }
         let isTerminal = isatty(STDOUT_FILENO) == 1
         var view = try view()
         var own = TopWatch(paths: view.paths, workload: subject.workload)

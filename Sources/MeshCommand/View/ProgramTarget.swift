@@ -63,39 +63,6 @@ extension ProgramTarget {
         )
     }
 
-    /// Nil where this host may run it, and has its data.
-    init?(toRun workload: WorkloadName, _ options: ViewOptions, _ paths: MeshPaths) throws {
-        let view = try DomainView(knowing: options.value, paths)
-        guard let work = try view.domain?.placed().works.first(where: { $0.workload == workload }) else {
-            try ProgramTarget.refuse(unless: view, workload.description)
-            return nil
-        }
-        func mayRun(_ host: DomainHosts.Host) -> Bool {
-            guard work.home.isEmpty || work.volumes.isEmpty else { return host.hostStatus.host == work.home }
-            return options.host != nil || host.runningSlots.contains { $0.workload == workload }
-                || work.placement.conditions.allSatisfy(host.hostStatus.meets)
-                    && host.hostStatus.refusals[workload]?.kind != .obstacle
-        }
-        func rank(_ host: DomainHosts.Host) -> (Int, Int, String) {
-            (
-                host.hostStatus.host == view.own ? 0 : host.isAlive ? 1 : 2,
-                host.runningSlots.contains { $0.workload == workload } ? 0 : 1,
-                host.hostStatus.host
-            )
-        }
-        guard let host = view.known.filter(mayRun).min(by: { rank($0) < rank($1) }),
-            host.hostStatus.host != view.own
-        else {
-            try ProgramTarget.refuse(unless: view, workload.description)
-            return nil
-        }
-        try ProgramTarget.check(
-            host,
-            work.home == host.hostStatus.host ? "the data of \(workload) is on" : "\(workload) has to run on",
-            workload, view)
-        self.init(host: host.hostStatus.host, workload: workload.description, instance: workload.description)
-    }
-
     private static func check(
         _ host: DomainHosts.Host, _ subject: String, _ workload: WorkloadName, _ view: DomainView
     ) throws(CommandError) {

@@ -19,7 +19,8 @@ struct RemoteProgram {
 
     /// Ends this process as the program ends.
     static func run(
-        _ kind: HostQuery.Kind, _ order: ProgramOrder, isInteractive: Bool, offer given: InputOffer? = nil,
+        _ kind: HostQuery.Kind, _ order: ProgramOrder, spec: WorkloadSpec? = nil, isInteractive: Bool,
+        offer given: InputOffer? = nil,
         at target: ProgramTarget, _ paths: MeshPaths
     ) throws -> Never {
         if !target.reportsReads { given?.warnOfLoss(on: target.host) }
@@ -34,6 +35,7 @@ struct RemoteProgram {
             let size = terminal?.size ?? winsize()
             let details = JSON.object([
                 "order": .text(order.encoded().hex), "instance": .text(target.instance),
+                "spec": spec.map { .text($0.encoded().hex) } ?? .null,
                 "interactive": .bool(isInteractive || offer != nil), "offered": .bool(offer != nil),
                 "rows": .number(Int(size.ws_row)), "columns": .number(Int(size.ws_col)),
             ])

@@ -21,7 +21,7 @@ struct VolumeAccept: Command {
             Exit codes: 0 accepted; 1 failed, or the volume doesn't wait.
             """)
 
-    @Argument(help: "NAME or NAMESPACE/NAME, as mesh ps shows it.") var volume: String
+    @Argument(help: "NAME, NAMESPACE/NAME, or a bind's path such as ./data.") var volume: String
     @Option(name: .customLong("on"), help: "The home whose data counts, of a volume that has several.")
     var host: String?
 

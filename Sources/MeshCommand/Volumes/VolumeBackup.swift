@@ -18,7 +18,7 @@ struct VolumeBackup: Command {
             disk; without that room the files are read as they change, with a warning. Exit codes: 0 written; 1 failed.
             """)
 
-    @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it.") var volume: String
+    @Argument(help: "NAME, NAMESPACE/NAME, or a bind's path such as ./data.") var volume: String
     @Argument(
         help: "The file; it is packed where its name ends in .gz, .zst or .xz. Without it, as backup: says.",
         completion: .file())

@@ -8,12 +8,12 @@ struct VolumeCopy: Command {
     static let configuration = CommandConfiguration(
         commandName: "copy", abstract: "Renew the copies of a volume now.",
         discussion: """
-            For a service with copies: in its file, whose copies are otherwise renewed each minute.
+            For a service with copies: in its file, whose copies are otherwise renewed every 10 to 60 s.
 
             Exit codes: 0 all copies are new; 1 failed.
             """)
 
-    @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it.") var volume: String
+    @Argument(help: "NAME, NAMESPACE/NAME, or a bind's path such as ./data.") var volume: String
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {

@@ -48,8 +48,11 @@ struct VolumeList: Command {
             }
         }
         let rows = try rows(groups, hosts, held.map(\.record).filter(\.isCopy), own: own) + aside
+        let binds: [String: String] = BindPaths(paths).all
+        let hasBinds: Bool = rows.contains { binds[$0.volume] != nil }
         let isWide = hosts.count > 1 || held.contains(where: \.record.isCopy)
-        var table = Table(["VOLUME", ">SIZE", "USED BY"] + (isWide ? ["HOST", "COPIES"] : []))
+        var table = Table(
+            ["VOLUME", ">SIZE", "USED BY"] + (isWide ? ["HOST", "COPIES"] : []) + (hasBinds ? ["PATH"] : []))
         var here = [JSON]()
         var elsewhere = [JSON]()
         var notes = ""
@@ -67,15 +70,18 @@ struct VolumeList: Command {
                     row.volume, Amount.bytes(row.bytes),
                     row.users.isEmpty ? "-" : row.users.joined(separator: " "),
                 ]
-                    + (isWide ? [row.host, !ages.isEmpty ? ages : isCopied ? "none yet" : "-"] : []))
+                    + (isWide ? [row.host, !ages.isEmpty ? ages : isCopied ? "none yet" : "-"] : [])
+                    + (hasBinds ? [binds[row.volume].map(BindPaths.spelling) ?? "-"] : []))
             for note in [
                 row.location.map { "is the directory \($0)" } ?? "", trouble,
                 record?.takeover?.wording(on: row.host) ?? "", takeover?.line ?? "",
+                ManagedVolume.advice(onAside: row.volume) ?? "",
             ]
             where !note.isEmpty {
                 notes += Table.visible("\(row.volume): \(note)") + "\n"
             }
             let facts = VolumeList.json(row, copies, trouble, takeover, record?.takeover)
+                .adding(["path": binds[row.volume].map(JSON.text) ?? .null])
             if row.directory == nil { elsewhere.append(facts) } else { here.append(facts) }
         }
         guard !options.json else {
@@ -116,7 +122,15 @@ struct VolumeList: Command {
                         location: location?.isEmpty == false ? location : nil))
             }
         }
-        // Copies of a service that was removed.
+        // Volumes and copies of a service that was removed.
+        for status in hosts.map(\.hostStatus) where status.host != own {
+            for volume in status.volumes.sorted()
+            where status.details.lineages?[volume] != nil
+                && !groups.contains(where: { $0.volumes.contains(volume) })
+            {
+                rows.append(Row(volume: volume, host: status.host, users: []))
+            }
+        }
         for copy in copies {
             for volume in copy.volumes where !rows.contains(where: { $0.volume == volume }) {
                 rows.append(Row(volume: volume, host: copy.source, users: []))

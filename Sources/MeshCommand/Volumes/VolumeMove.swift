@@ -16,7 +16,7 @@ struct VolumeMove: Command {
             is renamed. Exit codes: 0 it runs there; 1 failed.
             """)
 
-    @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it.") var volume: String
+    @Argument(help: "NAME, NAMESPACE/NAME, or a bind's path such as ./data.") var volume: String
     @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
 

@@ -14,19 +14,28 @@ struct VolumeRemove: Command {
             or there is none of that name.
             """)
 
-    @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it; one or several.") var names:
+    @Argument(help: "NAME, NAMESPACE/NAME, or a bind's path such as ./data; one or several.") var names:
         [String]
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
-        let paths = options.directories.paths
+        try VolumeRemoval(directories: options.directories.value, isJSON: options.json).remove(names)
+    }
+}
+
+struct VolumeRemoval {
+    let directories: MeshDirectories
+    let isJSON: Bool
+
+    func remove(_ names: [String]) throws -> CommandOutput {
+        let paths = directories.paths
         let records = VolumeRecords(paths: paths)
         let copied = names.filter {
             FileStatus(ManagedVolume($0, in: paths).directory) == nil && !records.copies(of: [$0]).isEmpty
         }
         let volumes = try names.filter { !copied.contains($0) }.map { try ManagedVolume.named($0, in: paths) }
         for volume in volumes {
-            try volume.refuseRunning(options.directories.value)
+            try volume.refuseRunning(directories)
             try volume.refuseMounted()
         }
         var answer = CommandOutput(text: "")
@@ -36,7 +45,7 @@ struct VolumeRemove: Command {
             }
             answer.text +=
                 VolumeOutcome(ManagedVolume(name, in: paths), "this host's copy is removed").answer(
-                    json: options.json
+                    json: isJSON
                 ).text
         }
         for volume in volumes {
@@ -50,7 +59,7 @@ struct VolumeRemove: Command {
             records.forget(volume.title)
             answer.warning += try removeCopies(of: volume.title)
             let outcome: String = target.map { "is removed, and \($0) stays as it is" } ?? "is removed"
-            answer.text += VolumeOutcome(volume, outcome).answer(json: options.json).text
+            answer.text += VolumeOutcome(volume, outcome).answer(json: isJSON).text
         }
         return answer
     }
@@ -59,7 +68,7 @@ struct VolumeRemove: Command {
     ///
     /// - Returns: a line for each one that stays.
     private func removeCopies(of volume: String) throws -> String {
-        let paths = options.directories.paths
+        let paths = directories.paths
         guard let hosts = DomainHosts.ofVolumes(paths), let own = ImageHost.ownName(paths) else { return "" }
         let group = try hosts.groups().first { $0.volumes.contains(volume) }
         guard group?.home ?? own == own else { return "" }

@@ -97,7 +97,9 @@ private final class RefusalGate: @unchecked Sendable {
             switch Socket.firstFlight(on: socket)?.preamble.pattern {
             case nil: "its first bytes aren't those of mesh/1"
             case .invitation?: "it comes by an invitation that isn't open here"
-            case .xx?, .xk?, .called?: "it is of another trust domain, or replays a recorded handshake"
+            case .xx?, .xk?, .called?:
+                "its handshake isn't for a key in use here: it calls a process that has ended, "
+                    + "is of another trust domain, or replays a recorded handshake"
             }
         let name = Socket.peerEndpoint(of: socket).map { "\($0)" } ?? "a peer that has gone"
         return

@@ -8,10 +8,13 @@ import Workloads
 /// The directory whose lock makes this process its user's only node. The process holds the lock as long as it lives.
 struct RuntimeDirectory {
     let paths: MeshPaths
+    private var lock: Int32 = -1
     /// Root's node also serves the sidecars of other users; who they are, the kernel says.
     var isSystem: Bool { geteuid() == 0 || isShared }
     /// The node of all users, which its unit starts as a user of its own. It stays, whoever needs it.
     var isShared: Bool { geteuid() != 0 && paths.runtime == MeshPaths.systemRuntime }
+
+    init(paths: MeshPaths) { self.paths = paths }
 
     enum Outcome {
         case claimed(RuntimeDirectory)
@@ -22,7 +25,7 @@ struct RuntimeDirectory {
     /// Makes the directories and takes the lock. A node that holds it but doesn't answer is about to end;
     /// that is waited for, so that whoever started this one finds a node.
     static func claim(_ paths: MeshPaths) throws(FileError) -> Outcome {
-        let directory = RuntimeDirectory(paths: paths)
+        var directory = RuntimeDirectory(paths: paths)
         // A shared node owns only its subdirectory of the runtime directory.
         if !directory.isShared {
             // A launch may have asked for this node just before mesh-system.service took the directory over.
@@ -34,6 +37,7 @@ struct RuntimeDirectory {
         try Directory.makePrivate(paths.nodeDirectory, mode: directory.isSystem ? 0o711 : 0o700)
         let lock = open(paths.nodeLock, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard lock >= 0 else { throw FileError(paths.nodeLock, call: "open") }
+        directory.lock = lock
         // The descriptor is kept open, and so the lock held, until the process ends.
         for _ in 0..<claimAttemptsMaximum {
             if flock(lock, LOCK_EX | LOCK_NB) == 0 { return .claimed(directory) }
@@ -46,6 +50,13 @@ struct RuntimeDirectory {
         throw FileError(
             paths.nodeLock, "held by a node that doesn't answer on \(paths.topicsSocket)",
             fix: "end that process (`mesh node stop`, or kill it)")
+    }
+
+    /// Whether the lock is still this node's. Otherwise the directory was removed, and may be another node's by now.
+    var holdsLock: Bool { FileBytes.isSameFile(lock, as: paths.nodeLock) }
+
+    var isComplete: Bool {
+        holdsLock && access(paths.topicsSocket, F_OK) == 0 && access(paths.issuerSocket, F_OK) == 0
     }
 
     /// Binds a socket in place of what an earlier node left, and listens.

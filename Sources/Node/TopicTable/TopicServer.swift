@@ -468,11 +468,18 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         exit(0)
     }
 
-    func stop(_ reason: String) {
-        unlink(directory.paths.topicsSocket)
-        unlink(directory.paths.issuerSocket)
-        unlink(directory.paths.callsSocket)
+    /// Ends a node that no client can find any more. Its unit or the next sidecar starts another, and two never run for long.
+    func checkDirectory() {
+        guard !directory.isComplete else { return }
+        stop("its files in \(directory.paths.nodeDirectory) were removed", exitCode: NodeProgram.failure)
+    }
+
+    func stop(_ reason: String, exitCode: Int32 = 0) {
+        let paths: MeshPaths = directory.paths
+        if directory.holdsLock {
+            for socket in [paths.topicsSocket, paths.issuerSocket, paths.callsSocket] { unlink(socket) }
+        }
         logger.info("node \(getpid()) ends: \(reason)")
-        exit(0)
+        exit(exitCode)
     }
 }

@@ -89,7 +89,3 @@ extension WorkloadSpec {
         return Set(former.files) != Set(files)
     }
 }
-
-extension ConfigurationKey {
-    package var needsStart: Bool { change == .fixed || change == .atNextStart }
-}

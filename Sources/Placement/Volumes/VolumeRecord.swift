@@ -7,6 +7,10 @@ package struct VolumeRecord: Hashable, Sendable {
     /// How the backups of a volume have gone. Times are in seconds since 1970, and 0 for never.
     package struct Backups: Hashable, Sendable {
         package var time: UInt64 = 0
+        /// When a former home made its last backup. The schedule doesn't count from then, so a new home makes one at once.
+        package var formerTime: UInt64 = 0
+        /// The `key` of the volumes in the last backup, if those belong to several parts of a project; empty otherwise.
+        package var jointKey: String = ""
         /// When a backup was last restored as a test.
         package var trialTime: UInt64 = 0
         /// When this host found backups that another volume of the name has left. The schedule counts from then.
@@ -52,6 +56,8 @@ package struct VolumeRecord: Hashable, Sendable {
     package var takeover: TakeoverNote?
     /// A copy's lineage of each volume with data; empty where an earlier release has sent it or holds it.
     package var lineages: [String: Lineage] = [:]
+    /// Whether a copy has the data of several services that share no volume. A database's log must not get ahead of the others.
+    package var hasSeveralParts: Bool = false
 
     package init(volumes: [String], epoch: UInt64) {
         self.volumes = volumes
@@ -72,6 +78,11 @@ package struct VolumeRecord: Hashable, Sendable {
         let note: CBOR? = takeover.map {
             .array([.text($0.source), .unsigned($0.time), .unsigned($0.copyAge)])
         }
+        let formerBackup: [CBOR] =
+            backups.formerTime == 0 && backups.jointKey.isEmpty
+            ? [] : [.unsigned(backups.formerTime), .text(backups.jointKey)]
+        let later: [CBOR] =
+            hasSeveralParts ? [lineages.item, .bool(true)] : lineages.isEmpty ? [] : [lineages.item]
         return .array(
             [
                 .texts(volumes), .unsigned(epoch), .text(source), .unsigned(time),
@@ -79,11 +90,12 @@ package struct VolumeRecord: Hashable, Sendable {
                 .texts(workloads), .text(trouble),
                 .unsigned(backups.time), .unsigned(backups.trialTime), .text(backups.trouble),
                 .unsigned(backups.foundTime), .unsigned(sourceClock), .unsigned(ownClock), note ?? .null,
-                .array([
-                    .unsigned(backups.startTime), .text(backups.location), .bool(backups.isMade),
-                    .text(backups.repository),
-                ]),
-            ] + (lineages.isEmpty ? [] : [lineages.item]))
+                .array(
+                    [
+                        .unsigned(backups.startTime), .text(backups.location), .bool(backups.isMade),
+                        .text(backups.repository),
+                    ] + formerBackup),
+            ] + later)
     }
 
     package init(_ item: CBOR) throws(CBORError) {
@@ -96,6 +108,7 @@ package struct VolumeRecord: Hashable, Sendable {
         workloads = try fields.texts(5, "names")
         trouble = try fields.text(6)
         lineages = try [String: Lineage](fields, 15)
+        hasSeveralParts = fields.isTrue(16)
         guard let backups = try? Backups(fields) else { return }
         self.backups = backups
         guard fields.has(13) else { return }
@@ -123,6 +136,8 @@ extension VolumeRecord.Backups {
         self.location = place
         isMade = more.isTrue(2)
         repository = more[3]?.asText ?? ""
+        formerTime = (try? more.unsigned(4, below: 1 << 40)) ?? 0
+        jointKey = more[5]?.asText ?? ""
     }
 }
 

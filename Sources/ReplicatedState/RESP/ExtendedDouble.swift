@@ -1,53 +1,80 @@
-/// The number that INCRBYFLOAT and HINCRBYFLOAT add: C's `long double`, which is 80 bits wide on x86-64.
-/// Elsewhere it is a double, and its last digits may differ from those of Redis.
+import Primitives
+
+/// The number that INCRBYFLOAT and HINCRBYFLOAT add: C's `long double` of x86-64, with a significand of 64 bits.
+///
+/// The arithmetic uses integers, so replicas on different processors get the same digits.
 struct ExtendedDouble {
-    #if arch(x86_64) || arch(i386)
-        private typealias Number = Float80
-        private static let significandBits = 63
-    #else
-        private typealias Number = Double
-        private static let significandBits = 52
-    #endif
+    /// The value is significand × 2^exponent. Only zero and subnormal numbers lack the significand's top bit.
+    let significand: UInt64
+    let exponent: Int
+    let isNegative: Bool
 
-    private let value: Number
+    private static let exponentMinimum: Int = -16_445
+    private static let exponentMaximum: Int = 16_320
 
-    /// As `strtold`: no leading space, not a NaN, not out of range. Infinities are numbers.
-    init?(_ bytes: ByteString) {
-        let value: Number? = bytes.withUnsafeBytes { raw in
-            guard let text = DecimalText.spelled(raw), let value = Number(text), !value.isNaN else {
-                return nil
-            }
-            if value.isInfinite || value == 0 {
-                return DecimalText.isExact(raw, infinite: value.isInfinite) ? value : nil
-            }
-            return value
+    static let zero = ExtendedDouble(0, exponent: 0, isNegative: false)
+
+    static func infinity(isNegative: Bool) -> ExtendedDouble {
+        ExtendedDouble(1, exponent: 2 * exponentMaximum, isNegative: isNegative)
+    }
+
+    /// Rounds magnitude × 2^exponent to the nearest number, and a tie to the even one.
+    ///
+    /// - Parameter magnitude: its lowest bit may stand for any remainder, if it has 66 bits or more.
+    init(_ magnitude: UInt128, exponent: Int, isNegative: Bool) {
+        self.isNegative = isNegative
+        var shift: Int = max(64 - magnitude.leadingZeroBitCount, ExtendedDouble.exponentMinimum - exponent)
+        var rounded: UInt128 = magnitude >> shift
+        if (1...128).contains(shift) {
+            let (rest, half): (UInt128, UInt128) = (magnitude - rounded << shift, 1 << (shift - 1))
+            if rest > half || rest == half && rounded & 1 == 1 { rounded += 1 }
         }
-        guard let value else { return nil }
-        self.value = value
+        if rounded > UInt64.max { (rounded, shift) = (rounded >> 1, shift + 1) }
+        significand = UInt64(rounded)
+        self.exponent = rounded == 0 ? ExtendedDouble.exponentMinimum : exponent + shift
     }
 
-    private init(_ value: Number) { self.value = value }
-    init(exactly value: Double) { self.value = Number(value) }
+    /// - Parameter value: is finite.
+    init(exactly value: Double) {
+        let bits: UInt64 =
+            value.isNormal ? value.significandBitPattern | 1 << 52 : value.significandBitPattern
+        self.init(
+            UInt128(bits), exponent: value.isNormal ? Int(value.exponent) - 52 : -1074,
+            isNegative: value.sign == .minus)
+    }
 
-    static let zero = ExtendedDouble(0)
+    var isFinite: Bool { exponent <= ExtendedDouble.exponentMaximum }
 
-    var isFinite: Bool { value.isFinite }
-
+    /// A sum with an infinity is never finite.
     static func + (left: ExtendedDouble, right: ExtendedDouble) -> ExtendedDouble {
-        ExtendedDouble(left.value + right.value)
+        guard left.isFinite, right.isFinite else { return left.isFinite ? right : left }
+        let isLeftLarger: Bool = (left.exponent, left.significand) >= (right.exponent, right.significand)
+        let (large, small) = isLeftLarger ? (left, right) : (right, left)
+        let distance: Int = large.exponent - small.exponent
+        let (first, whole): (UInt128, UInt128) = (
+            UInt128(large.significand) << 63, UInt128(small.significand) << 63
+        )
+        let second: UInt128 = whole >> distance | ((whole >> distance) << distance == whole ? 0 : 1)
+        return ExtendedDouble(
+            large.isNegative == small.isNegative ? first + second : first - second,
+            exponent: large.exponent - 63,
+            isNegative: large.isNegative)
     }
 
-    func times(_ factor: Int) -> Double { Double(value * Number(factor)) }
+    /// The product is rounded to this type first, as C does.
+    func times(_ factor: UInt32) -> Double {
+        let product = ExtendedDouble(
+            UInt128(significand) * UInt128(factor), exponent: exponent, isNegative: isNegative)
+        return Double(
+            sign: isNegative ? .minus : .plus, exponent: product.exponent,
+            significand: Double(product.significand))
+    }
 
     /// As `%.17Lf` without trailing zeros.
     var text: ByteString {
-        guard value != 0 else { return "0" }
-        // The value is exponent and significand in [1, 2): its bits as one integer, and the power of two.
-        let exponent = Int(value.exponent) - ExtendedDouble.significandBits
-        let scale = Number(sign: .plus, exponent: ExtendedDouble.significandBits, significand: 1)
-        let significand = UInt64(value.significand.magnitude * scale)
+        guard significand != 0 else { return "0" }
         var digits = ExactDecimal(significand: significand, exponent: exponent)
         digits.round(toFraction: 17)
-        return ByteString(digits.fixed(isNegative: value < 0))
+        return ByteString(digits.fixed(isNegative: isNegative))
     }
 }

@@ -19,7 +19,7 @@ extension Runner {
 
     func serve(_ asking: ClientConnection, _ token: UInt64) {
         var client = asking
-        guard let requests = client.requests(), requests.allSatisfy({ serve($0, client, token) }) else {
+        guard let requests = client.requests(), requests.allSatisfy({ serve($0, &client, token) }) else {
             sources[token] = nil
             close(client.socket)
             clients -= 1
@@ -35,7 +35,7 @@ extension Runner {
     }
 
     /// False where the client doesn't take its answer.
-    private func serve(_ request: RunnerRequest, _ client: ClientConnection, _ token: UInt64) -> Bool {
+    private func serve(_ request: RunnerRequest, _ client: inout ClientConnection, _ token: UInt64) -> Bool {
         switch request {
         case .relay:
             relay = token
@@ -47,11 +47,17 @@ extension Runner {
             return watchers.add(token, after: revision)
                 || client.send(
                     .refused("\(watchers.count) clients watch the runner already", fix: "try again later"))
+        case .stage, .stageFormer:
+            client.staged.append(request)
+            // Each workload may have an order and a former one, and so may its port relay.
+            return client.staged.count <= 4 * Limits.managedWorkloadsMaximum && client.send(.done)
         default:
             history.client = client.socket
             // The answer may show a state that is gone by the end of this turn of the loop.
             defer { notifyWatchers() }
-            return client.send(answer(request))
+            guard request == .commit || request == .own(.commit) else { return client.send(answer(request)) }
+            defer { client.staged = [] }
+            return client.send(commit(client.staged, to: request == .commit ? placing : own))
         }
         return true
     }

@@ -73,49 +73,6 @@ extension Runner {
             PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: subject).unsigned(), own)
     }
 
-    private func accept(_ bytes: [UInt8], _ placing: Placing) throws(RunnerFailure) {
-        if placing.scope == .host, let spec = (try? PlacementOrder(unsigned: bytes))?.spec {
-            try refuseExcess(spec)
-            if case .run(_, false, _)? = PlacementOrder(accepted: bytes)?.subject { try refuseIfDismissed() }
-        }
-        let isFirst = PlacementOrder(accepted: bytes)?.spec.map { placing.works[$0.workload] == nil } == true
-        let order = try acceptRecording(bytes, placing)
-        if placing.scope == .domain, isFirst, let spec = order.spec { handOver(spec) }
-        settle()
-        guard placing.scope == .host, case .run(let spec, false, _) = order.subject, !spec.schedule.isSet
-        else { return }
-        // Applied again, a program that has ended is started at once.
-        for entry in supervisor.instances(of: spec.workload)
-        where entry.isWanted && entry.phase.process == nil && entry.placement.scope == .host
-            && entry.placement.version == own.works[spec.workload]?.version
-        {
-            carryOut(supervisor.restart(entry.slot, at: MonotonicTime.current()))
-        }
-    }
-
-    private func refuseExcess(_ spec: WorkloadSpec) throws(RunnerFailure) {
-        let count = if case .number(let number) = spec.placement.count { Int(clamping: number) } else { 1 }
-        guard
-            supervisor.kept.keys.count(where: { $0.workload != spec.workload }) + count
-                > Limits.managedWorkloadsMaximum
-        else { return }
-        throw RunnerFailure(
-            "\(Limits.managedWorkloadsMaximum) workloads are managed already", fix: "remove some by mesh rm")
-    }
-
-    /// An operator of this host has made one of its own workloads the domain's. The instances go on.
-    private func handOver(_ spec: WorkloadSpec) {
-        guard own.order(of: spec.workload)?.spec?.launchVersion == spec.launchVersion else { return }
-        for entry in supervisor.instances(of: spec.workload) where entry.placement.scope == .host {
-            var placement = entry.placement
-            placement.scope = .domain
-            try? files.at(entry.slot.number).save(entry.spec, isWanted: entry.isWanted, by: placement)
-            carryOut(
-                supervisor.update(entry.slot, to: entry.spec, by: placement, at: MonotonicTime.current()))
-        }
-        own.release(spec.workload)
-    }
-
     // MARK: The domain
 
     /// Starts the workload whose state all hosts share, and keeps it from now on.

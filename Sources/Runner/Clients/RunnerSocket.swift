@@ -30,6 +30,8 @@ enum RunnerSocket {
 /// A client's connection. Requests may come in pieces; answers are short compared with a socket's buffer.
 struct ClientConnection {
     let socket: Int32
+    /// The requests of a batch that isn't committed yet.
+    var staged: [RunnerRequest] = []
     private var incoming: [UInt8] = []
 
     /// Nil if no client is waiting, or the client isn't permitted.

@@ -131,11 +131,15 @@ extension Runner {
             }
             return order
         } catch {
-            if let name = given?.spec?.workload {
-                record(.refusal, Slot(name), "an order by \(author.user) was refused: \(error.what)")
-            }
+            recordRefusal(of: bytes, error)
             throw error
         }
+    }
+
+    func recordRefusal(of order: [UInt8], _ failure: RunnerFailure) {
+        guard let name = PlacementOrder(accepted: order)?.spec?.workload else { return }
+        let user: String = OrderAuthor(at: history.client).user
+        record(.refusal, Slot(name), "an order by \(user) was refused: \(failure.what)")
     }
 }
 

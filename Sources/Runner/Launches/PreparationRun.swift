@@ -34,6 +34,12 @@ struct PreparationRun {
             setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, Int32(preparation.nice))
         }
         for step in preparation.steps { try run(step, account) }
+        // A directory that the program made in /run would be private, and the host wouldn't see the file in it.
+        if let directory = preparation.pidFile.map(Directory.parent(of:)),
+            directory.hasPrefix("/run/") || directory.hasPrefix("/var/run/")
+        {
+            try? make(Preparation.Directory(path: directory, mode: 0o755), account)
+        }
         if !preparation.laterSteps.isEmpty { runLater(account) }
     }
 
@@ -66,7 +72,7 @@ struct PreparationRun {
     }
 
     /// Tells an image's own `init` from a fork of mesh's, by the kernel's flag PF_FORKNOEXEC.
-    private static func hasExecuted(_ process: pid_t) -> Bool {
+    static func hasExecuted(_ process: pid_t) -> Bool {
         let fields: [Substring] = (FileBytes.text("/proc/\(process)/stat") ?? "").split(separator: " ")
         return fields.count > 8 && UInt64(fields[8]).map { $0 & 0x40 == 0 } == true
     }
@@ -78,7 +84,7 @@ struct PreparationRun {
         }
     }
 
-    private static func children(of process: pid_t) -> [(process: pid_t, name: String)] {
+    static func children(of process: pid_t) -> [(process: pid_t, name: String)] {
         let children = FileBytes.read("/proc/\(process)/task/\(process)/children", limit: 4096) ?? []
         return String(decoding: children, as: UTF8.self).split(separator: " ").compactMap { child in
             guard let child = pid_t(child), let line = FileBytes.read("/proc/\(child)/comm", limit: 64) else {

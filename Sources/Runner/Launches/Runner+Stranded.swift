@@ -25,6 +25,23 @@ extension Runner {
         return found.subtracting(supervisor.kept.keys)
     }
 
+    /// Claims the instances that have waited for this host's reboot, until they run or the time is over.
+    func claimMarkedChanges(_ placing: Placing, at now: MonotonicTime) {
+        guard handsOverUntil == nil, !strandedChanges.isEmpty || !placing.facts.details.returning.isEmpty
+        else { return }
+        let until: MonotonicTime = placing.claimsMarkedUntil ?? now + Limits.claimDuration
+        placing.claimsMarkedUntil = until
+        let names: Set<WorkloadName> = Set(strandedChanges.map(\.workload)).filter { name in
+            now < until && supervisor.kept[Slot(name)] == nil
+                && access(files.paths.ownFilesMark(of: name), F_OK) == 0
+        }
+        guard names != placing.facts.details.returning else { return }
+        for name in placing.facts.details.returning.subtracting(names) {
+            unlink(files.paths.ownFilesMark(of: name))
+        }
+        (placing.facts.details.returning, placing.isOutdated) = (names, true)
+    }
+
     func giveUpStrandedChanges(_ placing: Placing) {
         for slot in strandedChanges {
             let name = slot.workload
@@ -42,4 +59,9 @@ extension Runner {
             launch.at(slot.number).forgetChanges(of: name)
         }
     }
+}
+
+extension Limits {
+    /// How long other hosts leave such an instance to a host that has booted.
+    fileprivate static let claimDuration: MonotonicTime.Duration = .seconds(60)
 }

@@ -33,6 +33,12 @@ package struct HealthWatch: Sendable {
         startsUntil = now + check.startPeriod + check.interval * UInt64(check.retries)
     }
 
+    /// Makes the next check due at once, because the program has only now started.
+    mutating func restartPauses(at now: MonotonicTime) {
+        guard health.state == .starting, !isChecking else { return }
+        (next, pause) = (now, Limits.firstHealthPause)
+    }
+
     package mutating func begin(at now: MonotonicTime) {
         isChecking = true
         next = now + check.timeout
@@ -55,7 +61,7 @@ package struct HealthWatch: Sendable {
         }
         if health.state == .starting {
             next = now + min(pause, check.startInterval, check.interval)
-            pause = pause * 2
+            pause = min(pause * 2, check.interval)
         } else {
             next = now + check.interval
         }

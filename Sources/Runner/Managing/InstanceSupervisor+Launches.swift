@@ -106,6 +106,8 @@ extension InstanceSupervisor {
 extension Limits {
     /// A program that still runs after this time has started well.
     package static let startedDuration = MonotonicTime.Duration.milliseconds(200)
+    /// After this time a program counts as started even if it has hardly had a processor.
+    static let undecidedStartMaximum: MonotonicTime.Duration = .seconds(30)
     /// A new version whose program has run for so long has proved itself, where no check says so earlier.
     package static let provingDuration = MonotonicTime.Duration.seconds(5)
     /// After this many ends in a row, another host tries the program, if there is one.

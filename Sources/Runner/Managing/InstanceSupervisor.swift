@@ -265,6 +265,10 @@ package struct InstanceSupervisor: Sendable {
         return isOver ? [.remove(name)] : []
     }
 
+    mutating func checkHealthNow(of slot: Slot, at now: MonotonicTime) {
+        kept[slot]?.watches[.health]?.restartPauses(at: now)
+    }
+
     /// Records a check's result. A result for an earlier process is ignored.
     package mutating func checked(
         _ name: Slot, process: Int32, of question: Question = .health, _ answer: HealthWatch.Answer,

@@ -23,8 +23,8 @@ extension Placing {
 
     // MARK: From mesh
 
-    @discardableResult
-    func accept(_ bytes: [UInt8], at now: MonotonicTime) throws(RunnerFailure) -> PlacementOrder {
+    /// Checks an order, and returns it as it would be stored.
+    func admit(_ bytes: [UInt8]) throws(RunnerFailure) -> (order: PlacementOrder, bytes: [UInt8]) {
         var order = try readWhole(bytes)
         // The host's name may change, and the orders of its own go on.
         if scope == .host, case .host(_, let duty, let labels) = order.subject {
@@ -39,7 +39,34 @@ extension Placing {
         if let known, scope == .host, !isChange, !hasFallback(known.order) {
             order.issuedAt = known.order.issuedAt
         }
-        let bytes = scope == .host ? order.unsigned() : bytes
+        return (order, scope == .host ? order.unsigned() : bytes)
+    }
+
+    /// Writes the orders of a batch that start something. If one can't be written, the disk gets the current orders back.
+    func save(_ batch: [(order: PlacementOrder, bytes: [UInt8])], at now: MonotonicTime) throws(RunnerFailure)
+    {
+        var saved: [String] = []
+        for (order, bytes) in batch {
+            guard case .run(_, false, _) = order.subject else { continue }
+            do throws(RunnerFailure) { try files.save(bytes, as: order.key) } catch {
+                for key in saved {
+                    if let current = orders[key]?.bytes {
+                        files.saveSoon(current, as: key, at: now)
+                    } else {
+                        files.remove(key)
+                    }
+                }
+                throw error
+            }
+            saved.append(order.key)
+        }
+    }
+
+    @discardableResult
+    func accept(_ given: [UInt8], at now: MonotonicTime) throws(RunnerFailure) -> PlacementOrder {
+        let (order, bytes): (PlacementOrder, [UInt8]) = try admit(given)
+        let known = orders[order.key]
+        let isChange: Bool = known.map { order.changesSpec(of: $0.order) } ?? false
         switch order.subject {
         case .remove(let name) where scope == .host:
             forget(name)
@@ -60,7 +87,7 @@ extension Placing {
     }
 
     /// An outline that was changed and signed again would take the place of the spec.
-    private func readWhole(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
+    func readWhole(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
         let order = try read(bytes)
         guard let spec = order.spec, spec.isOutline else { return order }
         throw RunnerFailure(

@@ -59,6 +59,8 @@ final class Placing {
 
     /// The host hands its work over, whatever duty it has.
     var isShuttingDown = false { didSet { isOutdated = true } }
+    /// See `Runner.claimMarkedChanges`.
+    var claimsMarkedUntil: MonotonicTime?
 
     /// Whether something is known that the last decision didn't know.
     var isOutdated = true

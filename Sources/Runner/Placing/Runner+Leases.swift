@@ -42,6 +42,14 @@ extension Runner {
         return ["\(LeaseFile.variableName)=\(path)"]
     }
 
+    /// Writes the files again after the runtime directory was cleaned. Without them no lease could be extended.
+    func restoreLeaseFiles() {
+        for (slot, deadline) in leaseDeadlines {
+            try? FileBytes.replace(
+                files.paths.leaseFile(of: slot), with: LeaseFile.content(deadline), isDurable: false)
+        }
+    }
+
     /// Call it before the supervisor hears of a launch's end. An end by the deadline is no failure of the program's.
     func endLease(of slot: Slot, at now: MonotonicTime) {
         guard let deadline = leaseDeadline(of: slot) else { return }
@@ -79,7 +87,7 @@ extension Runner {
     }
 
     /// Stops the instance. It starts again once it has a lease, whatever its `restart` says.
-    private func restart(_ slot: Slot, because reason: String, at now: MonotonicTime) {
+    func restart(_ slot: Slot, because reason: String, at now: MonotonicTime) {
         guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
         log("\(slot) is stopped: \(reason)")
         carryOut(supervisor.restart(slot, at: now))

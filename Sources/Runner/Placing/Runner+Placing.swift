@@ -16,9 +16,11 @@ extension Runner {
         for _ in 0..<4 {
             let now = MonotonicTime.current()
             for entry in supervisor.kept.values {
-                guard case .running(let process, _) = entry.phase else { continue }
+                guard case .running(let process, let since) = entry.phase else { continue }
                 noteBegin(process)
-                if confirmBegin(process, at: now) { noteVolumes(of: entry, .use) }
+                guard confirmBegin(process, since: since, at: now) else { continue }
+                noteVolumes(of: entry, .use)
+                supervisor.checkHealthNow(of: entry.slot, at: now)
             }
             if dismissal.current == nil { keepGateway(at: now) }
             tendLeases(at: now)
@@ -54,6 +56,7 @@ extension Runner {
             removed[name] = supervisor.instances(of: name).first { $0.placement.scope == placing.scope }
         }
         if placing.scope == .domain {
+            claimMarkedChanges(placing, at: now)
             noteMissingImages(of: changed, placing)
             for name in changed { placing.noteVolumes(of: name, supervisor) }
         }
@@ -112,12 +115,17 @@ extension Runner {
     /// A launcher outlives its program, by seconds on a busy host. That time mustn't count as a good start.
     ///
     /// - Returns: true once, when the program has lasted.
-    private func confirmBegin(_ process: pid_t, at now: MonotonicTime) -> Bool {
+    private func confirmBegin(_ process: pid_t, since: MonotonicTime, at now: MonotonicTime) -> Bool {
         guard let begun = supervisor.begun[process], begun + Limits.startedDuration <= now,
             !supervisor.lasting.contains(process)
         else { return false }
         if PreparationRun.hasEnded(below: process), instances.configuration(of: process)?.isGateway != true {
             supervisor.begun[process] = now
+            return false
+        }
+        if now - since < Limits.undecidedStartMaximum, ProgramActivity(below: process).isUndecided {
+            supervisor.begun[process] = MonotonicTime(
+                nanoseconds: now.nanoseconds - Limits.startedDuration.nanoseconds / 2)
             return false
         }
         return supervisor.lasting.insert(process).inserted

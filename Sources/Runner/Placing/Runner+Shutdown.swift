@@ -1,5 +1,6 @@
 // A host that is shut down in the ordinary way hands its work over first, as after `mesh hosts drain`. It takes work again once it is
-// back. Workloads that only this host can run end with it, and their copies are then renewed a last time.
+// back. Workloads that only this host can run end with it, and their copies are then renewed a last time. A single instance
+// whose own files look like data isn't handed over, and starts here again after the reboot.
 
 import Glibc
 import Identity
@@ -8,8 +9,10 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// The steps of a shutdown after the hand-over.
+/// The steps of a shutdown before and after the hand-over.
 enum ShutdownStep: Equatable {
+    /// `mesh` checks whether the containers that could be handed over hold data outside their mounts.
+    case marking(process: pid_t, until: MonotonicTime)
     /// The domain's store keeps running, since the last copies need it.
     case endingPrograms
     case copying(process: pid_t, until: MonotonicTime)
@@ -19,13 +22,46 @@ enum ShutdownStep: Equatable {
 extension Runner {
     func beginHandOver(at now: MonotonicTime) {
         handsOverUntil = now + Limits.handOverDuration
-        placing?.isShuttingDown = true
+        guard !movableContainers.isEmpty,
+            let process = launch.runGroup(mesh: [MeshPaths.ownFilesSubcommand], with: commandVariables)
+        else {
+            placing?.isShuttingDown = true
+            return
+        }
+        closing = .marking(process: process, until: now + Limits.markingDuration)
+    }
+
+    /// The single instances of images that any host may run.
+    private var movableContainers: [WorkloadName] {
+        supervisor.kept.values.filter { entry in
+            let placement: PlacementSettings = entry.spec.placement
+            return entry.placement.scope == .domain && entry.isRunning && placement.home.isEmpty
+                && placement.count == .number(1) && placement.range == nil && !entry.spec.imageNames.isEmpty
+        }.map(\.slot.workload)
+    }
+
+    private var commandVariables: [String] {
+        [
+            "MESH_RUNTIME_DIR=\(files.paths.runtime)", "MESH_STATE_DIR=\(files.paths.state)",
+            "PATH=/usr/local/bin:/usr/bin:/bin",
+        ]
     }
 
     /// The heartbeat has this called each second.
     func advanceShutdown(at now: MonotonicTime) {
         guard let handsOverUntil else { return }
         switch closing {
+        case .marking(let process, let until)?:
+            let hasEnded: Bool = ChildProcess.reapIfEnded(process) != nil
+            guard hasEnded || until <= now else { return }
+            if !hasEnded { kill(-process, SIGKILL) }
+            let marked: [WorkloadName] = movableContainers.filter {
+                access(files.paths.ownFilesMark(of: $0), F_OK) == 0
+            }
+            for name in marked { log("\(name) waits for this host's return, since its own files hold data") }
+            placing?.facts.details.returning = Set(marked)
+            placing?.isShuttingDown = true
+            closing = nil
         case nil:
             guard isHandedOver(at: now) else { return }
             guard hasCopiedVolumes else { return finishShutdown(at: now) }
@@ -34,11 +70,9 @@ extension Runner {
         case .endingPrograms?:
             guard !supervisor.kept.values.contains(where: { $0.phase.isEnding && !$0.spec.volumes.isEmpty })
             else { return }
-            let variables: [String] = [
-                "MESH_RUNTIME_DIR=\(files.paths.runtime)", "MESH_STATE_DIR=\(files.paths.state)",
-                "PATH=/usr/local/bin:/usr/bin:/bin",
-            ]
-            guard let process = launch.runGroup(mesh: [VolumeRecord.lastCopiesSubcommand], with: variables)
+            guard
+                let process = launch.runGroup(
+                    mesh: [VolumeRecord.lastCopiesSubcommand], with: commandVariables)
             else { return finishShutdown(at: now) }
             let until: MonotonicTime = min(
                 now + Limits.lastCopiesDuration, handsOverUntil + Limits.closingDuration)
@@ -72,7 +106,8 @@ extension Runner {
         }
         let placer = placing.placer
         return !placer.hostStatus.assignments.contains { slot, claim in
-            !claim.isOver && placing.works[slot.workload]?.home.isEmpty == true
+            !claim.isOver && !placing.facts.details.returning.contains(slot.workload)
+                && placing.works[slot.workload]?.home.isEmpty == true
                 && placer.answers(to: slot.workload).contains { $0.host != placing.host && $0.isWilling }
         }
     }
@@ -81,6 +116,7 @@ extension Runner {
 extension Limits {
     /// With the time that programs have to end, this is within the stop timeout of the runner's unit.
     static let handOverDuration = MonotonicTime.Duration.seconds(45)
+    static let markingDuration: MonotonicTime.Duration = .seconds(10)
     static let lastCopiesDuration: MonotonicTime.Duration = .seconds(45)
     /// Counts from the latest end of the hand-over, and ends ten seconds before that stop timeout.
     static let closingDuration: MonotonicTime.Duration = .seconds(65)

@@ -95,13 +95,7 @@ extension Driver {
             if new.records == .required { records.begin() }
             exportSpans()
             RecordSweeper.note(new.rights, in: paths)
-            do {
-                try FileBytes.replace(
-                    instanceDirectory + "/" + MeshPaths.configurationName, with: new.encoded(),
-                    isDurable: false)
-            } catch {
-                logger.error("the reloaded configuration isn't saved for a replaced sidecar: \(error)")
-            }
+            saveConfiguration(new)
             logger.info("configuration reloaded: \(changed.joined(separator: ", "))")
         }
         return .json { $0.member("changed", strings: changed) }
@@ -172,5 +166,17 @@ extension WorkloadConfiguration {
         json.member("advertise", strings: advertise)
         json.member("records", records.rawValue)
         json.member("otlp", telemetry?.description)
+    }
+}
+
+extension Driver {
+    func saveConfiguration(_ configuration: WorkloadConfiguration) {
+        do {
+            try FileBytes.replace(
+                instanceDirectory + "/" + MeshPaths.configurationName, with: configuration.encoded(),
+                isDurable: false)
+        } catch {
+            logger.error("the configuration isn't saved for a replaced sidecar: \(error)")
+        }
     }
 }

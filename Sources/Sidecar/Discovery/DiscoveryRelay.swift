@@ -124,7 +124,10 @@ final class DiscoveryRelay {
             arrivals[data.hashValue] = now
         }
         // The program may have joined the group on either of its devices.
-        for device in driver.network?.datapath == .veth ? [0, WorkloadDevice.index] : [0] {
+        let veth: Int32? =
+            driver.network?.datapath == .veth
+            ? WorkloadDevice.indexes.last { mesh_send_multicast_by(raw, $0, 255) == 0 } : nil
+        for case let device? in [0, veth] {
             _ = mesh_send_multicast_by(raw, device, 255)
             deliver(DiscoveryDatagram(source: sender, destination: group.endpoint, data: data))
         }

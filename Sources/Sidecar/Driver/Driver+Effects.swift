@@ -72,7 +72,7 @@ extension Driver {
     }
 
     /// Written whole or not at all, before whatever follows.
-    private func persist(_ addresses: [UInt8]) {
+    func persist(_ addresses: [UInt8]) {
         do {
             try FileBytes.replace(
                 instanceDirectory + "/" + MeshPaths.addressesName, with: addresses, isDurable: false)

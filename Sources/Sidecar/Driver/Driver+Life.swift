@@ -87,6 +87,7 @@ extension Driver {
             finish()
             drain?.schedule.interrupt()
         case .message(.stopDraining, _): drain?.schedule.interrupt()
+        case .message(.rewriteFiles, _): rewriteFiles()
         case .clockStepped: feed(.clockStepped)
         case .seesRefusedDials: feed(.seesRefusedDials)
         case .dialsRefused(let dials): refused(dials)
@@ -144,6 +145,25 @@ extension Driver {
         } catch {
             logger.error("\(error)")
         }
+    }
+
+    /// Fills a new instance directory. Local peers find no socket there, and connect by TCP instead.
+    private func rewriteFiles() {
+        guard stage == .ready else { return }
+        if !launch.logsToStandardError {
+            let path: String = instanceDirectory + "/" + MeshPaths.sidecarLogName
+            let log: Int32 = Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
+            if log >= 0 {
+                dup2(log, STDERR_FILENO)
+                close(log)
+            }
+        }
+        logger.warning("\(instanceDirectory) was removed, and is made again")
+        saveConfiguration(core.configuration)
+        if let addresses = core.savedAddresses { persist(addresses) }
+        if let policy = core.signedPolicy { keep(policy: policy.encoded) }
+        admin?.close()
+        openAdmin()
     }
 
     // MARK: The end

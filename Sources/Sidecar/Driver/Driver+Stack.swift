@@ -33,6 +33,7 @@ extension Driver: StackClientDelegate {
             events: socketEvents, delegate: self)
         stack.start()
         self.stack = stack
+        followHostNameServers()
         if isSlirp {
             stack.serve(range.nameService)
             feed(.seesRefusedDials)
@@ -128,7 +129,7 @@ extension Driver: StackClientDelegate {
     package func stack(
         _ stack: StackClient, received datagram: [UInt8], from source: Endpoint, to destination: Endpoint
     ) {
-        if destination == range.nameService {
+        if destination == range.nameService || stack.answersQuestions(at: destination) {
             return names.received(
                 datagram, .frames { [weak stack] in stack?.send($0, from: destination, to: source) })
         }
@@ -179,6 +180,7 @@ extension Driver: StackClientDelegate {
 
     package func stack(_ stack: StackClient, reports egress: EgressReport) {
         if case .refused(_, let attempts) = egress.event { counters.egressRefusals += UInt64(attempts) }
+        if egress.tuple.destination.port == WorkloadResolver.port { followHostNameServers() }
         feed(egress.input)
     }
 

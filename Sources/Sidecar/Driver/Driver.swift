@@ -83,6 +83,7 @@ final class Driver {
     /// This host's zone, as its node reports it.
     var zone: Zone?
     var admin: AdminSocket?
+    var hostNameServersReadAt = MonotonicTime(nanoseconds: 0)
     var credentials: CredentialSource?
     var isAskingIssuer = false
     var isNodeConnected = false

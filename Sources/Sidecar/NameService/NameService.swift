@@ -47,7 +47,6 @@ final class NameService {
         }
     }
 
-    private static let port: UInt16 = 53
     /// Docker's, which some images have in their own configs.
     private static let dockerAddress = IPAddress(v4: 0x7F00_000B)
 
@@ -69,11 +68,11 @@ final class NameService {
         // A name server that doesn't name its port serves `any`.
         let isTaken =
             configuration.serves.contains {
-                configuration.programPort(of: $0).port == NameService.port || $0 == .any && !isImage
+                configuration.programPort(of: $0).port == WorkloadResolver.port || $0 == .any && !isImage
             }
-            || configuration.serves.contains { $0.port == NameService.port }
-            || configuration.publish.contains { $0.target == NameService.port }
-            || configuration.accepts.contains { $0.ports.contains(NameService.port) }
+            || configuration.serves.contains { $0.port == WorkloadResolver.port }
+            || configuration.publish.contains { $0.target == WorkloadResolver.port }
+            || configuration.accepts.contains { $0.ports.contains(WorkloadResolver.port) }
         guard !isTaken else { return }
         let addresses =
             isImage
@@ -82,7 +81,7 @@ final class NameService {
                 in: FileBytes.read("/etc/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? []
             ).filter(\.isLoopback)
         for address in addresses {
-            let endpoint = Endpoint(address, NameService.port)
+            let endpoint = Endpoint(address, WorkloadResolver.port)
             var kind = SocketKind(location: .workload, use: .datagrams, isIPv6: address.isV6)
             let datagrams = try NameService.bind(kind, endpoint, sockets)
             kind.use = .streams

@@ -48,7 +48,9 @@ extension StackClient {
             delegate?.stack(
                 self, asks: ownID(id.number), from: Endpoint(tuple.source), to: Endpoint(tuple.destination))
         case .datagram(let tuple, let data):
-            guard isVirtual(tuple) else { return false }
+            let isQuestion: Bool =
+                tuple.source.address == settings.own && answersQuestions(at: Endpoint(tuple.destination))
+            guard isVirtual(tuple) || isQuestion else { return false }
             delegate?.stack(
                 self, received: data, from: Endpoint(tuple.source), to: Endpoint(tuple.destination))
         case .egress(let report):

@@ -184,6 +184,23 @@ package final class StackClient {
         command(.withdraw(endpoint))
     }
 
+    /// Has the stack hand over the DNS questions for these servers outside the mesh, in place of any earlier ones.
+    package func answerQuestions(at servers: [Endpoint]) {
+        let current = Set(servers.compactMap { IPv4Endpoint($0) }.filter { !meshRange.contains($0.address) })
+        for former in served.keys where !meshRange.contains(former.address) && !current.contains(former) {
+            withdraw(Endpoint(former))
+        }
+        for server in current where served[server] != true && served.count < Limits.stackForwardsMaximum {
+            served[server] = true
+            command(.serve(server))
+        }
+    }
+
+    /// Also true of a former server, since a question to it may be on its way.
+    package func answersQuestions(at server: Endpoint) -> Bool {
+        IPv4Endpoint(server).map { !meshRange.contains($0.address) && served[$0] != nil } ?? false
+    }
+
     /// A datagram to the workload. One that finds no room is dropped, as UDP may.
     package func send(_ datagram: [UInt8], from source: Endpoint, to destination: Endpoint) {
         guard let tuple = FourTuple(source, destination), datagram.count <= Limits.datagramBytesMaximum,

@@ -323,3 +323,8 @@ extension SidecarCore {
         return interests
     }
 }
+
+extension SidecarCore {
+    /// The bytes that the effect `persistAddresses` would write now.
+    package var savedAddresses: [UInt8]? { addresses?.encoded() }
+}

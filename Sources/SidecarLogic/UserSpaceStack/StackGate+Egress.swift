@@ -157,6 +157,15 @@ extension StackGate {
         let flow = StackFlow(
             .udp, sourcePort: datagram.sourcePort,
             destination: IPv4Endpoint(packet.destination, datagram.destinationPort))
+        if served.contains(flow.destination) {
+            // This is a name server of the host. If `egress` allows it, only questions about the mesh are kept from it.
+            let data: [UInt8] = frame.copy(datagram.data)
+            let mayLeave: Bool = egress[flow] != nil || isAllowed(flow, at: now)
+            if !mayLeave, !hasHeard { return effects.append(.hearSidecar) }
+            if !mayLeave || (try? DNSQuestion(reading: data))?.name.hasSuffix(".mesh") == true {
+                return effects.append(.report(.datagram(tuple(of: flow), data)))
+            }
+        }
         if egress[flow] == nil {
             if associationCount >= Limits.stackAssociationsMaximum { makeRoom(at: now, effects: &effects) }
             if let refusal = refusal(of: flow, at: now) {

@@ -172,9 +172,10 @@ extension StackGate {
         effects.append(.report(.datagram(tuple, frame.copy(datagram.data))))
     }
 
-    /// A datagram for the workload. Only virtual addresses speak to it, and only to itself.
+    /// A datagram for the workload. Only virtual addresses and the host's name servers speak to it, and only to itself.
     package mutating func deliver(_ tuple: FourTuple, _ data: [UInt8], effects: inout [Effect]) {
-        guard meshRange.contains(tuple.source.address), tuple.destination.address == configuration.own
+        guard meshRange.contains(tuple.source.address) || served.contains(tuple.source),
+            tuple.destination.address == configuration.own
         else { return }
         for frame in writer.datagram(tuple, data) { effects.append(.transmit(frame)) }
     }

@@ -110,7 +110,7 @@ package struct StackGate: Sendable {
     /// Connections that libslirp has connected to our socket.
     var connections: [StackFlow: Connection] = [:]
     var forwards: Set<IPv4Endpoint> = []
-    /// Where connections are let in unasked.
+    /// Where connections are let in unasked; outside the mesh, the name servers for which the sidecar answers.
     var served: Set<IPv4Endpoint> = []
     /// Connections of either kind that have ended, and that libslirp may still hold.
     var finished: [StackFlow] = []

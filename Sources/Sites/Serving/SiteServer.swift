@@ -4,6 +4,7 @@
 // sees one directory of mesh's, with its config and its admin socket. Under root it runs as the user `caddy`.
 
 import AgentLogic
+import Applications
 import Glibc
 import HostClient
 import HostSupport

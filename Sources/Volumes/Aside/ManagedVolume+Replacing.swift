@@ -10,6 +10,9 @@ import SystemIO
 import Workloads
 
 extension ManagedVolume {
+    /// Ends the name of a database's version that has writes after its project's snapshot.
+    package static let laterWritesSuffix: String = "-later"
+
     /// `20261224-120300`
     static var stamp: String {
         let time = WallClock.rfc3339(WallClock.now()).filter(\.isNumber)
@@ -44,6 +47,49 @@ extension ManagedVolume {
         if backups.hasRepository { try records.update(title) { $0.backups = backups } }
     }
 
+    /// The volume of which this one is a version that was set aside.
+    package func original(_ paths: MeshPaths) -> ManagedVolume {
+        ManagedVolume(String(title.prefix { $0 != "@" }), in: paths)
+    }
+
+    /// Puts this version in its volume's place, and sets that one aside.
+    package func replaceOriginal(_ paths: MeshPaths) throws {
+        guard name.contains("@"), ManagedVolume.all(in: paths).contains(where: { $0.title == title }) else {
+            throw CommandError("there is no volume \"\(title)\"", fix: "see mesh volume list")
+        }
+        if let linkTarget {
+            throw CommandError(
+                "\(title) is the directory \(linkTarget)", fix: "pack that with tar, and restore the file")
+        }
+        let volume: ManagedVolume = original(paths)
+        guard VolumeWriters(of: [volume.title], in: paths).launches.isEmpty else {
+            throw CommandError("a program uses \(volume.title)", fix: "stop it first")
+        }
+        try volume.refuseMounted()
+        try volume.restore(by: directory, paths)
+    }
+
+    /// The advice for a version that has a database's last writes; nil for other names.
+    package static func advice(onAside title: String) -> String? {
+        guard title.contains("@"), title.hasSuffix(laterWritesSuffix) else { return nil }
+        return "has the database's writes after its project's snapshot, whose files may be missing; "
+            + "to continue with them: mesh volume restore \(title)"
+    }
+
+    /// Sets the directory aside and keeps its records, so that its services wait if the volume doesn't get other content.
+    func vacate(_ paths: MeshPaths) throws {
+        let records = LineageRecords(paths: paths)
+        try records.locking(title) {
+            guard var record = records.record(of: title), FileStatus(directory, followsLink: false) != nil
+            else { return }
+            // With its location the user's directory would be linked again.
+            (record.location, record.isMade) = ("", true)
+            try records.write(record, of: title)
+            let location: String = placeAside(paths)
+            guard Durable.rename(directory, to: location) else { throw DiskSpace.failure(location) }
+        }
+    }
+
     func move(_ source: String, to location: String, _ paths: MeshPaths) throws {
         let home = FilePath.directory(of: directory)
         try PrivateDirectory.make(home, in: paths)
@@ -59,10 +105,10 @@ extension ManagedVolume {
     /// A free path such as `data@a-20261224-120300`.
     ///
     /// - Parameter host: the one that has written the content; nil for this one.
-    func placeAside(of host: String? = nil, _ paths: MeshPaths) -> String {
+    func placeAside(of host: String? = nil, suffix: String = "", _ paths: MeshPaths) -> String {
         var location = "\(directory)@\(host ?? ImageHost.ownName(paths) ?? "here")-\(ManagedVolume.stamp)"
-        while FileStatus(location, followsLink: false) != nil { location += "+" }
-        return location
+        while FileStatus(location + suffix, followsLink: false) != nil { location += "+" }
+        return location + suffix
     }
 
     /// Of a link only the link is renamed, so a user's directory stays as it is.

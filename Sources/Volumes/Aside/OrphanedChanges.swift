@@ -1,10 +1,13 @@
-// The changes of instances that have left this host. Volumes that their images declare are set aside, and the rest is removed.
+// The changes of instances that have left this host. Volumes that their images declare are set aside, and so are
+// `OwnFiles` with data if the workload continues elsewhere with the same image. The rest is removed.
 //
 // The runner renames an instance's changes to `left.NAMESPACE.NAME.NUMBER`, and starts `mesh` for the rest. A sweep that was
 // interrupted, or found the disk full, is continued by the next one.
 
+import AgentLogic
 import Applications
 import Glibc
+import HostClient
 import HostSupport
 import Identity
 import Images
@@ -39,11 +42,13 @@ package enum OrphanedChanges {
                 let workload = try? WorkloadName(namespace: String(parts[1]), name: String(parts[2]))
             else { return nil }
             do {
-                for program in [""] + FileBytes.names(in: directory + "/programs") {
-                    try setVolumesAside(
-                        in: program.isEmpty ? directory : "\(directory)/programs/\(program)",
-                        of: (try? WorkloadName(namespace: workload.namespace, name: program)) ?? workload,
-                        paths)
+                for (program, changes) in OwnFiles.layers(in: directory) {
+                    let owner: WorkloadName =
+                        (try? WorkloadName(namespace: workload.namespace, name: program)) ?? workload
+                    try setVolumesAside(in: changes, of: owner, paths)
+                    guard isStillOrdered(changes, of: workload, paths), !OwnFiles.data(in: changes).isEmpty
+                    else { continue }
+                    try setAside(changes + "/upper", as: "\(owner.namespace)/\(owner.name)_files", paths)
                 }
                 _ = try UserNamespaceRun.removeTrees([directory], staysOnFileSystem: true)
                 return nil
@@ -67,17 +72,31 @@ package enum OrphanedChanges {
                 owner: owner, target: target ?? String(directory.suffix(16))
             )
             .name
-            let volume = ManagedVolume("\(owner.namespace)/\(name.prefix(128))", in: paths)
-            let parent = FilePath.directory(of: volume.directory)
-            try PrivateDirectory.make(parent, in: paths)
-            let run = try UserNamespaceRun.run([
-                "sh", "-c", script, "sh", directory, volume.placeAside(paths), "\(parent)/.left",
-            ])
-            guard run.hasSucceeded else {
-                throw CommandError(ImageToolErrors.lastOutput(run.errorOutput), fix: "")
-            }
-            for changed in [parent, paths.volumesDirectory] { try DiskSpace.syncOne(changed) }
+            try setAside(directory, as: "\(owner.namespace)/\(name.prefix(128))", paths)
         }
+    }
+
+    /// docker, too, discards a container's files with the container, and for a new image.
+    private static func isStillOrdered(_ changes: String, of workload: WorkloadName, _ paths: MeshPaths)
+        -> Bool
+    {
+        guard let spec = StoredOrders.spec(of: workload, in: paths) else { return false }
+        let base: Substring? = FileBytes.text(changes + "/base")?.split(separator: "\n").first
+        let digests: [String] = spec.imageNames.compactMap { spec.images[$0] }
+        return digests.isEmpty || digests.contains { base?.hasPrefix($0) != false }
+    }
+
+    private static func setAside(_ directory: String, as title: String, _ paths: MeshPaths) throws {
+        let volume = ManagedVolume(title, in: paths)
+        let parent = FilePath.directory(of: volume.directory)
+        try PrivateDirectory.make(parent, in: paths)
+        let run = try UserNamespaceRun.run([
+            "sh", "-c", script, "sh", directory, volume.placeAside(paths), "\(parent)/.left",
+        ])
+        guard run.hasSucceeded else {
+            throw CommandError(ImageToolErrors.lastOutput(run.errorOutput), fix: "")
+        }
+        for changed in [parent, paths.volumesDirectory] { try DiskSpace.syncOne(changed) }
     }
 
     /// Moves `$1` to `$2`, unless it is empty. A copy to another disk is made at `$3`, so that no half of it is listed.

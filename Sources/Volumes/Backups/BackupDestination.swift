@@ -106,7 +106,7 @@ extension VolumeRecord.Backups {
     var forNextHome: VolumeRecord.Backups {
         var next = VolumeRecord.Backups()
         guard hasRepository else { return next }
-        next.location = location
+        (next.location, next.formerTime, next.jointKey) = (location, max(time, formerTime), jointKey)
         next.repository = repository.isEmpty ? Self.unknownRepository : repository
         return next
     }

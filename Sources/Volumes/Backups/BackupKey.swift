@@ -15,7 +15,9 @@ import Primitives
 import Workloads
 
 package struct BackupKey {
-    let text: String
+    package let text: String
+
+    package init(text: String) { self.text = text }
 
     var id: String { BackupSettings.id(ofKey: text) }
 
@@ -32,7 +34,8 @@ package struct BackupKey {
     }
 
     /// The key of these settings, where this host has it.
-    static func held(_ settings: BackupSettings, of volume: String, _ paths: MeshPaths) -> BackupKey? {
+    package static func held(_ settings: BackupSettings, of volume: String, _ paths: MeshPaths) -> BackupKey?
+    {
         guard settings.password.isEmpty else { return BackupKey(text: settings.password) }
         return read("\(directory(volume, paths))/\(settings.keyID)").flatMap {
             $0.id == settings.keyID ? $0 : nil
@@ -40,7 +43,7 @@ package struct BackupKey {
     }
 
     /// Saves the key under its id, and as each volume's last key, which a later `mesh apply` reuses.
-    func keep(for volumes: [String], _ paths: MeshPaths) throws {
+    package func keep(for volumes: [String], _ paths: MeshPaths) throws {
         guard let first = volumes.first else { return }
         let directory = BackupKey.directory(first, paths)
         try PrivateDirectory.make(directory, in: paths)
@@ -53,14 +56,9 @@ package struct BackupKey {
     }
 
     /// The key that this host has kept last for one of these volumes.
-    static func last(of volumes: [String], _ paths: MeshPaths) -> BackupKey? {
+    package static func last(of volumes: [String], _ paths: MeshPaths) -> BackupKey? {
         volumes.lazy.compactMap { read("\(directory($0, paths))/of-\(ManagedVolume($0, in: paths).name)") }
             .first
-    }
-
-    static func random() throws -> BackupKey {
-        let bytes = try KeyFiles.random().withUnsafeBytes { Array($0) }
-        return BackupKey(text: (0..<5).map { bytes[$0 * 4..<$0 * 4 + 4].hex }.joined(separator: "-"))
     }
 
     // MARK: Other hosts

@@ -10,10 +10,13 @@ import Placement
 import Workloads
 
 package enum BackupRestore {
-    /// - Parameter repository: nil for that of the service's order.
+    /// - Parameters:
+    ///   - repository: nil for that of the service's order.
+    ///   - stopProject: is called once the backup has been read, if it has volumes of the project's other services.
     /// - Returns: the volumes, and the backup's age in seconds.
     package static func restore(
-        _ volume: ManagedVolume, from repository: String?, _ directories: MeshDirectories
+        _ volume: ManagedVolume, from repository: String?, _ directories: MeshDirectories,
+        stopProject: () throws -> Void
     )
         throws -> (
             volumes: [ManagedVolume], age: Int
@@ -37,12 +40,24 @@ package enum BackupRestore {
                     "note: the later backup \(last.id.prefix(8)) has data that was given up; restic restores it"
                 ) + "\n")
         }
-        let volumes = backup.volumes.map { ManagedVolume($0, in: paths) }.filter {
-            $0.namespace == volume.namespace && (try? ConfigurationGrammar.volumeName($0.name)) != nil
+        let groups: [VolumeGroup] = try VolumeGroup.known(paths)
+        let group: VolumeGroup? = groups.first { $0.volumes.contains(volume.title) }
+        let foreign: [String] = group.map { self.volumes(apartFrom: $0, among: groups) } ?? []
+        let volumes: [ManagedVolume] = backup.volumes.filter { !foreign.contains($0) }.map {
+            ManagedVolume($0, in: paths)
         }
+        .filter { $0.namespace == volume.namespace && (try? ConfigurationGrammar.volumeName($0.name)) != nil }
+        let others: [String] =
+            group?.parts.filter { !$0.volumes.contains(volume.title) }.flatMap(\.volumes) ?? []
         for volume in volumes {
-            try volume.refuseRunning(directories)
+            if !others.contains(volume.title) { try volume.refuseRunning(directories) }
             try volume.refuseMounted()
+        }
+        if let lacking = group?.dataVolumes.first(where: {
+            others.contains($0) && !backup.volumes.contains($0)
+        }) {
+            Notices.send(
+                "warning: this backup lacks \(lacking), so the project's data will be from different times\n")
         }
         let store = try SnapshotStore(.backup, of: volumes.map(\.title), in: paths)
         defer { store.remove() }
@@ -58,8 +73,21 @@ package enum BackupRestore {
             try typed.keep(for: volumes.map(\.title), paths)
             try continueWith(typed, at: repository, of: volume, paths)
         }
+        if volumes.contains(where: { others.contains($0.title) }) { try stopProject() }
+        for volume in volumes { try volume.refuseRunning(directories) }
+        // After a crash between two volumes the services must not start on data from two times.
+        for volume in volumes where volumes.count > 1 { try volume.vacate(paths) }
         for volume in volumes { try volume.restore(by: "\(tree)/\(volume.name)", paths) }
         return (volumes, max(0, WallClock.now() - backup.seconds))
+    }
+
+    /// A service that has become independent since the backup keeps its data. The key tells that even during a move.
+    private static func volumes(apartFrom group: VolumeGroup, among groups: [VolumeGroup]) -> [String] {
+        let keys = Set(group.members.map(\.spec.placement.data.group)).subtracting([""])
+        return groups.filter { other in
+            !other.volumes.contains(where: group.volumes.contains)
+                && !other.members.contains { keys.contains($0.spec.placement.data.group) }
+        }.flatMap(\.volumes)
     }
 
     /// An apply before the restore has made a new key, which can't open the repository. The project's orders take the one that can.

@@ -3,6 +3,7 @@
 // The trial has another name, no peers, no egress and no ports. It sees the host's directories read-only.
 
 import AgentLogic
+import Applications
 import CLinuxShims
 import ConfigFiles
 import Glibc

@@ -60,8 +60,15 @@ package struct ScheduledBackup {
         return lacking.filter(volumes.contains) + (state.time == 0 ? [volumes[0]] : [])
     }
 
+    private var jointKey: String { group.hasSeveralParts ? VolumeRecord.key(of: volumes) : "" }
+
     private var isOwed: Bool {
         guard newVolumes.isEmpty else { return true }
+        // Parts that have just been joined have backups from different times. Backups that were only found mustn't be buried.
+        if state.jointKey != jointKey, !jointKey.isEmpty, state.time > state.foundTime, state.trouble.isEmpty
+        {
+            return true
+        }
         return BackupRules.isOwed(group.backups, after: state, at: KeyFiles.now()) { moment in
             var time = time_t(moment)
             var parts = tm()
@@ -90,8 +97,18 @@ package struct ScheduledBackup {
             let id = try restic.open(at: place)
             // The backup that an earlier release has on record may be among the files that a repair has set aside.
             let isMissing = try !isWanted && restic.backups().last(of: volumes[0]) == nil
+            // A part that has joined the group may have its backups in this repository under another key.
+            let known: [String] = volumes.filter { volume in
+                VolumeRecords(paths: paths).record(of: volume).map {
+                    $0.backups.repository == id && $0.backups.time > 0
+                }
+                    == true
+            }
             try note { $0.repository = id }
-            if isWanted || isMissing { isMade = try backUp(restic, by: store, isForced: isForced) }
+            if isWanted || isMissing {
+                isMade = try backUp(
+                    restic, by: store, unlessFound: isForced ? [] : newVolumes.filter { !known.contains($0) })
+            }
             if isMade {
                 // Older backups stay while the newest one fails its trial.
                 try tryIfDue(restic, in: store)
@@ -106,14 +123,15 @@ package struct ScheduledBackup {
         }
     }
 
-    /// - Returns: false where it has found backups, and made none.
-    private func backUp(_ restic: Restic, by store: SnapshotStore, isForced: Bool) throws -> Bool {
+    /// - Parameter new: volumes of which this host has made no backup.
+    /// - Returns: false if the repository has backups of those, and none was made.
+    private func backUp(_ restic: Restic, by store: SnapshotStore, unlessFound new: [String]) throws -> Bool {
         for volume in volumes { try ManagedVolume(volume, in: paths).refuseBrokenLink() }
         // A service that was applied again after a loss must not bury the backup that is about to be restored.
-        let new: [String] = isForced ? [] : newVolumes
         if !new.isEmpty, let found = try new.compactMap(restic.backups().last(of:)).first {
             try note {
                 ($0.time, $0.foundTime) = (UInt64(max(1, found.seconds)), UInt64(WallClock.now()))
+                $0.jointKey = volumes.allSatisfy(found.volumes.contains) ? jointKey : ""
             }
             return false
         }
@@ -126,7 +144,7 @@ package struct ScheduledBackup {
             throw Snapshot.tooBusy
         }
         try restic.backUp(volumes, lineages, in: try SnapshotUnpacking.unpack(store.directory))
-        try note { $0.time = UInt64(clamping: snapshot.time.seconds) }
+        try note { ($0.time, $0.jointKey) = (UInt64(clamping: snapshot.time.seconds), jointKey) }
         return true
     }
 

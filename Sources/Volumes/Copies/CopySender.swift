@@ -9,9 +9,12 @@ import Primitives
 import Workloads
 
 package final class CopySender {
+    /// The age up to which the holder of an unchanged copy isn't called.
+    private static let idleMilliseconds: UInt64 = 45_000
+
     private let group: VolumeGroup
     private let paths: MeshPaths
-    private let snapshot: Snapshot
+    let snapshot: Snapshot
     private let content: SnapshotSender
     private var record: VolumeRecord
     private var points: VolumePoints
@@ -61,6 +64,7 @@ package final class CopySender {
         record = VolumeRecord(volumes: volumes, epoch: max(group.epoch, known.max() ?? 0))
         record.source = group.home
         record.workloads = group.workloads
+        record.hasSeveralParts = group.hasSeveralParts
         record.backups = VolumeRecords(paths: paths).record(of: volumes[0])?.backups.forNextHome ?? .init()
         record.time = UInt64(clamping: snapshot.time.milliseconds)
         record.bytes = UInt64(content.bytes)
@@ -80,21 +84,29 @@ package final class CopySender {
         let offer = HostMessage.offer(record, digest: content.digest, processor: CopySender.processor)
         try content.send(offer, over: link)
         points.confirm(by: link.peer.host)
+        guard !isDraft else { return }
+        SentSnapshot(digest: content.digest, lineages: record.lineages).store(
+            for: link.peer.host, in: snapshot.store)
     }
 
     /// Only renews the age of a copy that is up to date, which needs no new point and so no write on this host.
-    private func renew(over link: HostLink, holder: HostStatus?) throws {
+    ///
+    /// - Parameter isRoutine: whether such a copy may be left alone while it is young.
+    private func renew(on host: String, holder: HostStatus?, isRoutine: Bool) throws {
         var record = record
-        record.sourceClock = VolumeRecords.clock
         record.lineages = LineageRecords(paths: paths).lineages(
             of: group.dataVolumes.filter(record.volumes.contains))
-        let isSame: Bool =
-            holder?.details.copies(of: record.volumes).contains { CopyRules.isSame(record, as: $0) } == true
-        if isSame, snapshot.isUnchanged, holder?.details.lineages != nil,
-            try link.ask(.unchanged(record, digest: content.digest)) == .done
+        let same: VolumeRecord? = holder?.details.copies(of: record.volumes).first {
+            snapshot.isUnchanged && holder?.details.lineages != nil && CopyRules.isSame(record, as: $0)
+        }
+        if isRoutine, let same, same.trouble.isEmpty, same.backups == record.backups,
+            (same.time..<same.time + CopySender.idleMilliseconds).contains(record.time)
         {
             return
         }
+        let link = try HostLink(to: host, paths)
+        record.sourceClock = VolumeRecords.clock
+        if same != nil, try link.ask(.unchanged(record, digest: content.digest)) == .done { return }
         try send(over: link)
     }
 
@@ -102,12 +114,12 @@ package final class CopySender {
 
     /// Renews as many copies as the service is to have, and notes in its volumes' records why any are missing.
     package static func renew(
-        _ group: VolumeGroup, in view: VolumeView, tries: Int, _ paths: MeshPaths
+        _ group: VolumeGroup, in view: VolumeView, tries: Int, isRoutine: Bool = false, _ paths: MeshPaths
     )
         throws -> HostMessage
     {
         do {
-            let answer = try spread(group, view, tries, paths)
+            let answer = try spread(group, view, tries, isRoutine: isRoutine, paths)
             note("", group, paths)
             return answer
         } catch {
@@ -117,7 +129,7 @@ package final class CopySender {
     }
 
     private static func spread(
-        _ group: VolumeGroup, _ view: VolumeView, _ tries: Int, _ paths: MeshPaths
+        _ group: VolumeGroup, _ view: VolumeView, _ tries: Int, isRoutine: Bool, _ paths: MeshPaths
     ) throws -> HostMessage {
         var sender: CopySender?
         var served: [String] = []
@@ -127,7 +139,7 @@ package final class CopySender {
             sender = current
             do {
                 try CommandError.at(host) {
-                    try current.renew(over: try HostLink(to: host, paths), holder: view.status(of: host))
+                    try current.renew(on: host, holder: view.status(of: host), isRoutine: isRoutine)
                 }
                 served.append(host)
             } catch { failures.append(error) }
@@ -135,9 +147,10 @@ package final class CopySender {
         guard let sender, served.count + 1 >= group.copies else {
             let lack = "\(served.count + 1) of \(group.copies) copies are up to date: "
             let reasons = failures.map(\.what).joined(separator: "; ")
+            let isPinned: Bool = view.hosts.count > 1 && view.hosts.count { group.fits($0.hostStatus) } < 2
             throw CommandError(
                 lack + (reasons.isEmpty ? "no further host that answers may have one" : reasons),
-                fix: failures.first?.fix ?? "see mesh hosts, and the service's hosts:")
+                fix: failures.first?.fix ?? (isPinned ? VolumeGroup.placementAdvice : "see mesh hosts"))
         }
         dropSurplus(group, besides: served, view, paths)
         return sender.answer(served)

@@ -1,4 +1,4 @@
-// Volumes whose service has gone on elsewhere. They are removed only where the new home has got every byte by a move; all
+// Volumes whose service has gone on elsewhere. They are removed only if the new home has provably got every byte; all
 // others are kept aside under another name, since they may hold writes that no copy has.
 
 import AgentLogic
@@ -10,7 +10,11 @@ import Workloads
 
 package enum FormerHome {
     package static func retire(_ group: VolumeGroup, _ paths: MeshPaths) throws {
-        let isMoved: Bool = try hasMoved(group, paths)
+        for bind in MovedBind.all(of: group, paths) {
+            FileListing(of: bind, paths)?.keep(for: bind.volume, paths)
+        }
+        let contained: [String] =
+            try hasMoved(group, paths) ? group.volumes : unchangedVolumes(of: group, paths)
         let store = try SnapshotStore(.own, of: group.volumes, in: paths)
         let lineages = LineageRecords(paths: paths)
         // The service may be moving back here meanwhile, and an adoption replaces a volume under the same lock.
@@ -22,10 +26,11 @@ package enum FormerHome {
                 guard VolumeController.formerVolumes(of: group, local).contains(title) else { return }
                 let volume = ManagedVolume(title, in: paths)
                 try volume.refuseMounted()
-                guard isMoved, FileStatus(volume.directory, followsLink: false)?.isLink == false else {
-                    return try volume.setAside(paths)
-                }
-                // Rename first: half a volume must never look like a whole one.
+                guard contained.contains(title),
+                    volume.isUsersDirectory
+                        || FileStatus(volume.directory, followsLink: false)?.isLink == false
+                else { return try volume.setAside(paths) }
+                // Rename first: half a volume must never look like a whole one. Of a user's directory only the link goes.
                 let run = try UserNamespaceRun.run([
                     "mv", "-T", "--", volume.directory, "\(store.directory)/\(volume.name).moved",
                 ])
@@ -33,6 +38,22 @@ package enum FormerHome {
             }
         }
         store.remove()
+    }
+
+    /// The volumes that are as the new home's copy had them, if that home says that it has their descendants.
+    private static func unchangedVolumes(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String] {
+        let directory: String = SnapshotStore.directory(.own, of: group.volumes, in: paths)
+        guard let sent = SentSnapshot(to: group.home, in: directory), !sent.lineages.isEmpty,
+            let there = try? HostInventory.lineages(on: group.home, paths),
+            let before = try? SnapshotStore.index(directory + "/index"),
+            let sender = try? CopySender(ofFormer: group, paths), !sender.isDraft,
+            let after = try? SnapshotStore.index(sender.snapshot.store.directory + "/index")
+        else { return [] }
+        return sent.lineages.filter { volume, lineage in
+            let name = Array(ManagedVolume(volume, in: paths).name.utf8)
+            return CopyRules.mayDelete([volume: lineage], beside: there)
+                && before.only(volume: name) == after.only(volume: name)
+        }.map(\.key)
     }
 
     /// Whether the volumes are as a move has sent them, and the new home says that it has their descendants.

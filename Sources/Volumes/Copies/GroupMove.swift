@@ -14,6 +14,8 @@ package struct GroupMove {
     private let group: VolumeGroup
     private let host: String
     private let hosts: DomainHosts
+    /// A version that is set aside on the home, and replaces its volume while the group is stopped.
+    var aside: String?
 
     package init(_ group: VolumeGroup, to host: String, _ hosts: DomainHosts) throws {
         self.group = group
@@ -57,7 +59,7 @@ package struct GroupMove {
     }
 
     private func returnToOrigin(_ link: HostLink) throws {
-        try link.send(.returnToOrigin(volume: group.volumes[0]))
+        try link.send(aside.map(HostMessage.useAside) ?? .returnToOrigin(volume: group.volumes[0]))
         for line in String(decoding: try link.answerBytes(within: HostLink.workSeconds), as: UTF8.self).split(
             separator: "\n")
         {

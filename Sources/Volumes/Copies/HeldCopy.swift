@@ -109,14 +109,15 @@ package struct HeldCopy {
 
     /// Turns the copy into volumes. A volume that lies here under the same name is kept aside.
     ///
-    /// - Parameter wanted: those of its volumes that are needed.
+    /// - Parameter wanted: those of its volumes that are needed. The others are set aside.
     package func adopt(_ record: VolumeRecord, only wanted: [String]) throws {
         let kept = wanted.filter(volumes.contains).map { ManagedVolume($0, in: paths) }
         guard VolumeWriters(of: wanted, in: paths).launches.isEmpty else {
             throw CommandError("a program here uses \(wanted.joined(separator: ", "))", fix: "stop it first")
         }
         for volume in kept { try volume.refuseMounted() }
-        try unpack(record) { tree in
+        try unpack(record, keepsOnePoint: true) { tree in
+            try setAside(volumes.filter { !wanted.contains($0) }, in: tree, of: record.source)
             for volume in kept {
                 try volume.replace(
                     by: "\(tree)/\(volume.name)", lineage: record.lineages[volume.title], paths)
@@ -144,21 +145,26 @@ package struct HeldCopy {
 
     /// Keeps a copy whose writes its home lacks, as volumes that are set aside.
     package func setAside(_ record: VolumeRecord) throws {
-        try unpack(record) { tree in
-            for volume in volumes.map({ ManagedVolume($0, in: paths) })
-            where FileStatus("\(tree)/\(volume.name)", followsLink: false) != nil {
-                try volume.move(
-                    "\(tree)/\(volume.name)", to: volume.placeAside(of: record.source, paths), paths)
-            }
+        try unpack(record, keepsOnePoint: false) { tree in
+            try setAside(volumes, in: tree, of: record.source)
         }
         AgentLog.write(
             "the copy of \(volumes.joined(separator: ", ")) has writes that its home lacks, and is set aside")
     }
 
+    private func setAside(_ titles: [String], in tree: String, of source: String) throws {
+        for volume in titles.map({ ManagedVolume($0, in: paths) })
+        where FileStatus("\(tree)/\(volume.name)", followsLink: false) != nil {
+            try volume.move("\(tree)/\(volume.name)", to: volume.placeAside(of: source, paths), paths)
+        }
+    }
+
     /// Ends the copy.
     ///
-    /// - Parameter take: gets the directory that holds each volume under its name.
-    private func unpack(_ record: VolumeRecord, _ take: (String) throws -> Void) throws {
+    /// - Parameters:
+    ///   - keepsOnePoint: whether services are to start on the volumes.
+    ///   - take: gets the directory that holds each volume under its name.
+    private func unpack(_ record: VolumeRecord, keepsOnePoint: Bool, _ take: (String) throws -> Void) throws {
         try files.replay()
         // The volume will share its files, which no later update may touch. A try that broke off has left it there.
         let taken = try SnapshotStore(.taken, of: volumes, in: paths)
@@ -168,7 +174,16 @@ package struct HeldCopy {
                 throw DiskSpace.failure(taken.directory)
             }
         }
-        try HeldLog(of: volumes, paths).merge(into: taken.directory)
+        if record.hasSeveralParts, keepsOnePoint {
+            // The services must start even if the disk has no room for a second version of the database.
+            do { try HeldLog(of: volumes, paths).setAside(besides: taken.directory, of: record.source) } catch
+            {
+                AgentLog.write(
+                    "the database's writes after the snapshot can't be kept: \(CommandError(error))")
+            }
+        } else {
+            try HeldLog(of: volumes, paths).merge(into: taken.directory)
+        }
         try take(try SnapshotUnpacking.unpack(taken.directory))
         VolumeRecords(paths: paths).remove(record)
         taken.remove()

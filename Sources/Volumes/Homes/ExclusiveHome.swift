@@ -1,4 +1,4 @@
-// Asks `HomeChoice` for the commands, and words its refusals.
+// Moves workloads off their home, and words the refusals of `HomeChoice`.
 
 import AgentLogic
 import HostClient
@@ -8,45 +8,6 @@ import Placement
 import Workloads
 
 package enum ExclusiveHome {
-    /// Names the host of a spec that needs one.
-    package static func settle(
-        _ spec: inout WorkloadSpec, former: WorkloadSpec?, _ homes: inout VolumeHomes, _ hosts: DomainHosts
-    ) throws {
-        guard spec.needsHome else { return }
-        let deadline: Int = monotonicMilliseconds() + 3_000
-        try hosts.runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
-            let choice = HomeChoice(try hosts.volumeView())
-            do throws(HomeChoice.Refusal) { try choice.settle(&spec, former: former, &homes) } catch {
-                // A volume that was just restored or moved is reported within a second.
-                switch error {
-                case .barredData, .newestIsCopy, .noCommonHost(_, _, _?):
-                    if monotonicMilliseconds() < deadline { return false }
-                default: break
-                }
-                throw error.wording(for: spec)
-            }
-            return true
-        }
-    }
-
-    /// The earlier versions as they can replace the later ones: with the roles of their mounts, and on the homes of their data.
-    package static func returning(
-        _ versions: [(earlier: WorkloadSpec, later: WorkloadSpec)], _ hosts: DomainHosts
-    ) throws(CommandError) -> [WorkloadSpec] {
-        guard hosts.scope == .domain, let first = versions.first?.earlier else {
-            return versions.map { earlier, later in
-                var spec: WorkloadSpec = earlier
-                spec.inheritRoles(of: later)
-                return spec
-            }
-        }
-        let choice = HomeChoice(try hosts.volumeView())
-        do throws(HomeChoice.Refusal) { return try choice.settle(returning: versions) } catch {
-            let refused = versions.first { (try? choice.settle(returning: [$0])) == nil }
-            throw error.wording(for: refused?.earlier ?? first)
-        }
-    }
-
     /// Moves the workloads whose home is `host` to other hosts. Workloads that no other host can take stay.
     ///
     /// - Returns: a line for each move that has failed.
@@ -68,7 +29,7 @@ package enum ExclusiveHome {
 }
 
 extension HomeChoice.Refusal {
-    func wording(for spec: WorkloadSpec) -> CommandError {
+    package func wording(for spec: WorkloadSpec) -> CommandError {
         let name: WorkloadName = spec.workload
         let volume: String = spec.volumes.first ?? ""
         switch self {

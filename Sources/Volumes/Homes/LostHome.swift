@@ -10,6 +10,7 @@ import Placement
 import Workloads
 
 package struct LostHome {
+    private let host: String
     private var moves: [Succession] = []
     private let view: VolumeView
 
@@ -19,6 +20,7 @@ package struct LostHome {
     package init(
         _ host: String, empty: [String], accepted: [(age: String, workload: String)], _ hosts: DomainHosts
     ) throws {
+        self.host = host
         view = try hosts.volumeView()
         let works = view.list.works.filter {
             $0.home == host && !IdentityPattern.meshOwn.matches($0.workload)
@@ -81,7 +83,28 @@ package struct LostHome {
             "begins with \(kind), which \(view.copies(of: move.group.volumes, home: move.group.home).wording(of: data)),"
     }
 
-    package func refuseMinority(of hosts: [DomainHosts.Host], _ host: String) throws(CommandError) {
+    /// Starts the workloads elsewhere, and records that nothing runs on the host any more, whatever its last status said.
+    ///
+    /// - Parameter isConfirmed: whether the operator vouches for that although most hosts don't answer.
+    /// - Returns: a line for each workload that starts, and the errors of all others.
+    package func giveUp(isConfirmed: Bool, _ hosts: DomainHosts) throws -> (begun: [String], failures: String)
+    {
+        let all: [DomainHosts.Host] = try hosts.all()
+        try LostHome.refuseAlive(host, hosts)
+        if !isConfirmed { try refuseMinority(of: all) }
+        let result: (begun: [String], failures: String) = carryOut(hosts)
+        if let status = all.first(where: { $0.hostStatus.host == host })?.hostStatus {
+            try hosts.send(.host(host, duty: PlacementOrder.removedDuty, labels: status.labels))
+        }
+        return result
+    }
+
+    package static func refuseAlive(_ host: String, _ hosts: DomainHosts) throws {
+        guard try HostDuty.isAlive(host, hosts) else { return }
+        throw CommandError("\(host) isn't off: it answers", fix: "leave --off away")
+    }
+
+    private func refuseMinority(of hosts: [DomainHosts.Host]) throws(CommandError) {
         guard let move = moves.first(where: { $0.needsConfirmation(among: hosts) }) else { return }
         let living = hosts.count(where: \.isAlive)
         throw CommandError(
@@ -90,9 +113,7 @@ package struct LostHome {
     }
 
     /// A failed move doesn't block the others.
-    ///
-    /// - Returns: a line for each workload that begins, and the errors of all others.
-    package func carryOut(_ hosts: DomainHosts) -> (begun: [String], failures: String) {
+    private func carryOut(_ hosts: DomainHosts) -> (begun: [String], failures: String) {
         var begun = [String]()
         var failures = ""
         for move in moves {
@@ -108,6 +129,7 @@ package struct LostHome {
                         move.group, move.consent == .empty ? .empty : .all, on: move.home, hosts.runner.paths)
                 }
                 try move.group.rehome(on: move.home, hosts)
+                if move.data?.held?.hasSeveralParts == true { tellOfLaterWrites(of: move, hosts) }
                 begun += move.group.workloads.map { "\($0) \(wording(of: move)) on \(move.home)" }
             } catch {
                 failures +=
@@ -115,6 +137,19 @@ package struct LostHome {
             }
         }
         return (begun, failures)
+    }
+
+    private func tellOfLaterWrites(of move: Succession, _ hosts: DomainHosts) {
+        let known: Set<String> = view.status(of: move.home)?.volumes ?? []
+        for title
+            in (try? HostInventory.ask(move.home, hosts.runner.paths).volumes.subtracting(known).sorted())
+            ?? []
+        {
+            guard move.group.volumes.contains(where: { title.hasPrefix($0 + "@") }),
+                let advice = ManagedVolume.advice(onAside: title)
+            else { continue }
+            Notices.send(Table.visible("mesh: \(title) \(advice)") + "\n")
+        }
     }
 
     /// After a manager's removal the other host may take a moment to hear of the new roots and orders.

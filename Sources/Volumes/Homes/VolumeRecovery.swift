@@ -44,12 +44,14 @@ package enum VolumeRecovery {
     /// Other content must not replace a volume under its programs.
     package static func refuseRunning(_ volume: String, _ paths: MeshPaths) throws {
         guard let (group, hosts) = try living(volume, paths) else { return }
-        guard !group.members.allSatisfy(\.isStopped),
+        // The restore itself ends the other services of the project.
+        let part: VolumeGroup = group.part(with: volume)
+        guard !part.members.allSatisfy(\.isStopped),
             try HeldVolume(among: group.volumes, home: group.home, hosts) == nil
         else { return }
         throw CommandError(
-            "\(group.volumes.joined(separator: ", ")) is in use by \(group.title) on \(group.home)",
-            fix: "mesh stop \(group.workloads.joined(separator: " ")) first")
+            "\(part.volumes.joined(separator: ", ")) is in use by \(part.title) on \(group.home)",
+            fix: "mesh stop \(part.workloads.joined(separator: " ")) first")
     }
 
     /// The service goes on with its newest copy, on the host that has it. Its former home sets its volumes aside.
@@ -58,7 +60,6 @@ package enum VolumeRecovery {
     package static func useNewestCopy(_ group: VolumeGroup, _ hosts: DomainHosts) throws -> (
         host: String, record: VolumeRecord
     ) {
-        try refuseRunning(group.volumes[0], hosts.runner.paths)
         guard mayOperate(group, hosts) else {
             throw CommandError(
                 "this host has no operator's key for \(group.title)",
@@ -84,6 +85,7 @@ package enum VolumeRecovery {
                 "\(group.title) can't leave \(group.home), and the copy is on \(copy.host)",
                 fix: "take local: out of its file, or restore a backup")
         }
+        try CommandError.at(group.home) { try reachHome(of: group, view, paths) }
         try CommandError.at(copy.host) {
             let link = try HostLink(to: copy.host, paths)
             try link.ask(.prepare(volume: group.volumes[0]))
@@ -108,7 +110,7 @@ package enum VolumeRecovery {
             FileStatus(ManagedVolume($0, in: paths).directory) != nil
         }
         if isWhole, mayOperate(group, hosts), group.fixedMount == nil,
-            group.candidates(among: view.hosts).contains(own)
+            group.candidates(among: view.hosts).contains(own), (try? reachHome(of: group, view, paths)) != nil
         {
             try group.rehome(on: own, hosts)
             lines.append(
@@ -119,6 +121,14 @@ package enum VolumeRecovery {
             )
         }
         return lines
+    }
+
+    /// A home that was cut off a moment ago still counts as alive, and may have started the service again.
+    private static func reachHome(of group: VolumeGroup, _ view: VolumeView, _ paths: MeshPaths) throws {
+        guard group.home != view.list.host, view.status(of: group.home)?.details.copiesVolumes == true else {
+            return
+        }
+        _ = try HostLink(to: group.home, paths)
     }
 
     private static func mayOperate(_ group: VolumeGroup, _ hosts: DomainHosts) -> Bool {

@@ -35,6 +35,8 @@ package enum HostInventory {
     /// The same for another host, which may delete data by it. A directory may have changed since its last examination.
     package static func answer(_ paths: MeshPaths) -> HostStatus {
         var status: HostStatus = own(paths)
+        status.volumes.formUnion(
+            ManagedVolume.all(in: paths).map(\.title).filter { ManagedVolume.advice(onAside: $0) != nil })
         let records = LineageRecords(paths: paths)
         for volume in (status.details.lineages ?? [:]).keys {
             status.details.lineages?[volume] = records.locking(volume) {
@@ -59,7 +61,7 @@ package enum HostInventory {
         }.compactMapValues(\.lineage)
     }
 
-    private static func ask(_ host: String, _ paths: MeshPaths) throws -> HostStatus {
+    static func ask(_ host: String, _ paths: MeshPaths) throws -> HostStatus {
         let link = try HostLink(to: host, paths)
         try link.send(.inventory)
         guard let status = try? HostStatus(canonical: try link.answerBytes(within: HostLink.silenceSeconds)),
@@ -87,7 +89,7 @@ package enum HostInventory {
         let deadline: Int = monotonicMilliseconds() + timeoutMilliseconds
         var children: [pid_t] = stale.compactMap { host in
             try? FileBytes.replace("\(directory)/\(host)", with: [], isDurable: false)
-            return ChildProcess.fork(parentDeathSignal: SIGKILL) {
+            return WorkerProcess.start(SIGKILL) {
                 close(lock)
                 return store(
                     host, in: directory, until: holders.contains(host) || holders.isEmpty ? deadline : 0,

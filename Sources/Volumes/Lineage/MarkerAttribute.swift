@@ -45,6 +45,13 @@ package enum MarkerAttribute {
         return sighting
     }
 
+    /// Returns nil if the path is not a directory or has no marker.
+    static func marker(of path: String) -> VolumeMarker? {
+        var value: [UInt8]? = read(path)?.marker
+        if value == nil, errno == EACCES { value = (try? inside([path])).map { Array($0.dropFirst()) } }
+        return value.flatMap { try? VolumeMarker(canonical: $0) }
+    }
+
     /// - Returns: false where the path takes no attributes.
     static func write(_ marker: VolumeMarker, at path: String) -> Bool {
         guard FileStatus(path)?.isDirectory == true else { return false }

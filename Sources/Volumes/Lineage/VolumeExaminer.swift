@@ -40,19 +40,26 @@ package struct VolumeExaminer {
             let bytes = getenv(VolumeExamination.variableName).flatMap({ [UInt8](hex: String(cString: $0)) }),
             let request = try? VolumeExamination(canonical: bytes)
         else { exit(2) }
-        let examiner = VolumeExaminer([request], .current())
+        exit(perform(request, on: occasion, .current()))
+    }
+
+    /// - Returns: the exit code.
+    package static func perform(
+        _ request: VolumeExamination, on occasion: VolumeExamination.Occasion, _ paths: MeshPaths
+    ) -> Int32 {
+        let examiner = VolumeExaminer([request], paths)
         do {
             switch occasion {
             case .start, .firstStart:
-                if !examiner.admit(isFirst: occasion == .firstStart) { exit(VolumeExamination.heldCode) }
+                if !examiner.admit(isFirst: occasion == .firstStart) { return VolumeExamination.heldCode }
             case .use: examiner.noteUse()
-            case .removal: try ImageVolumes.release(request, examiner.paths)
+            case .removal: try ImageVolumes.release(request, paths)
             }
         } catch {
             AgentLog.write("the volumes of \(request.workload): \(CommandError(error))")
-            exit(1)
+            return 1
         }
-        exit(0)
+        return 0
     }
 
     private func admit(isFirst: Bool) -> Bool {
@@ -187,7 +194,17 @@ package struct VolumeExaminer {
                 gate.isInUse = isInUse
                 gate.epoch = epoch
                 record = gate.examine(stored, nonce: .random(in: 0 ... .max))
+                if record.hold?.reason == .foreign, let origin, gate.sighting?.marker == nil,
+                    GitCheckout.hasMade(origin)
+                {
+                    let highest: UInt64 = max(self.epoch, VolumeExaminer.highestEpoch(of: volume, paths))
+                    let accepted: LineageRecord = gate.accept(
+                        stored, over: highest, nonce: .random(in: 0 ... .max))
+                    record = gate.examine(accepted, nonce: .random(in: 0 ... .max))
+                }
                 if record.hold == nil, gate.sighting == nil, !prepares { return nil }
+                // The writes of a program must never be taken for the user's edits.
+                if record.hold == nil, origin != nil, prepares { FileListing.remove(for: volume, paths) }
                 if record.hold == nil {
                     try settle(managed, &record, origin: origin, isThere: gate.sighting != nil)
                 }

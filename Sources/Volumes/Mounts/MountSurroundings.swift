@@ -34,7 +34,7 @@ extension MountRoles.Surroundings {
                 : nil
         }
         for spec in standing {
-            if let configuration = spec.typed { binds.add(configuration, spec) }
+            if let configuration = spec.typedWithoutPeers { binds.add(configuration, spec) }
         }
     }
 }

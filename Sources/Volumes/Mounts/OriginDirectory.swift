@@ -4,6 +4,7 @@ import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
+import Identity
 import Images
 import Placement
 import SystemIO
@@ -63,6 +64,13 @@ package enum OriginDirectory {
         while FileStatus(stale, followsLink: false) != nil || FileStatus(stale + ".new") != nil {
             stale += "+"
         }
+        // Edits that conflict with the data stay in the renamed directory.
+        if let own = ImageHost.ownName(paths),
+            let user = try? WorkloadName(namespace: volume.namespace, name: "service")
+        {
+            try? BindEdits(MovedBind(volume: volume.title, directory: path, home: own, workload: user), paths)
+                .deliver()
+        }
         let records = LineageRecords(paths: paths)
         try records.locking(volume.title) {
             let run = try UserNamespaceRun.run(["sh", "-c", script, "sh", volume.directory, real, stale])
@@ -70,6 +78,7 @@ package enum OriginDirectory {
                 throw CommandError(ImageToolErrors.lastOutput(run.errorOutput), fix: "")
             }
             try link(volume, to: path, paths)
+            FileListing.remove(for: volume.title, paths)
             var record: LineageRecord = records.record(of: volume.title) ?? LineageRecord()
             record.location = path
             // Another file system may have dropped the marker.

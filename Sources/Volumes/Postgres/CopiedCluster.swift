@@ -52,10 +52,43 @@ struct CopiedCluster {
         controlFile = found[0]
     }
 
+    /// The name of the volume that holds the cluster, without its namespace.
+    var volume: String { String(decoding: index.volume(ofEntry: controlFile), as: UTF8.self) }
+
+    /// Makes a snapshot of the cluster's volume alone, which shares no file with this one.
+    func duplicate(into target: String) throws -> CopiedCluster? {
+        let part: SnapshotIndex = index.only(volume: Array(volume.utf8))
+        let files: [String] = part.nodes.filter(\.value.isFile).keys.map {
+            SnapshotStore.file($0, in: directory)
+        }
+        try DiskSpace.need(part.nodes.values.reduce(0) { $0 + $1.size }, at: directory)
+        for path in [target, target + "/files"] where mkdir(path, 0o700) < 0 { throw DiskSpace.failure(path) }
+        for start in stride(from: 0, to: files.count, by: 1_000) {
+            let run = try ToolRun.run(
+                ["cp", "--reflink=auto", "-t", target + "/files", "--"] + files[start...].prefix(1_000))
+            guard run.hasSucceeded else {
+                throw CommandError(run.errorOutput, fix: "check the room on the disk")
+            }
+        }
+        try KeyFiles.replace(target + "/index", part.encoded())
+        return try CopiedCluster(in: target)
+    }
+
+    func segment(_ number: Int) -> CopiedFile? {
+        entry(ofSegment: number).flatMap {
+            try? CopiedFile(SnapshotStore.file($0.node, in: directory), O_RDONLY)
+        }
+    }
+
+    private func entry(ofSegment number: Int) -> SnapshotIndex.Entry? {
+        let name = Array(control.name(ofSegment: number).utf8)
+        return index.entries.first { $0.parent == logDirectory && $0.name == name }
+    }
+
     /// The file of a segment. A new one has the owner of `pg_control`, and no true hashes: unpacking reads none.
     mutating func makeSegment(_ number: Int) -> String {
         let name = Array(control.name(ofSegment: number).utf8)
-        if let entry = index.entries.first(where: { $0.parent == logDirectory && $0.name == name }) {
+        if let entry = entry(ofSegment: number) {
             return SnapshotStore.file(entry.node, in: directory)
         }
         var id: UInt64 = 1

@@ -5,6 +5,9 @@
 //   The log lies beside the copy and has a lock of its own, so it goes on while the next snapshot arrives. Its file `state`
 //   names the pages that are on the disk, without a gap. The copy's record gets a later time only after that file. When the
 //   copy becomes a volume, the pages go into its `pg_wal`, and the server replays them as after a crash.
+//
+//   If the copy has other services' data too, the database must not get ahead of that. The copy then keeps its snapshot's time,
+//   and the log goes into a second version of the database's volume, which is set aside.
 
 import AgentLogic
 import Glibc
@@ -85,7 +88,8 @@ package struct HeldLog {
         var end = LogPosition(
             identity: cluster.control.identity, page: cluster.end, snapshotTime: snapshot.time)
         if let former = state(continuing: cluster) {
-            (end.page, record.time) = (former.end.page, max(record.time, self.record?.time ?? 0))
+            end.page = former.end.page
+            if !record.hasSeveralParts { record.time = max(record.time, self.record?.time ?? 0) }
         } else {
             remove()
         }
@@ -102,10 +106,13 @@ package struct HeldLog {
         guard var state, var record else { return }
         if !lineages.isEmpty {
             // The log of a home that was set back must not continue this copy.
-            guard CopyRules.mayDelete(record.lineages, beside: lineages) else { return }
+            let continued: [String: Lineage] = record.lineages.filter {
+                !record.hasSeveralParts || lineages[$0.key] != nil
+            }
+            guard CopyRules.mayDelete(continued, beside: lineages) else { return }
             try DiskSpace.need(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
             // The home takes the next answer as a confirmation, also of a batch that is passed over.
-            record.lineages = lineages
+            record.lineages.merge(lineages) { $1 }
             try VolumeRecords(paths: paths).write(record)
         }
         guard batch.start.identity == state.end.identity, batch.start.page == state.end.page,
@@ -133,7 +140,7 @@ package struct HeldLog {
             try DiskSpace.syncOne(store.directory + "/files")
             try save(state)
         }
-        guard batch.outcome == .complete, batch.time > record.time else { return }
+        guard batch.outcome == .complete, batch.time > record.time, !record.hasSeveralParts else { return }
         record.time = batch.time
         try VolumeRecords(paths: paths).write(record)
     }
@@ -150,29 +157,62 @@ package struct HeldLog {
 
     /// Moves the log into a snapshot that is about to become a volume. After a crash it may be done again.
     func merge(into directory: String) throws {
-        if FileStatus(stateFile) != nil, var cluster = try CopiedCluster(in: directory),
+        if FileStatus(stateFile) != nil, let cluster = try CopiedCluster(in: directory),
             let state = state(continuing: cluster)
         {
-            let size = state.segmentBytes
-            for number in state.start / size...state.end.page / size {
-                guard let source = try? CopiedFile(file(ofSegment: number), O_RDONLY) else { continue }
-                let path = cluster.makeSegment(number)
-                let target = try CopiedFile(path, O_RDWR | O_CREAT)
-                try target.resize(size)
-                let first = max(state.start, number * size)
-                let last = min(state.end.page, (number + 1) * size - 1)
-                for position in stride(from: first, through: last, by: PostgresLog.pageBytes) {
-                    guard let page = try? source.read(PostgresLog.pageBytes, at: position % size),
-                        PostgresLog.position(of: page) == position,
-                        position < state.end.page || HeldLog.isLonger(page, than: target, at: position % size)
-                    else { continue }
-                    try target.write(page, at: position % size)
-                }
-                try DiskSpace.syncOne(path)
-            }
-            try cluster.save()
+            try write(state, into: cluster)
         }
         remove()
+    }
+
+    /// Sets the database's volume aside with the writes that are later than the snapshot, if there are any.
+    func setAside(besides directory: String, of source: String) throws {
+        defer { remove() }
+        guard FileStatus(stateFile) != nil, let original = try CopiedCluster(in: directory),
+            let state = state(continuing: original), hasWrites(state, beyond: original),
+            let volume = volumes.map({ ManagedVolume($0, in: paths) }).first(where: {
+                $0.name == original.volume
+            })
+        else { return }
+        let draft: String = store.directory + "/later"
+        _ = try UserNamespaceRun.removeTrees([draft])
+        guard let cluster = try original.duplicate(into: draft) else { return }
+        try write(state, into: cluster)
+        let place: String = volume.placeAside(of: source, suffix: ManagedVolume.laterWritesSuffix, paths)
+        try volume.move("\(try SnapshotUnpacking.unpack(draft))/\(volume.name)", to: place, paths)
+    }
+
+    private func hasWrites(_ state: State, beyond cluster: CopiedCluster) -> Bool {
+        guard state.end.page == cluster.end else { return true }
+        let (number, offset): (Int, Int) = cluster.end.quotientAndRemainder(dividingBy: state.segmentBytes)
+        guard
+            let page = try? CopiedFile(file(ofSegment: number), O_RDONLY).read(
+                PostgresLog.pageBytes, at: offset),
+            PostgresLog.position(of: page) == cluster.end, let held = cluster.segment(number)
+        else { return false }
+        return HeldLog.isLonger(page, than: held, at: offset)
+    }
+
+    private func write(_ state: State, into original: CopiedCluster) throws {
+        var cluster: CopiedCluster = original
+        let size = state.segmentBytes
+        for number in state.start / size...state.end.page / size {
+            guard let source = try? CopiedFile(file(ofSegment: number), O_RDONLY) else { continue }
+            let path = cluster.makeSegment(number)
+            let target = try CopiedFile(path, O_RDWR | O_CREAT)
+            try target.resize(size)
+            let first = max(state.start, number * size)
+            let last = min(state.end.page, (number + 1) * size - 1)
+            for position in stride(from: first, through: last, by: PostgresLog.pageBytes) {
+                guard let page = try? source.read(PostgresLog.pageBytes, at: position % size),
+                    PostgresLog.position(of: page) == position,
+                    position < state.end.page || HeldLog.isLonger(page, than: target, at: position % size)
+                else { continue }
+                try target.write(page, at: position % size)
+            }
+            try DiskSpace.syncOne(path)
+        }
+        try cluster.save()
     }
 
     func remove() {

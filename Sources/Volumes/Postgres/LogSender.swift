@@ -29,7 +29,16 @@ package struct LogSender {
 
     /// The process of the PostgreSQL server that writes to a group's volumes.
     package static func server(of group: VolumeGroup, _ paths: MeshPaths) -> pid_t? {
-        VolumeWriters(of: group.volumes, in: paths).processes().first(where: isServer)
+        let first: pid_t? = VolumeWriters(of: group.volumes, in: paths).processes().first(where: isServer)
+        return first == nil || group.hasSeveralParts && database(in: group, paths) == nil ? nil : first
+    }
+
+    /// The part with the server; nil if several parts have one, since a copy follows one log.
+    private static func database(in group: VolumeGroup, _ paths: MeshPaths) -> VolumeGroup? {
+        let found: [VolumeGroup] = group.parts.filter {
+            VolumeWriters(of: $0.volumes, in: paths).processes().contains(where: isServer)
+        }
+        return found.count == 1 ? found[0] : nil
     }
 
     private static func isServer(_ process: pid_t) -> Bool {
@@ -47,8 +56,9 @@ package struct LogSender {
     }
 
     private func follow() throws {
+        guard let part = LogSender.database(in: group, paths) else { return }
         let worker = try SnapshotWorker(
-            ["log"] + group.volumes.map { ManagedVolume($0, in: paths).directory })
+            ["log"] + part.volumes.map { ManagedVolume($0, in: paths).directory })
         guard let (_, view) = try current() else { return }
         let hasLineages: Bool = view.status(of: host)?.details.lineages != nil
         let link = try HostLink(to: host, paths)
@@ -78,7 +88,7 @@ package struct LogSender {
             }
             let isIdle = batch.pages == former && batch.outcome != .gap
             if hasLineages, !isIdle, !batch.pages.isEmpty {
-                points = VolumePoints(of: group.dataVolumes, paths)
+                points = VolumePoints(of: part.dataVolumes, paths)
             }
             let lineages: [String: Lineage] = try points?.offer(to: host, marks: false) ?? [:]
             try link.send(bytes)

@@ -59,7 +59,11 @@ extension FileArchive {
 
     /// Writes entries below a directory that exists. Of two with one path the first counts. Links come last, so that nothing is
     /// written through one.
-    package static func write(_ entries: [Entry], into top: String) throws(FileError) {
+    ///
+    /// - Parameter keepsModes: whether the group and others keep their permission to write.
+    package static func write(_ entries: [Entry], into top: String, keepsModes: Bool = false)
+        throws(FileError)
+    {
         let mask: mode_t = umask(0o022)
         defer { umask(mask) }
         var written: Set<String> = []
@@ -77,6 +81,7 @@ extension FileArchive {
             } else {
                 try FileBytes.create(path, with: entry.content, isDurable: false, mode: entry.mode)
             }
+            if keepsModes { chmod(path, entry.mode | (entry.kind == .directory ? 0o700 : 0)) }
             // An ordinary user can't give files away.
             if entry.user != 0 || entry.group != 0, geteuid() == 0 { lchown(path, entry.user, entry.group) }
         }
@@ -97,14 +102,19 @@ extension FileArchive.Entry {
         try self.init(at: location, as: path, status)
     }
 
-    /// A file, a directory or a link; nil for anything else. Its owner is left out.
-    package init?(at location: String, as path: String, followsLink: Bool) throws(CommandError) {
+    /// A file, a directory or a link; nil for anything else.
+    ///
+    /// - Parameter isExact: whether the entry has the owner and all permissions, as the first files of a writable bind need.
+    package init?(at location: String, as path: String, followsLink: Bool, isExact: Bool = false)
+        throws(CommandError)
+    {
         var status = stat()
         guard (followsLink ? stat(location, &status) : lstat(location, &status)) == 0,
             [S_IFREG, S_IFDIR, S_IFLNK].contains(status.st_mode & S_IFMT)
         else { return nil }
         try self.init(at: location, as: path, status)
-        (user, group) = (0, 0)
+        (user, group) = isExact ? (status.st_uid, status.st_gid) : (0, 0)
+        if isExact { mode = status.st_mode & 0o777 }
     }
 
     fileprivate init(at location: String, as path: String, _ status: stat) throws(CommandError) {

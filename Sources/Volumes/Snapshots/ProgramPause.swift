@@ -34,10 +34,10 @@ struct ProgramPause {
         let (own, other) = try FramedStream.pair()
         (stream, deadline) = (own, monotonicMilliseconds() + ProgramPause.milliseconds(within: seconds))
         marks = seconds > 1 ? writers.launches.map(paths.pauseMark) : []
-        holder = ChildProcess.fork { [deadline, marks] in
+        holder = WorkerProcess.start(nil) { [deadline, marks] in
             for mark in marks { flock(open(mark, O_RDONLY | O_CREAT, 0o600), LOCK_EX) }
             close(own.descriptor)
-            ProgramPause.hold(writers, until: deadline, other)
+            return ProgramPause.hold(writers, until: deadline, other)
         }
         close(other.descriptor)
         let refusal = try? own.receive(atMost: 256)
@@ -57,7 +57,8 @@ struct ProgramPause {
         return holder.map { ChildProcess.wait(for: $0, unknown: -1) } == 0
     }
 
-    private static func hold(_ writers: VolumeWriters, until deadline: Int, _ stream: FramedStream) -> Never {
+    /// - Returns: the holder's exit code.
+    private static func hold(_ writers: VolumeWriters, until deadline: Int, _ stream: FramedStream) -> Int32 {
         // Ctrl-Z must not stop this process, and the programs with it.
         setsid()
         var held: Set<pid_t> = []
@@ -75,7 +76,7 @@ struct ProgramPause {
                     refusals += 1
                     guard refusals > 20 else { continue }
                     try? stream.send(Array(errorText(code).utf8))
-                    _exit(1)
+                    return 1
                 }
             }
             // A thread finishes its system call first. No stop is waited for by wait(2), which would swallow a signal.
@@ -86,11 +87,11 @@ struct ProgramPause {
                     usleep(200)
                 }
             }
-            guard monotonicMilliseconds() < deadline else { _exit(1) }
+            guard monotonicMilliseconds() < deadline else { return 1 }
         }
         try? stream.send([])
         let left = max(0, deadline - monotonicMilliseconds())
-        _exit(Poll.wait(for: .input(stream.descriptor), milliseconds: left) == .ready ? 0 : 1)
+        return Poll.wait(for: .input(stream.descriptor), milliseconds: left) == .ready ? 0 : 1
     }
 
     private static func isOver(_ thread: pid_t) -> Bool {

@@ -46,6 +46,11 @@ package final class SnapshotWorker {
 
     package static func run(_ words: [String]) -> Never {
         Confinement.log(Confinement.enterAsVolumeFiles())
+        exit(perform(words))
+    }
+
+    /// - Returns: the exit code.
+    package static func perform(_ words: [String]) -> Int32 {
         do {
             if words.count == 2, words[0] == "unpack" { try SnapshotUnpacking.run(words[1]) }
             if words.count > 2, let mode = ScanServer.Mode(rawValue: words[0]) {
@@ -57,11 +62,12 @@ package final class SnapshotWorker {
             if words.count > 2, words[0] == "scan" {
                 ScanServer.serveFormerAgent(words[1], Array(words[2...]))
             }
+            if words.count == 3, words[0] == "edit" { try EditWriter.serve(words[1], aside: words[2]) }
             if words.first == "log" { try LiveCluster.serve(Array(words[1...])) }
-            exit(0)
+            return 0
         } catch {
             StandardError.write(CommandError(error).what + "\n")
-            exit(1)
+            return 1
         }
     }
 }

@@ -1,9 +1,10 @@
-// Writes the orders that the `VolumeController` decides on: a new home for a service whose lease has lapsed, and the way back to
-// the newest data after a stale order.
+// Writes the orders that the `VolumeController` decides on: a new home for a service whose lease has lapsed, the way back to
+// the newest data after a stale order, and the keys of `ProjectGroups`.
 
 import AgentLogic
 import HostClient
 import HostSupport
+import Identity
 import Placement
 import Workloads
 
@@ -18,6 +19,27 @@ package enum HomeChange {
         guard let group = try hosts.groups().first(where: job.isFor) else { return nil }
         try group.rehome(on: host, hosts)
         return "\(host) takes \(group.title) over from \(group.home)"
+    }
+
+    /// The orders keep their places in time, so that any command or takeover that this host hasn't heard of still wins.
+    package static func regroup(_ job: VolumeJob, by keys: [WorkloadName: String], _ paths: MeshPaths) throws
+    {
+        guard let hosts = DomainHosts.ofVolumes(paths), let signer = hosts.key,
+            try hosts.groups().contains(where: job.isFor)
+        else { return }
+        for (name, key) in keys.sorted(by: { $0.key < $1.key }) {
+            guard var order = try hosts.order(of: name), !order.isPause,
+                case .run(var spec, let isStopped, let turn) = order.subject, spec.placement.home == job.home
+            else { continue }
+            let former: PlacementOrder = try hosts.order(of: name, former: true) ?? order
+            // The fallback of a version that is on trial has the very next time.
+            guard former.issuedAt <= order.issuedAt else { continue }
+            spec.placement.data.group = key
+            order.subject = .run(spec, isStopped: isStopped, turn: turn)
+            _ = try hosts.ask(.place(signer.signedAgain(order)))
+            // The runner has taken the replaced order for the former one, and a rollback needs the true one.
+            _ = try hosts.ask(.placeFormer(signer.signedAgain(former)))
+        }
     }
 
     package static func repair(_ job: VolumeJob, home: String, _ paths: MeshPaths) throws -> String? {

@@ -22,6 +22,7 @@ extension WorkloadConfiguration {
             "calls", calls.map { call in call.target.description + (call.port.map { ":\($0)" } ?? "") })
         found += repeated("egress", egress.map(\.spelling))
         found += repeated("sockets", sockets)
+        found += repeated("run-directories", runDirectories)
         found += repeated("listen", listen)
         found += repeated("advertise", advertise)
         found += foreignPorts()

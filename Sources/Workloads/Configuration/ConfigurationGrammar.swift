@@ -211,6 +211,19 @@ package enum ConfigurationGrammar {
         return text
     }
 
+    /// The name of a directory in /run, also written as its path.
+    package static func runDirectory(_ written: String) throws(ConfigurationError) -> String {
+        let prefix: String = ["/run/", "/var/run/"].first(where: written.hasPrefix) ?? ""
+        let name: Substring = written.dropFirst(prefix.count).dropLast(written.hasSuffix("/") ? 1 : 0)
+        guard (1...255).contains(name.utf8.count), name != ".", name != "..",
+            !name.utf8.contains(where: { $0 == 0 || $0 == UInt8(ascii: "/") })
+        else {
+            throw ConfigurationError(
+                "\"\(written)\" is not a directory directly in /run", fix: "write its name, such as gunicorn")
+        }
+        return String(name)
+    }
+
     /// An absolute path of a unix socket, without `.` or `..`; also `unix:///run/x.sock`, and a directory's last slash.
     package static func socketPath(_ written: String) throws(ConfigurationError) -> String {
         var text = written.hasPrefix("unix:///") ? String(written.dropFirst("unix://".count)) : written

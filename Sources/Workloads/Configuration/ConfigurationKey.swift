@@ -134,6 +134,8 @@ package indirect enum ConfigurationValue: Sendable {
 // MARK: - Rows
 
 extension ConfigurationKey {
+    package var needsStart: Bool { change == .fixed || change == .atNextStart }
+
     typealias Field<Value> = any WritableKeyPath<WorkloadConfiguration, Value> & Sendable
 
     /// A key that is `true`, `false`, or left to `mesh apply`, which puts its decision beside the order's config.

@@ -47,7 +47,8 @@ extension ConfigurationKey {
             namespace; `./www:/srv/www:ro`, a directory or file of the host's; `memory:/run:size=64m`, in memory alone; \
             `memory/cache:/cache`, the same, shared by the workload's `programs`; `memory/docker.sock:/var/run/docker.sock`, \
             mesh's read-only Docker API for the namespace; `memory/disk.cache:/cache`, an instance's own directory on the disk, \
-            which outlives restarts (`disk-once.cache` doesn't).
+            which outlives restarts (`disk-once.cache` doesn't). With `:rslave`, which is stored as `:rbind,consistent`, a writable \
+            directory of the host's shows later mounts.
             """,
             value: { .text($0.spelling) },
             replaces: { $0.target == $1.target },
@@ -190,8 +191,8 @@ extension ConfigurationKey {
         .single(
             "copies", \.placement.data.copies, .ofKeeping, example: "2",
             """
-            On how many hosts its data is stored, its own host included. The copies are renewed each minute, \
-            for which the program pauses for less than a second.
+            On how many hosts its data is stored, its own host included. The copies are renewed every 10 s, or \
+            each minute for much data. The program pauses for less than a second each time.
             """,
             value: { .text("\($0)") },
             read: { (text, _) throws(ConfigurationError) in try DataSettings.copies(text) }),
@@ -203,6 +204,16 @@ extension ConfigurationKey {
             """,
             value: { .text("\($0)s") },
             read: { (text, _) throws(ConfigurationError) in try DataSettings.pauseSeconds(text) }),
+        .single(
+            "independent", \.placement.data.isIndependent, .ofKeeping, example: "true",
+            """
+            Whether its data has a home and snapshots of its own. By default the services of a project that have `copies` or \
+            `backup` share both, so that all their data is restored to one point in time.
+            """,
+            value: { .text($0 ? "true" : "false") },
+            read: { (text, _) throws(ConfigurationError) in
+                try ConfigurationGrammar.flag(text, of: "independent")
+            }),
         .single(
             "takeover", \.placement.data.takesOver, .ofKeeping, example: "true",
             """

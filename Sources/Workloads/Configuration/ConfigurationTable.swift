@@ -242,6 +242,16 @@ extension ConfigurationKey {
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.socketPath(text) }),
         .list(
+            "run-directories", \.runDirectories, .fixed,
+            Flag("--run-directory", "NAME", "a directory in /run that it shares with the host"),
+            example: "gunicorn",
+            """
+            Directories in /run that are made before the program starts, for its user. The host and other workloads see them, \
+            whereas a directory that the program itself makes directly in /run is private.
+            """,
+            value: { .text($0) },
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.runDirectory(text) }),
+        .list(
             "listen", \.listen, .fixed,
             Flag("--listen", "ADDRESS:PORT", "where its sidecar listens for peers"), example: "0.0.0.0:7500",
             """

@@ -41,11 +41,18 @@ package struct Volume: Hashable, Sendable {
     package var isReadOnly: Bool
     /// For a volume in memory: the name by which several programs of the workload share it.
     package var sharing = ""
+    /// For a writable directory of the host: whether later mounts below it appear, as with docker's `rslave`.
+    package let followsHost: Bool
 
-    package init(_ source: Source, at target: String, isReadOnly: Bool = false) {
+    /// The options that stand for `rslave` in configs and orders. Earlier releases refuse that word, and ignore these.
+    fileprivate static let followingOptions: String = "rbind,consistent"
+
+    /// - Parameter followsHost: has no effect on a read-only volume, since the kernel would add later mounts as writable.
+    package init(_ source: Source, at target: String, isReadOnly: Bool = false, followsHost: Bool = false) {
         self.source = source
         self.target = target
         self.isReadOnly = isReadOnly
+        self.followsHost = if case .path = source { followsHost && !isReadOnly } else { false }
     }
 
     package var spelling: String {
@@ -60,7 +67,7 @@ package struct Volume: Hashable, Sendable {
         if case .memory(let bytes) = source, bytes > 0 {
             return place + ":size=\(bytes)" + (isReadOnly && !sharing.isEmpty ? ",ro" : "")
         }
-        return isReadOnly ? place + ":ro" : place
+        return isReadOnly ? place + ":ro" : followsHost ? "\(place):\(Volume.followingOptions)" : place
     }
 }
 
@@ -78,7 +85,7 @@ extension Volume {
 }
 
 extension ConfigurationGrammar {
-    /// `SOURCE:TARGET`, and after another colon docker's options: `ro`, and those that change nothing here.
+    /// `SOURCE:TARGET`, and after another colon docker's options: `ro`, `rslave`, and those that change nothing here.
     package static func volume(_ text: String) throws(ConfigurationError) -> Volume {
         let fix =
             "write NAME:/DIR, /HOST/DIR:/DIR or memory:/DIR, and :ro behind it for reading only"
@@ -90,9 +97,11 @@ extension ConfigurationGrammar {
         var isReadOnly = false
         var size: UInt64 = 0
         let options = parts.count == 3 ? parts[2].split(separator: ",").map { $0.lowercased() } : []
+        var followsHost: Bool = options.joined(separator: ",") == Volume.followingOptions
         for option in options {
             switch option {
             case "ro", "readonly": isReadOnly = true
+            case "rslave", "slave": followsHost = true
             case "rw", "z", "consistent", "cached", "delegated", "nocopy", "rbind", "rprivate", "private":
                 break
             case _ where option.hasPrefix("size="):
@@ -117,7 +126,7 @@ extension ConfigurationGrammar {
                 "only a volume in memory has a size", fix: "write memory:\(target):size=64m")
         }
         if source.hasPrefix("/") || source.hasPrefix(".") {
-            return Volume(.path(source), at: target, isReadOnly: isReadOnly)
+            return Volume(.path(source), at: target, isReadOnly: isReadOnly, followsHost: followsHost)
         }
         guard !source.hasPrefix("~") else {
             throw ConfigurationError(

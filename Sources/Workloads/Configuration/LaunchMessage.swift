@@ -55,6 +55,8 @@ package enum LauncherMessage: Hashable, Sendable {
     case port(Publication, failure: Int32)
     /// Give up the bytes that haven't been delivered since `finish`, and exit.
     case stopDraining
+    /// The instance's directory was removed and made again, so the sidecar's files and sockets are missing there.
+    case rewriteFiles
     /// A message of a newer launcher.
     case unknown
 }
@@ -224,6 +226,7 @@ extension LauncherMessage {
         case .dials: CBOR.array([.unsigned(8)]).encoded()
         case .packets: CBOR.array([.unsigned(105)]).encoded()
         case .stopDraining: CBOR.array([.unsigned(150)]).encoded()
+        case .rewriteFiles: CBOR.array([.unsigned(151)]).encoded()
         case .leave: CBOR.array([.unsigned(70)]).encoded()
         case .port(let line, let failure):
             CBOR.array([.unsigned(71), line.item, .bitPattern(failure)]).encoded()
@@ -248,6 +251,7 @@ extension LauncherMessage {
         case 8: self = .dials
         case 105: self = .packets
         case 150: self = .stopDraining
+        case 151: self = .rewriteFiles
         case 70: self = .leave
         case 71: self = try .port(Publication(fields.item(0)), failure: fields.bitPattern(1, "failure"))
         default: self = .unknown

@@ -113,6 +113,8 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var state: State
     /// Unix sockets that the masks admit again.
     package var sockets: [String]
+    /// Names of directories in /run that the launcher makes on the host.
+    package var runDirectories: [String] = []
     /// `address:port` where the sidecar listens for peers; empty: all addresses, a free port.
     package var listen: [String]
     /// `address:port` that announcements carry instead of the listening addresses.
@@ -237,6 +239,7 @@ extension WorkloadConfiguration {
         static let recordBound: UInt64 = 96
         static let hasInit: UInt64 = 98
         static let hasInstanceAddresses: UInt64 = 100
+        static let runDirectories: UInt64 = 102
     }
 
     package static let schema: UInt64 = 1
@@ -285,6 +288,7 @@ extension WorkloadConfiguration {
         if restart != .always { fields[Key.restart] = .text(restart.rawValue) }
         if !needs.isEmpty { fields[Key.needs] = .array(needs.map(\.item)) }
         if image != ImageSettings() { fields[Key.image] = image.item }
+        if !runDirectories.isEmpty { fields[Key.runDirectories] = .texts(runDirectories) }
         fields[Key.hasInit] = hasInit.map { .bool($0) }
         fields[Key.hasInstanceAddresses] = hasInstanceAddresses.map { .bool($0) }
         if !names.isEmpty { fields[Key.names] = .texts(names.map(\.spelling)) }
@@ -301,6 +305,11 @@ extension WorkloadConfiguration {
 
     /// Reads the canonical form; any failure names the field.
     package init(canonical bytes: [UInt8]) throws(CBORError) {
+        try self.init(canonical: bytes, withPeers: true)
+    }
+
+    /// - Parameter withPeers: false leaves `accepts` and `calls` empty.
+    init(canonical bytes: [UInt8], withPeers: Bool) throws(CBORError) {
         let fields = try CBORFields(try CBOR(canonical: bytes), of: "workload configuration")
         guard try fields.unsigned(Key.schema, "mesh") == WorkloadConfiguration.schema else {
             throw .unexpected(field: "mesh")
@@ -319,14 +328,14 @@ extension WorkloadConfiguration {
             try row.require(served.port > 0 || served.protocol == .tcp)
             serves.append(served)
         }
-        for item in try fields.array(Key.accepts, "accepts") {
+        for item in try fields.array(Key.accepts, "accepts") where withPeers {
             let row = try CBORFields(array: item, of: "accepts", count: 2)
             let pattern = try row.text(0) {
                 try IdentityPattern(parsing: $0, namespace: "", trustDomain: nil)
             }
             accepts.append(Accept(from: pattern, ports: try row.list(1) { $0.asPort }))
         }
-        for item in try fields.array(Key.calls, "calls") {
+        for item in try fields.array(Key.calls, "calls") where withPeers {
             let row = try CBORFields(array: item, of: "calls", count: 2)
             let names = try row.text(0).split(separator: "/").map(String.init)
             try row.require(names.count == 2)
@@ -370,6 +379,12 @@ extension WorkloadConfiguration {
         if fields.has(Key.ends) { ends = try fields.text(Key.ends, "ends") }
         needs = try fields.optionalArray(Key.needs, "needs").map(Need.init)
         if let item = fields[Key.image] { image = try ImageSettings(item) }
+        if fields.has(Key.runDirectories) {
+            runDirectories = try fields.texts(Key.runDirectories, "run-directories")
+            try fields.require(
+                runDirectories.allSatisfy { (try? ConfigurationGrammar.runDirectory($0)) == $0 },
+                "run-directories")
+        }
         if fields.has(Key.hasInit) { hasInit = try fields.bool(Key.hasInit, "init") }
         if fields.has(Key.hasInstanceAddresses) {
             hasInstanceAddresses = try fields.bool(Key.hasInstanceAddresses, "instance-addresses")

@@ -16,6 +16,7 @@
 //                /.keys               see `BackupKey`
 //                /.backups            see `HeldRepository`
 //   STATE/lineage/NAMESPACE/NAME      a `LineageRecord` for each volume
+//   STATE/origins/NAMESPACE/NAME      the `FileListing` of a bind's directory, from when its data left
 
 import Identity
 import Primitives
@@ -59,6 +60,14 @@ extension MeshPaths {
     /// The hidden command of `mesh` that sets the volumes among such changes aside.
     package static let orphanedChangesSubcommand = "sweep-left-changes"
 
+    /// The hidden command of `mesh` that marks the workloads whose own files look like data, before a shutdown.
+    package static let ownFilesSubcommand: String = "mark-own-files"
+
+    /// While this file exists, the workload's first instance waits for this host's reboot instead of moving.
+    package func ownFilesMark(of workload: WorkloadName) -> String {
+        managedChangesDirectory(workload) + "/0/has-data"
+    }
+
     /// A volume that the image declares, in an instance's directory of changes.
     package static func imageVolume(at target: String, in changes: String) -> String {
         "\(changes)/volumes/\(SHA256.hash(Array(target.utf8)).prefix(8).hex)"
@@ -88,6 +97,7 @@ extension MeshPaths {
 
     /// Beside the volumes' directory, which may be a disk that is missing.
     package var lineageDirectory: String { state + "/lineage" }
+    package var originsDirectory: String { state + "/origins" }
     /// A random number that tells this machine from others that have had its name.
     package var machineFile: String { state + "/machine" }
 

@@ -7,6 +7,8 @@ package enum WorkloadResolver {
     /// The options of a workload's resolv.conf, which also tell it from a host's.
     package static let options = "options timeout:2 attempts:5 ndots:0"
 
+    package static let port: UInt16 = 53
+
     /// Whether a resolv.conf is a workload's.
     package static func isNamed(in file: [UInt8]) -> Bool {
         servers(in: file).contains { server in

@@ -103,6 +103,6 @@ package struct DiscoveryDatagram: Hashable, Sendable {
 /// The workload's device that leads to the mesh.
 package enum WorkloadDevice {
     package static let name = "eth0"
-    /// On `veth`.
-    package static let index: Int32 = 10
+    /// On `veth` it has the first of these indexes that is free. No other device has the last one.
+    package static let indexes: [Int32] = [10, 1_000]
 }

@@ -41,6 +41,10 @@ package struct DataSettings: Hashable, Sendable {
     package var exceptions = Exceptions()
     /// The longest pause for a snapshot.
     package var pauseSeconds: UInt64 = 1
+    /// Whether the service keeps a home and snapshots of its own, apart from the rest of its project.
+    package var isIndependent: Bool = false
+    /// Services of one namespace and home with the same group share their snapshots. `mesh` sets it, never a file.
+    package var group: String = ""
 
     /// Whether the file asks for copies, backups or a takeover.
     package var isProtected: Bool { copies > 1 || backup != nil || takesOver }
@@ -70,7 +74,8 @@ package struct DataSettings: Hashable, Sendable {
     }
 
     var item: CBOR {
-        let pause: [CBOR] = pauseSeconds == 1 ? [] : [.unsigned(pauseSeconds)]
+        let grouping: [CBOR] = group.isEmpty && !isIndependent ? [] : [.text(group), .bool(isIndependent)]
+        let pause: [CBOR] = pauseSeconds == 1 && grouping.isEmpty ? [] : [.unsigned(pauseSeconds)]
         let more: [CBOR] =
             homeMachine == 0 && exceptions == Exceptions() && pause.isEmpty
             ? []
@@ -82,7 +87,7 @@ package struct DataSettings: Hashable, Sendable {
             takesOver || leaseOrigin != nil || !more.isEmpty
             ? [.bool(takesOver), leaseOrigin?.item ?? .null] : []
         let first: [CBOR] = [.unsigned(copies), .unsigned(epoch), backup?.item ?? .null]
-        return .array(first + takeover + more + pause)
+        return .array(first + takeover + more + pause + grouping)
     }
 
     init(_ item: CBOR) throws(CBORError) {
@@ -99,6 +104,8 @@ package struct DataSettings: Hashable, Sendable {
         exceptions.shared = try fields.texts(7)
         exceptions.local = try fields.texts(8)
         if fields.has(9) { pauseSeconds = try fields.unsigned(9, in: 1...Limits.pauseSecondsMaximum) }
+        group = fields[10]?.asText ?? ""
+        isIndependent = fields.isTrue(11)
     }
 }
 

@@ -81,7 +81,7 @@ package struct PlacementOrder: Hashable, Sendable {
     }
 
     /// Nil where no workload is to run by it.
-    package var spec: WorkloadSpec? { if case .run(let spec, _, _) = subject { spec } else { nil } }
+    package var spec: WorkloadSpec? { subject.spec }
 
     /// The number of its fallback: the former spec, signed beforehand as the next order. A host on which the new version fails
     /// before it has proved itself puts that in force, and needs no key for it.
@@ -90,6 +90,13 @@ package struct PlacementOrder: Hashable, Sendable {
     /// Whether the order is about another machine, which had this host's name before.
     package func isAboutPredecessor(of issuerKeyID: [UInt8]) -> Bool {
         hostKeyID.map { $0 != issuerKeyID } ?? false
+    }
+
+    /// Whether the order that holds is the one that this order's author saw.
+    ///
+    /// - Parameter digest: of that order's subject. Bytes and times can't be compared, since sealing and signing again change them.
+    package func mayReplace(_ current: PlacementOrder?, expecting digest: UInt64) -> Bool {
+        (current?.subject.digest ?? 0) == digest
     }
 
     /// Whether it replaces another one that its author didn't know of.
@@ -108,6 +115,7 @@ package struct PlacementOrder: Hashable, Sendable {
         placement.data.epoch = old.placement.data.epoch
         placement.data.leaseOrigin = old.placement.data.leaseOrigin
         placement.data.homeMachine = old.placement.data.homeMachine
+        placement.data.group = old.placement.data.group
         return new.version(turn: 0) != old.version(turn: 0) || placement != old.placement
             || new.needs != old.needs
             || new.published != old.published
@@ -249,6 +257,12 @@ extension PlacementOrder {
 }
 
 extension PlacementOrder.Subject {
+    /// Nil unless a workload is to run, or is stopped.
+    package var spec: WorkloadSpec? { if case .run(let spec, _, _) = self { spec } else { nil } }
+
+    /// Stands for the content. A removal has 0, as no order has.
+    package var digest: UInt64 { if case .remove = self { 0 } else { item.shortHash } }
+
     fileprivate var item: CBOR {
         switch self {
         case .run(let spec, let isStopped, let turn):

@@ -16,6 +16,10 @@ package struct Preparation: Hashable, Sendable {
             self.mayFail = mayFail
             self.isPrivileged = isPrivileged
         }
+
+        package init(removingPIDFile path: String) {
+            self.init(words: ["/bin/rm", "-f", path], mayFail: true, isPrivileged: true)
+        }
     }
 
     /// A directory that is made where it isn't there, and given to the program's user.
@@ -96,5 +100,12 @@ extension Preparation.Step {
         let fields = try CBORFields(array: item, of: "step", count: 3)
         try self.init(words: fields.texts(0), mayFail: fields.bool(1), isPrivileged: fields.bool(2))
         try fields.require(!words.isEmpty)
+    }
+}
+
+extension Preparation {
+    /// The file that a unit names by `PIDFile=`. Stored specs have it only as their first step.
+    package var pidFile: String? {
+        steps.first?.words.last.flatMap { steps[0] == Step(removingPIDFile: $0) ? $0 : nil }
     }
 }

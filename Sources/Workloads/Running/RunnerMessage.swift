@@ -40,6 +40,13 @@ package enum RunnerRequest: Hashable, Sendable {
     /// Answered by `revision` once the runner's revision differs from this one, and so at once for 0. The revision rises with each
     /// change of orders, hosts or instances. Runners up to 0.2.0 close the connection instead.
     case watch(after: UInt64)
+    /// Adds an order to this connection's batch, with the `digest` of the order that it is to replace.
+    case stage([UInt8], expecting: UInt64)
+    /// Adds a workload's previous order to the batch.
+    case stageFormer([UInt8])
+    /// Takes all orders of the batch, or none; answered by `done`, `outdated` or `refused`. Runners up to 0.3.0 close the
+    /// connection at the requests of a batch.
+    case commit
 }
 
 package enum RunnerAnswer: Hashable, Sendable {
@@ -56,6 +63,8 @@ package enum RunnerAnswer: Hashable, Sendable {
     case tell(key: String, value: [UInt8])
     /// The revision to name in the next `watch`.
     case revision(UInt64)
+    /// The key of an order that isn't the one that a batch expects.
+    case outdated(String)
 }
 
 package struct PlacedHost: Hashable, Sendable {
@@ -169,6 +178,9 @@ extension RunnerRequest {
             case .relay: .array([.unsigned(11)])
             case .placed: .array([.unsigned(14)])
             case .watch(let revision): .array([.unsigned(16), .unsigned(revision)])
+            case .stage(let order, let expected): .array([.unsigned(17), .bytes(order), .unsigned(expected)])
+            case .stageFormer(let order): .array([.unsigned(18), .bytes(order)])
+            case .commit: .array([.unsigned(19)])
             case .told(let key, let value): .array([.unsigned(12), .text(key), .bytes(value)])
             }
         return item.encoded()
@@ -194,6 +206,9 @@ extension RunnerRequest {
             try fields.require(!inner.starts(with: [0x82, 15]))
             self = try .own(RunnerRequest(canonical: inner))
         case (16, 1): self = try .watch(after: fields.unsigned(0, "revision"))
+        case (17, 2): self = try .stage(fields.bytes(0, "order"), expecting: fields.unsigned(1, "digest"))
+        case (18, 1): self = try .stageFormer(fields.bytes(0, "order"))
+        case (19, 0): self = .commit
         case (40, 1): self = try .orderAfter(fields.text(0, "key"))
         case (41, 1): self = try .placeFormer(fields.bytes(0, "order"))
         case (120, 1): self = try .restart(Slot(fields.item(0)))
@@ -214,6 +229,7 @@ extension RunnerAnswer {
             case .tell(let key, let value): .array([.unsigned(7), .text(key), .bytes(value)])
             case .placed(let list): .array([.unsigned(8), list.item])
             case .revision(let revision): .array([.unsigned(9), .unsigned(revision)])
+            case .outdated(let key): .array([.unsigned(10), .text(key)])
             }
         return item.encoded()
     }
@@ -229,6 +245,7 @@ extension RunnerAnswer {
         case (7, 2): self = try .tell(key: fields.text(0, "key"), value: fields.bytes(1, "value"))
         case (8, 1): self = try .placed(PlacedList(fields.item(0)))
         case (9, 1): self = try .revision(fields.unsigned(0, "revision"))
+        case (10, 1): self = try .outdated(fields.text(0, "key"))
         default: throw fields.refusal()
         }
     }

@@ -39,6 +39,11 @@ extension WorkloadSpec {
 
     /// The typed config; nil in specs that an earlier release kept on one host, which have the text alone.
     package var typed: WorkloadConfiguration? { try? WorkloadConfiguration(canonical: compiled) }
+
+    /// The typed config without `accepts` and `calls`. Those list a whole network, so they take most of the time to read.
+    package var typedWithoutPeers: WorkloadConfiguration? {
+        try? WorkloadConfiguration(canonical: compiled, withPeers: false)
+    }
 }
 
 extension CBOR {

@@ -50,6 +50,29 @@ struct NeedsPlacementTests {
         }
     }
 
+    @Test("a first start waits for the new version of what it needs")
+    func duringChange() throws {
+        for seed: UInt64 in 1...10 {
+            let (started, database, page) = try begin(seed: seed)
+            var world = started
+            world.apply(database, on: 0)
+            world.run(for: .seconds(5))
+            let cache = PlacedSpec(
+                workload: try WorkloadName(namespace: "default", name: "cache"), version: 1)
+            var changed = database
+            changed.version = 2
+            changed.needs = [Need(workload: cache.workload, condition: .started)]
+            world.apply(changed, on: 0)
+            world.run(for: .seconds(1))
+            world.apply(page, on: 0)
+            world.run(for: .seconds(4))
+            #expect(pages(world) == 0, "seed \(seed)")
+            world.apply(cache, on: 0)
+            world.run(for: .seconds(10))
+            #expect(pages(world) == 2, "seed \(seed)")
+        }
+    }
+
     @Test("after a loss of power, and after a stop, it waits for what it needs")
     func reboot() throws {
         for seed: UInt64 in 1...10 {

@@ -25,23 +25,23 @@ import Workloads
         "the older claim holds on every host, a bad site fails alone, and a guard closes",
         arguments: 1...UInt64(20))
     func seeds(_ seed: UInt64) throws {
-        let world = DomainWorld(DomainScenario(copies: 1, steps: [], seed: seed), nil, isTraced: false)
-        defer { world.end() }
-        world.begin()
+        var world = SiteWorld()
+        var random = SeededRandom(seed: seed)
+        func number(below limit: Int) -> Int { Int(random.next() % UInt64(limit)) }
         let first = try WorkloadName(namespace: "z", name: "web")
         let own = [Self.site("shop.test"), Self.site("shop.test/admin", ("password", "ann:x"))]
-        world.apply(first, sites: own, published: [], on: world.hosts[0])
-        world.run(seconds: 5)
-        var fronts = world.hosts.map { _ in DomainFront() }
+        world.apply(first, sites: own, published: [], on: 0)
+        world.exchangeOrders()
+        var fronts = world.sides.map { _ in DomainFront() }
         func tend() {
-            for host in world.hosts where world.isHeard(host) {
-                world.tend(&fronts[host.index], on: host)
-                let front = fronts[host.index]
+            for host in world.sides.indices {
+                world.tend(&fronts[host], on: host)
+                let front = fronts[host]
                 #expect(front.served.routes.filter { $0.workload == first }.map(\.site) == own)
                 #expect(own[0].ports.allSatisfy(front.ports.contains) && !front.cut.contains(first))
                 #expect(front.gateway?.publish.contains { front.ports.contains($0.port) } != true)
                 #expect(!front.served.routes.contains { $0.site.path == "/ADMIN" })
-                let guarded = host.memory.store.orders.values.compactMap(\.spec).flatMap(\.placement.sites)
+                let guarded = world.specs(on: host).flatMap(\.placement.sites)
                     .filter(\.isGuarded)
                 for site in guarded {
                     #expect(
@@ -52,25 +52,23 @@ import Workloads
             }
         }
         for _ in 0..<30 {
-            let host = world.hosts[world.number(below: world.hosts.count)]
-            let name = try WorkloadName(namespace: "p\(world.number(below: 3))", name: "web")
-            let ports = ["443:80", "8443:80", "7000:80"].filter { _ in world.number(below: 4) == 0 }
-            switch world.number(below: 8) {
-            case 0: host.side = 1 - host.side
-            case 1 where host.isUp:
-                world.kill(host, seconds: 2)
-                fronts[host.index] = DomainFront()
-            case 2: try? world.send(.remove(name), from: host)
+            let host = number(below: 3)
+            let name = try WorkloadName(namespace: "p\(number(below: 3))", name: "web")
+            let ports = ["443:80", "8443:80", "7000:80"].filter { _ in number(below: 4) == 0 }
+            switch number(below: 8) {
+            case 0: world.sides[host] = 1 - world.sides[host]
+            case 1: fronts[host] = DomainFront()
+            case 2: world.order(nil, of: name, on: host)
             default:
-                let sites = Self.choices.filter { _ in world.number(below: 4) == 0 }
+                let sites = Self.choices.filter { _ in number(below: 4) == 0 }
                 world.apply(
                     name, sites: sites, published: try ports.map { try Publication(parsing: $0) }, on: host)
             }
-            world.run(seconds: 1)
+            world.exchangeOrders()
             tend()
         }
-        for host in world.hosts { host.side = 0 }
-        world.run(seconds: 20)
+        world.sides = [0, 0, 0]
+        world.exchangeOrders()
         tend()
         #expect(Set(fronts.map { $0.served.routes.map(\.id) }).count == 1)
         #expect(Set(fronts.map(\.ports)).count == 1 && Set(fronts.map(\.gateway?.publish)).count == 1)

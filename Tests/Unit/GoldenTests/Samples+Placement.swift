@@ -63,6 +63,8 @@ extension Samples {
         try add("runner-request", requests)
         try add("watch-request", [RunnerRequest.watch(after: 1)])
         try add("watch-answer", [RunnerAnswer.revision(2)])
+        try add("batch-request", [RunnerRequest.stage([1], expecting: 2), .stageFormer([1]), .commit])
+        try add("batch-answer", [RunnerAnswer.outdated("key")])
         let works = try bareAndFull(PlacedList.Work(given.web)) {
             $0.source = "shop.yaml"
             $0.version = 1

@@ -71,7 +71,7 @@ extension Samples {
         let toSidecar: [LauncherMessage] = [
             .start(starts[0]), .start(starts[1]), .network(network), .published, .workload(processID: 1),
             .finish(waitStatus: -1), .speaks(2), .kept("k"), .dials, .packets, .leave,
-            .port(ports[0], failure: 98), .unknown, .stopDraining,
+            .port(ports[0], failure: 98), .unknown, .stopDraining, .rewriteFiles,
         ]
         try add("launcher-message", toSidecar)
         let toLauncher: [SidecarMessage] = [

@@ -16,6 +16,16 @@ import Workloads
         return check
     }
 
+    @Test("a start period of an hour allows hundreds of failed checks")
+    func longStart() {
+        var check = Self.check()
+        check.startPeriod = .seconds(3_600)
+        var watch = HealthWatch(check, at: Self.begin)
+        var count = 0
+        while !watch.finish(.ill("refused"), at: watch.next) { count += 1 }
+        #expect((720...740).contains(count))
+    }
+
     @Test("a program that starts is asked soon and ever more seldom, and has the time of its retries")
     func starts() {
         var watch = HealthWatch(Self.check(), at: Self.begin)

@@ -18,6 +18,7 @@ struct ImportTests {
         "Sources/Primitives/", "Sources/Overlay/", "Sources/SidecarProtocol/", "Sources/ReplicatedState/",
         "Sources/Applications/", "Sources/Placement/", "Sources/Rendezvous/", "Sources/Identity/",
         "Sources/Workloads/", "Sources/SidecarLogic/", "Sources/NodeLogic/", "Sources/AgentLogic/",
+        "Sources/Planning/",
     ]
 
     /// The modules that each directory may import; a longer prefix stands before the shorter one that contains it.
@@ -46,6 +47,7 @@ struct ImportTests {
         ("Sources/Applications/", messages),
         ("Sources/Placement/", messages),
         ("Sources/AgentLogic/", messages.union(["Placement"])),
+        ("Sources/Planning/", messages.union(["AgentLogic", "Applications", "Placement"])),
         ("Sources/Runner/", protocols.union(["Placement"])),
         ("Sources/HostSupport/", support),
         ("Sources/ConfigFiles/", support.union(["Yams"])),
@@ -55,11 +57,12 @@ struct ImportTests {
         ("Sources/Inspection/", client),
         ("Sources/Volumes/", client.union(["Images"])),
         ("Sources/Agent/", services.union(["Inspection"])),
-        ("Sources/Deployments/", services.union(["Yams"])),
+        ("Sources/Deployments/", services.union(["Planning", "Yams"])),
         (
             "Sources/MeshCommand/",
             services.union([
-                "Agent", "Deployments", "Inspection", "ReplicatedState", "SidecarLogic", "StateFiles",
+                "Agent", "Deployments", "Inspection", "Planning", "ReplicatedState", "SidecarLogic",
+                "StateFiles",
                 "ArgumentParser",
             ])
         ),

@@ -1,4 +1,5 @@
 import AgentLogic
+import Applications
 import Identity
 import Placement
 import Primitives

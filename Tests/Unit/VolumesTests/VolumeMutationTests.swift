@@ -116,7 +116,8 @@ import Workloads
             .renewed(hosts: ["b"], time: 1, pauseMilliseconds: 2),
             .accept(volume: "shop/data", .all), .findPaths(["/srv"]), .projectFiles(digest: "0"),
             .unchanged(VolumeRecord(volumes: ["shop/data"], epoch: 2), digest: [1, 2]),
-            .offerFiles(digest: "0", workloads: ["shop/web"]),
+            .offerFiles(digest: "0", workloads: ["shop/web"]), .useAside("shop/data@a"),
+            .edits(volume: "shop/data", workload: "shop/db", [1]),
         ]
         var lineage = Lineage(id: 1, point: VolumePoint(epoch: 2, number: 3, nonce: 4))
         lineage.offer(lineage.point, to: "b")

@@ -14,7 +14,7 @@ struct DataHosts {
     private(set) var newDisks: [String: String] = [:]
 
     /// Gives all hosts the images, and makes the others managers of the first one's domain.
-    init(_ hosts: [Host], savesDisks: Bool = false) async throws {
+    init(_ hosts: [Host], savesDisks: Bool = false, awaitsAll: Bool = true) async throws {
         self.hosts = hosts
         let maker = ImageMaker(mesh: hosts[0].mesh)
         let plain = try await maker.make("box", ["sh", "busybox"])
@@ -26,7 +26,7 @@ struct DataHosts {
         guard hosts.count > 1 else { return }
         let code = try await hosts[0].invite("--managers", "--hosts", "\(hosts.count - 1)")
         for guest in hosts[1...] { try await type(guest, "join", "--host", guest.name, code) }
-        try await awaitAll()
+        if awaitsAll { try await awaitAll() }
     }
 
     /// Waits until each host hears all others, and answers them.

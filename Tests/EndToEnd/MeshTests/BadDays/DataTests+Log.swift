@@ -53,19 +53,6 @@ private struct Bookings {
             return try await told() > row.time
         }
     }
-
-    /// Holds up all jobs that use one of the host's stores.
-    func lock(_ purpose: String, on host: Host) async throws -> Int32 {
-        let directory = host.mesh.state + "/volumes/.snapshots"
-        let name = try FileManager.default.contentsOfDirectory(atPath: directory).first {
-            $0.hasPrefix(purpose) && $0.hasSuffix(".lock")
-        }
-        let file = open("\(directory)/\(try #require(name))", O_RDONLY | O_CLOEXEC)
-        try await eventually("the lock of \(purpose)", within: DataTests.slow) {
-            flock(file, LOCK_EX | LOCK_NB) == 0
-        }
-        return file
-    }
 }
 
 extension DataTests {
@@ -85,7 +72,7 @@ extension DataTests {
             let segment = ["insert into rows default values", "select pg_switch_wal()"]
 
             // Segments are recycled while the holder stands still.
-            let stall = try await db.lock("log-", on: b)
+            let stall = try await b.lockStore("log-")
             #expect(
                 try await db.ask(a, Array(repeating: segment + ["checkpoint"], count: 6).flatMap { $0 })
                     .isSuccess)
@@ -93,7 +80,7 @@ extension DataTests {
             try await db.catchUp()
 
             // From here on the log alone reaches the copy.
-            let pause = try await db.lock("own-", on: a)
+            let pause = try await a.lockStore("own-")
             defer { close(pause) }
             try await b.succeed(["sh", "-c", "! cat /dev/zero >\(disk)/.filler"])
             try await eventually("the reason", within: Self.slow) {

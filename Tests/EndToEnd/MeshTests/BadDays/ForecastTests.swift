@@ -17,7 +17,7 @@ struct ForecastTests {
             let applied = try await site.apply(
                 """
                 services:
-                  auto: {\(Self.idle), volumes: ['./auto:/db'], x-mesh: {takeover: yes}}
+                  auto: {\(Self.idle), volumes: ['./auto:/db'], x-mesh: {takeover: yes, independent: true}}
                   copied: {\(Self.idle), volumes: ['./copied:/db'], x-mesh: {copies: 2}}
                   bare: {\(Self.idle), volumes: ['./bare:/db']}
                   tv: {\(Self.idle), volumes: ['/srv/films:/films:ro']}

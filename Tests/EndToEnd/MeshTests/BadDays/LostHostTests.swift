@@ -109,7 +109,9 @@ struct LostHostTests {
                 return wide.ending == .exited(1)
                     && wide.output.contains("default/lone waits: its data is on b, which doesn't answer")
             }
-            let off = try await succeed(a, "drain", "b", "--off")
+            let unfinished = try await a.mesh("drain", "b", "--off")
+            #expect(unfinished.ending == .exited(1), "\(unfinished)")
+            let off = unfinished.output
             #expect(off.contains("default/lone waits: its data is on b, which is off"), "\(off)")
             #expect(off.contains("mesh hosts drain b --off --empty default/lone"), "\(off)")
             let age = off.components(separatedBy: "mesh hosts drain b --off --accept-age ").last?.prefix {

@@ -70,10 +70,17 @@ struct OneHomeTests {
             #expect(input.line == ProjectShell.inputOutput, "\(input)")
 
             #expect(try await site.shell(a, "mesh run db sh -c 'echo $TAG'") == "1")
-            let stale = try await a.start(
-                ["mesh", "run", "db", "busybox", "true"], as: "run", environment: ["TAG": "2"]
-            ).outcome()
-            #expect(stale.ending == .exited(125) && stale.error.contains("variables"), "\(stale)")
+            let newer = try await ImageMaker(mesh: a.mesh).make(
+                "newer", ["sh", "busybox"], more: "echo 2 >version")
+            try await site.type(a, "image", "import", newer, "newer")
+            let edit =
+                "sed -i \"/db:/{s/image: box/image: newer/;s|'rows:/data'|&, './sql:/sql:ro', './one:/one:ro'|}\" compose.yaml"
+            let ask = "TAG=2 mesh run db sh -c 'echo $TAG; busybox cat /version /sql/up /one'"
+            #expect(
+                try await site.shell(
+                    a, "cp compose.yaml saved; mkdir sql; echo 3 >sql/up; echo 4 >one; \(edit); \(ask)")
+                    == "2\n2\n3\n4")
+            #expect(try await site.shell(a, "mv saved compose.yaml; mesh exec db sh -c 'echo $TAG'") == "1")
 
             try await site.inside("app", "busybox ln -sf \(a.mesh.state)/marker /data/app.conf", from: a)
             #expect(try await site.outcome(a, ["apply"]).ending == .exited(2))

@@ -96,20 +96,7 @@ struct ProtectionTests {
                 Self.copied + "db: {image: box, command: [sh, -c, '\(script)'], volumes: ['./data:/db']}",
                 on: a)
 
-            // The runner is replaced by one that takes itself for a unit of a system that is stopping.
-            for process in await a.processes()
-            where ProcessFile.read("/proc/\(process)/cmdline").contains("runner\0--detach") {
-                kill(process, SIGTERM)
-                try await eventually("the runner to end") {
-                    ProcessFile.read("/proc/\(process)/cmdline").isEmpty
-                }
-            }
-            try a.mesh.write("#!/bin/sh\necho stopping\n", to: "stub/systemctl", mode: 0o755)
-            let runner = try a.start(
-                ["sh", "-c", "INVOCATION_ID=1 PATH=\(a.mesh.work)/stub:$PATH exec mesh-runner"], as: "runner")
-            try await eventually("the runner to listen") {
-                ProcessFile.read("/proc/\(runner.process.pid)/net/unix").contains("/runner.sock")
-            }
+            let runner = try await a.runAsUnit()
             try await site.awaitAll()
             try await site.copy("db", from: a)
             try await site.inside("db", "echo upload >>/db/rows", from: a)

@@ -79,7 +79,7 @@ struct SharedPlaceTests {
             let place = try NetworkShare.directory() + "/backups"
             try await importImage(on: a)
             try await DataTests().join([b], to: a)
-            let backup = "backup: {to: \(place), keep: 1}"
+            let backup = "independent: true, backup: {to: \(place), keep: 1}"
             let keys = try await apply(
                 [
                     "one": "hosts: [a], \(backup)", "two": "hosts: [a], \(backup)",

@@ -165,7 +165,7 @@ struct TakeoverTests {
             try await b.cutOff()
             let cut = try await copy.outcome(within: Self.slow)
             #expect(
-                cut.ending == .exited(1) && cut.error.contains("1 of 2 copies are up to date: b: "), "\(cut)")
+                cut.ending == .exited(1) && cut.error.contains("1 of 2 copies are up to date: "), "\(cut)")
             #expect(try await bank.volume(on: a)["trouble"].text != nil)
             try await bank.grows()
 

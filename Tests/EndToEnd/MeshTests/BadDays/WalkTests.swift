@@ -250,7 +250,11 @@ private struct Walk {
                 (try? FileManager.default.contentsOfDirectory(atPath: home.mesh.state + "/lineage/p")) ?? []
             return names.isEmpty
         }
-        if !file.isEmpty { try await site.shell(home, "grep -rqs \(mark) . /srv \(home.mesh.state)/volumes") }
+        // A copy may have been renewed in the last moment.
+        guard !file.isEmpty,
+            try await site.inside(services[0], "busybox cat '\(file).late' || :", from: other) != mark
+        else { return }
+        try await site.shell(home, "grep -rqs \(mark) . /srv \(home.mesh.state)/volumes")
     }
 
     /// The rows are checked after the step: the forecast's copy has them all.

@@ -30,13 +30,14 @@ struct HostGatewayTests {
             .trimmingCharacters(in: .newlines)
     }
 
-    /// The workloads of mesh's own that run on a host, but for its store and its images.
+    /// mesh's own workloads on a host, except for those of its store, its images and its agent. `mesh/host-call` ends shortly
+    /// after the command that has started it, so a status may still list it.
     private func openers(_ host: Host) async throws -> [String] {
         try JSON(parsing: try await host.mesh("status", "--json").output)["instances"].list
             .compactMap { $0["workload"].text }
             .filter {
                 $0.hasPrefix("mesh/") && $0 != "mesh/hosts" && !$0.hasPrefix("mesh/image")
-                    && !$0.hasPrefix("mesh/agent")
+                    && !$0.hasPrefix("mesh/agent") && $0 != "mesh/host-call"
             }.sorted()
     }
 

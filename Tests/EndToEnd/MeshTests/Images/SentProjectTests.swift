@@ -72,19 +72,73 @@ struct SentProjectTests {
         }
     }
 
-    @Test("mesh run is refused unless the file's image and variables are applied", arguments: Setting.one)
+    @Test(
+        "mesh run has the file's variables, files and profiles, and leaves the service as it is",
+        arguments: Setting.one)
     func run(_ setting: Setting) async throws {
         try await ProjectShell.with(setting) { shell in
             try shell.write(
-                "services: {web: {image: '${IMAGE:-box}', command: [busybox, sleep, infinity], environment: [TAG]}}"
-            )
+                """
+                services:
+                  web: {\(Self.idle), environment: [TAG], volumes: ['./sql:/sql:ro']}
+                  tool: {\(Self.idle), profiles: [tools]}
+                """)
             let laptop = try shell.laptop() + "export TAG=1; "
-            let ask = "mesh run web sh -c 'echo $TAG'"
-            #expect(try await shell.type(laptop + "mesh up -d >&2; " + ask) == "1")
-            for (change, name) in [("TAG=2 ", "variables"), ("IMAGE=box:2 ", "image")] {
-                let refused = try await shell.run(laptop + change + ask)
-                #expect(refused.ending == .exited(125) && refused.error.contains(name), "\(refused)")
+            try await shell.type(laptop + "mkdir sql; echo old >sql/up; mesh up -d")
+            let ask =
+                "echo new >sql/up; echo input | TAG=2 mesh run web sh -c 'echo $TAG; busybox cat /sql/up -'; "
+            #expect(
+                try await shell.type(laptop + ask + "mesh exec web sh -c 'echo $TAG'") == "2\nnew\ninput\n1")
+            #expect(try await shell.run(laptop + "mesh run tool sh -c 'exit 7'").ending == .exited(7))
+        }
+    }
+
+    @Test(
+        "a refusal installs no file, --diff sees no change of paths, and a login's output is no part of the answer",
+        arguments: Setting.one)
+    func staged(_ setting: Setting) async throws {
+        try await ProjectShell.with(setting) { shell in
+            let file = "services:\n  web: {\(Self.idle), volumes: ['./html:/www:ro', './data:/data']}"
+            try shell.write(file)
+            try shell.mesh.write("#!/bin/sh\necho Welcome\nexec sh \"$@\"\n", to: "chatty", mode: 0o755)
+            let laptop = try shell.laptop(login: shell.mesh.work + "/chatty")
+            try await shell.type(laptop + "mkdir html data; echo 1 >html/page; mesh up -d")
+            #expect(try await shell.type(laptop + "mesh apply --diff") == "shop/web: nothing changes")
+            try shell.write(
+                file + "\n  late: {\(Self.idle), depends_on: {web: {condition: service_healthy}}}")
+            #expect(try await shell.run(laptop + "echo 2 >html/page; mesh up -d").ending == .exited(2))
+            #expect(try await shell.type("mesh exec shop/web busybox cat /www/page") == "1")
+        }
+    }
+
+    @Test("the first files of a writable bind keep their owners and modes", arguments: Setting.one)
+    func owners(_ setting: Setting) async throws {
+        try await ProjectShell.with(setting) { shell in
+            guard ImageMaker(mesh: shell.mesh).hasIdentities else {
+                try Skip.now("the user has no subordinate ids")
             }
+            // Root can give a directory away. An ordinary user's own number stands for the service's user.
+            let user = try await shell.type(
+                "mkdir -m 777 open; mkdir own; touch own/file; [ $(id -u) != 0 ] || chown -R 1000:1000 own; stat -c %u own"
+            )
+            try shell.write(
+                "services: {web: {\(Self.idle), user: '\(user)', volumes: ['./open:/open', './own:/own']}}")
+            try await shell.type(
+                try shell.laptop()
+                    + "mesh up -d; mesh exec web sh -ec 'echo >/open/new; echo >/own/new; echo >>/own/file'")
+        }
+    }
+
+    @Test("a client of 0.3.0 applies, starts and removes a project", arguments: Setting.one)
+    func earlierClient(_ setting: Setting) async throws {
+        try await ProjectShell.with(setting) { shell in
+            let laptop = try shell.laptop() + "PATH=\(try await shell.mesh.unpackThirdRelease()):$PATH; "
+            try shell.write("services: {web: {\(Self.idle), volumes: ['./html:/www:ro']}}")
+            let script =
+                "mkdir html; echo 1 >html/page; mesh up -d; mesh stop shop/web; mesh start; mesh run shop/web busybox cat /www/page; mesh down"
+            #expect(
+                try await shell.type(laptop + script)
+                    == "shop/web: runs\nshop/web: has ended\nshop/web: runs\n1\nshop/web: is removed")
         }
     }
 
@@ -94,12 +148,28 @@ struct SentProjectTests {
     func earlierServer(_ setting: Setting) async throws {
         try await ProjectShell.with(setting) { shell in
             let laptop = try shell.laptop(bin: try await shell.mesh.unpackThirdRelease())
-            try shell.write("services: {web: {\(Self.idle), volumes: ['./certs:/certs:ro']}}")
+            try shell.write(
+                "services: {web: {\(Self.idle), environment: ['TAG=${TAG:-1}'], volumes: ['./certs:/certs:ro']}}"
+            )
             try await shell.type(laptop + "mkdir certs; touch certs/key; mesh up -d")
+            #expect(try await shell.type(laptop + "mesh run web busybox ls /certs") == "key")
+            for change in ["TAG=2 ", "touch certs/new; "] {
+                let refused = try await shell.run(laptop + change + "mesh run web busybox true")
+                #expect(
+                    refused.ending == .exited(125) && refused.error.contains("differs in its"), "\(refused)")
+            }
             #expect(try await !shell.run(laptop + "mv certs ..; mesh up -d").isSuccess)
             let outcome = try await shell.run(
                 laptop + "echo kept | { mesh exec -T web busybox ls /certs; cat; }")
             #expect(outcome.line == "key\nkept" && outcome.error.contains("add -i"), "\(outcome)")
+            try shell.write(
+                """
+                services:
+                  web: {\(Self.idle), healthcheck: {test: [CMD, busybox, 'false'], interval: 1s, retries: 2}}
+                  user: {\(Self.idle), depends_on: [web]}
+                """)
+            #expect(try await shell.run(laptop + "mesh down; mesh up --wait").ending == .exited(1))
+            #expect(try await shell.type(laptop + "mesh down").contains("shop/user: is removed"))
         }
     }
 }

@@ -26,7 +26,7 @@ struct ReplicaDomainTests {
             #expect(try await ours.ask("sadd who ours") == "1")
             for host in [outsider, one] {
                 try await eventually("a refusal in the log of \(host.name): \(nodeLog(host))") {
-                    nodeLog(host).contains("is refused: it is of another trust domain")
+                    nodeLog(host).contains("is of another trust domain, or replays")
                         && nodeLog(host).contains("closed by the other node before the handshake was done")
                 }
             }

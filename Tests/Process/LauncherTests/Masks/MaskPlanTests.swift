@@ -72,15 +72,12 @@ struct MaskPlanTests {
     @Test("the candidates are the design's list")
     func candidates() {
         let user = MaskPlan.candidates(
-            own: ["/a", "/b"], sessionDirectory: "/run/session", userID: 1000, multiplexers: ["/tmp/tmux-0"])
+            own: ["/a", "/b"], sessionDirectory: "/run/session", multiplexers: ["/tmp/tmux-0"])
         for place in [
-            "/a", "/b", "/run/session", "/run/user/1000", "/tmp/tmux-0", "/run/mesh", "/run/dbus",
+            "/a", "/b", "/run/session", "/run/user", "/tmp/tmux-0", "/run/mesh", "/run/dbus",
             "/run/nscd",
             "/run/systemd", "/run/screen", "/run/docker.sock", "/run/containerd", "/run/podman", "/run/crio",
             "/var/run/dbus", "/var/lib/mesh", "/etc/mesh", "/var/cache/mesh",
         ] { #expect(user.contains(place), "\(place)") }
-        #expect(!user.contains("/run/user"))
-        let root = MaskPlan.candidates(own: [], sessionDirectory: nil, userID: 0, multiplexers: [])
-        #expect(root.contains("/run/user"), "root could reach every user's session")
     }
 }

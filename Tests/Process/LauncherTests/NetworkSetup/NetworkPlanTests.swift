@@ -88,7 +88,11 @@ struct NetworkPlanTests {
     func settings() {
         let mesh = NetworkPlan.settings(.mesh, pingGroups: 0...0).map { "\($0.path)=\($0.value)" }
         let workload = NetworkPlan.settings(.workload, pingGroups: 0...5).map { "\($0.path)=\($0.value)" }
-        let common = ["net/ipv4/ip_forward=0", "net/ipv4/tcp_congestion_control=reno"]
+        let inherited = Array(mesh.prefix { $0.hasPrefix("net/ipv4/conf/") })
+        for devices in ["all", "default"] {
+            #expect(inherited.contains("net/ipv4/conf/\(devices)/arp_ignore=0"))
+        }
+        let common = inherited + ["net/ipv4/ip_forward=0", "net/ipv4/tcp_congestion_control=reno"]
         #expect(mesh == common + ["net/ipv4/tcp_tw_reuse=1"])
         #expect(
             workload == common + [

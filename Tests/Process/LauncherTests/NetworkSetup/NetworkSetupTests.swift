@@ -90,7 +90,7 @@ struct NetworkSetupTests {
         var maker = ScriptedMaker(refusesVeth: true)
         let failure = refusal(of: .veth, &maker)
         #expect(
-            failure?.description == "no veth here; load the kernel's module veth, or use --datapath slirp")
+            failure?.description == "no veth here; use --datapath slirp, or as root: modprobe veth")
     }
 
     @Test("veth works without a TAP")

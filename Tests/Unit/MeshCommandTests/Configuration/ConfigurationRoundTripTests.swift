@@ -1,3 +1,4 @@
+import Applications
 import Identity
 import Primitives
 import Testing

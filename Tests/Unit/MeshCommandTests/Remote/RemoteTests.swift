@@ -44,6 +44,10 @@ struct RemoteTests {
     private static let property: Mutations.Property = (
         "sent-project",
         { bytes in
+            if let request = try? ProjectRequest(canonical: bytes) {
+                precondition(
+                    (try? ProjectRequest(canonical: request.encoded()))?.encoded() == request.encoded())
+            }
             guard let project = try? SentProject(canonical: bytes) else { return }
             precondition(!project.directory.split(separator: "/").contains(".."))
             _ = IgnoredFiles(project.words.joined(separator: "\n")).has(project.origin)
@@ -55,6 +59,9 @@ struct RemoteTests {
         var project = SentProject(name: "shop", namespace: "shop", words: ["**/a", "!a/[b"], origin: "/a/b")
         (project.variables, project.binds) = (["A": "b"], ["files/of/shop/data"])
         project.secrets[SecretCommand(["pass", "db"], in: "/a", for: "db")] = [1]
-        try Mutations.check("sent-project", of: [Self.property], from: [project.encoded()])
+        let request = ProjectRequest(
+            verb: .run, flags: [.local], services: ["web"], command: ["a"], host: "b")
+        try Mutations.check(
+            "sent-project", of: [Self.property], from: [project.encoded(), request.encoded()])
     }
 }

@@ -13,6 +13,7 @@ enum ReplicaNotes {
         - The replica that set the expiry deletes the key, and notifies the others. They hide the key from that time on, and delete
           it themselves a minute later if that replica is away.
         - `SADD` and `ZADD` of an existing member count as adding it: it survives a concurrent `SREM` or `ZREM`.
+        - Floats are added as Redis adds them on x86-64, whatever the processor is.
         - `INCR`, `HINCRBY` and `ZINCRBY` add up. `INCRBYFLOAT` and `HINCRBYFLOAT` write the whole value, and the later one wins:
           count in integers (cents), or in a sorted set. A sum beyond 64 bits shows as the nearest number that fits, and continues
           from its true value; the reply of `INCR` is then based on the number shown.

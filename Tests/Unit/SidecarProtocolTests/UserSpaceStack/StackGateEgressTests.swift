@@ -48,6 +48,26 @@ struct StackGateEgressTests {
         }
     }
 
+    @Test(
+        "the sidecar answers for the host's name server, but not for other servers or for what egress allows")
+    func hostNameServer() {
+        let bench = GateBench(.veth)
+        let server = IPv4Endpoint(SampleFrames.outside, 53)
+        func isHandedOver(_ top: String) -> Bool {
+            let name: [UInt8] = [1, 97, UInt8(top.count)] + top.utf8 + [0]
+            let question: [UInt8] = [0, 1, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0] + name + [0, 1, 0, 1]
+            let effects = bench.receive(SampleFrames(to: SampleFrames.outside).udp(data: question))
+            return effects.contains { if case .report(.datagram) = $0 { true } else { false } }
+        }
+        #expect(!isHandedOver("mesh"))
+        bench.gate.serve(server)
+        #expect(isHandedOver("mesh") && isHandedOver("org"))
+        #expect(bench.allow(server, .udp, until: nil))
+        #expect(!isHandedOver("org") && isHandedOver("mesh"))
+        bench.gate.withdraw(server)
+        #expect(!isHandedOver("mesh"))
+    }
+
     @Test("a listed endpoint is dialled, and no other port, address or protocol")
     func allowed() {
         let bench = GateBench(.veth)

@@ -15,7 +15,7 @@ struct LaunchFlagsTests {
         "version": ["2"], "user": ["www-data"], "datapath": ["slirp"], "consistency": ["eventual"],
         "records": ["required"], "otlp": ["none"], "serves": ["80"], "accepts": ["client:80"],
         "calls": ["web:81"], "egress": ["example.com:443"], "sockets": ["/run/a"],
-        "addresses": ["private"], "lan": ["discover"],
+        "addresses": ["private"], "lan": ["discover"], "run-directories": ["/run/app/"],
         "listen": ["127.0.0.1:7000"], "advertise": ["127.0.0.1:7001"],
         "publish": ["443:8443"], "publishes": ["orders.*@shop/*"], "subscribes": ["orders.*"],
         "log": ["10mb"], "image": ["nginx:1.27"], "environment": ["A=b c"], "folder": ["/srv"],

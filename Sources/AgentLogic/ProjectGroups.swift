@@ -1,0 +1,145 @@
+// Decides which services of a project share their snapshots, so that their data is restored to one point in time.
+//
+// Theory of operation
+//
+//   Services that share a volume are one part, and can't be separated. Parts are joined by a key in their orders, because all hosts
+//   have to agree on a group, including those that can't read its sealed orders. The planner writes the keys, and a manager's agent
+//   corrects them after a move, an upgrade or a change of hosts.
+
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+package struct ProjectGroups {
+    private let hosts: [ViewedHost]
+
+    /// - Parameter hosts: empty for a host that is alone.
+    package init(among hosts: [ViewedHost]) { self.hosts = hosts }
+
+    /// The key that each workload with volumes is to have. Namespaces with sealed orders that this host can't read are left out.
+    package func keys(of specs: [WorkloadSpec]) -> [WorkloadName: String] {
+        let sealed = Set(specs.filter(\.isOutline).map(\.workload.namespace))
+        let readable: [WorkloadSpec] = specs.filter { !sealed.contains($0.workload.namespace) }
+        var keys: [WorkloadName: String] = [:]
+        for spec in readable { keys[spec.workload] = "" }
+        for (key, members) in joinable(readable) {
+            for spec in members { keys[spec.workload] = key }
+        }
+        return keys
+    }
+
+    /// The largest sets of services with the same home that can be joined without losing a host for their copies.
+    package func joinable(_ specs: [WorkloadSpec]) -> [(key: String, members: [WorkloadSpec])] {
+        guard specs.contains(where: \.placement.data.isProtected),
+            hosts.allSatisfy({ $0.hostStatus.details.generation >= HostStatus.Details.currentGeneration })
+        else { return [] }
+        let members: [VolumeGroup.Member] = specs.sorted { $0.workload < $1.workload }.map {
+            VolumeGroup.Member(spec: $0, isStopped: false, turn: 0)
+        }
+        let parts: [VolumeGroup] = VolumeGroup.parts(of: members).filter {
+            $0.isOfProject && $0.fixedMount == nil
+        }
+        var found: [(key: String, members: [WorkloadSpec])] = []
+        for (_, project) in Dictionary(grouping: parts, by: \.project).sorted(by: { $0.key < $1.key }) {
+            var destinations: [[String]] = []
+            for case let found? in project.map(ProjectGroups.destination) where !destinations.contains(found)
+            {
+                destinations.append(found)
+            }
+            // A program that was started without a lease would be restarted to get one. Orders don't hide their keys, so a
+            // destination goes in by its number, and not by its password.
+            func key(of part: VolumeGroup) -> String {
+                let number: Int? = ProjectGroups.destination(of: part).flatMap(destinations.firstIndex)
+                let destination: String = destinations.count < 2 ? "" : number.map { "\($0)" } ?? ""
+                return VolumeRecord.key(of: [part.project, "\(part.takesOver)", destination])
+            }
+            let alike = Dictionary(grouping: project) { [$0.home, key(of: $0)] }
+            for (_, same) in alike.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
+                let joined: [VolumeGroup] = largestSet(of: same)
+                if joined.count > 1 {
+                    found.append((key(of: same[0]), joined.flatMap(\.members).map(\.spec)))
+                }
+            }
+        }
+        return found
+    }
+
+    /// Each key that a user has must go on opening its service's backups.
+    private static func destination(of part: VolumeGroup) -> [String]? {
+        part.backups.first.map { [$0.repository, $0.usedKeyID] }
+    }
+
+    private func largestSet(of parts: [VolumeGroup]) -> [VolumeGroup] {
+        let allowed: [Set<String>] = parts.map { part in
+            let able: [ViewedHost] = hosts.filter {
+                part.fits($0.hostStatus) && part.members.map(\.spec.workload).allSatisfy($0.mayRun)
+            }
+            return Set(able.map(\.hostStatus.host))
+        }
+        let needed: [Int] = zip(parts, allowed).map { min($0.copies, $1.count) }
+        var best: [Int] = []
+        for first in parts.indices where parts.count - first > best.count {
+            var (chosen, common, count): ([Int], Set<String>, Int) = ([first], allowed[first], needed[first])
+            for next in parts.indices.dropFirst(first + 1) {
+                let rest: Set<String> = common.intersection(allowed[next])
+                guard rest.count >= max(count, needed[next]) else { continue }
+                (chosen, common, count) = (chosen + [next], rest, max(count, needed[next]))
+            }
+            if chosen.count > best.count { best = chosen }
+        }
+        return best.map { parts[$0] }
+    }
+}
+
+extension VolumeGroup {
+    /// Files without a namespace are different projects.
+    var project: String {
+        let file: Substring = members[0].spec.source.split(separator: "/").last ?? ""
+        return namespace == "default" ? "\(namespace)/\(file)" : namespace
+    }
+
+    /// Whether the group's data is protected, and should come back from the same time as the rest of its project.
+    var isOfProject: Bool {
+        members.contains { $0.spec.placement.data.isProtected } && !dataVolumes.isEmpty
+            && !members.contains { $0.spec.placement.data.isIndependent || $0.spec.isMemberOfSet }
+    }
+
+    /// The other services of the project whose data can come back from another time.
+    package func servicesApart(among groups: [VolumeGroup]) -> [String] {
+        guard isOfProject else { return [] }
+        return groups.filter { $0.project == project && $0.workloads != workloads && $0.isOfProject }
+            .flatMap(\.workloads).sorted()
+    }
+}
+
+extension WorkloadSpec {
+    /// The members of a StatefulSet replicate their data themselves, and belong on different hosts.
+    fileprivate var isMemberOfSet: Bool {
+        let words: [Substring] = workload.name.split(separator: "-")
+        return networks.isEmpty && words.count > 1 && words[words.count - 1].allSatisfy(\.isNumber)
+    }
+}
+
+extension VolumeView {
+    /// The groups that continue without their home. Until a project has a copy of all its data, each part uses its own.
+    package func units(of group: VolumeGroup) -> [VolumeGroup] {
+        guard group.hasSeveralParts, !group.home.isEmpty, !isAlive(group.home) else { return [group] }
+        let statuses: [HostStatus] = hosts.map(\.hostStatus) + list.formerStatuses
+        let needed: [String] = group.volumes.filter { volume in
+            statuses.contains { $0.details.record(of: volume) != nil }
+        }
+        func has(_ volumes: [String], _ status: HostStatus) -> Bool {
+            status.details.copies(of: volumes).contains { volumes.allSatisfy($0.volumes.contains) }
+                || volumes.allSatisfy { volume in
+                    status.details.lineages?[volume]?.chosenOver != nil
+                        || status.details.record(of: volume).map { $0.epoch > group.epoch } == true
+                }
+        }
+        let others: [HostStatus] = hosts.map(\.hostStatus).filter { $0.host != group.home }
+        guard !others.contains(where: { has(needed, $0) }),
+            others.contains(where: { !$0.details.copies(of: needed).isEmpty })
+        else { return [group] }
+        return group.parts
+    }
+}

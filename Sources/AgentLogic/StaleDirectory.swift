@@ -1,0 +1,98 @@
+// Recognizes a user's directory whose data has continued elsewhere, under whatever name or role it is mounted now.
+
+import Identity
+import Placement
+import Workloads
+
+/// The evidence that a directory has been a volume.
+package struct DirectoryMark: Hashable, Sendable {
+    package let directory: String
+    package let marker: VolumeMarker?
+    /// The volume that has left this directory, by this host's own notes. A restore gives a volume another id than the marker has.
+    package let formerVolume: String?
+
+    package init(directory: String, marker: VolumeMarker?, formerVolume: String?) {
+        self.directory = directory
+        self.marker = marker
+        self.formerVolume = formerVolume
+    }
+}
+
+package struct StaleDirectory {
+    package let directory: String
+    /// As `NAMESPACE/NAME`.
+    package let volume: String
+    /// The host with the current data.
+    package let host: String
+    private let view: VolumeView
+
+    /// Nil unless a later home has used the data. A copy of a directory that is still in use is the user's own business.
+    package init?(_ marks: [DirectoryMark], _ view: VolumeView) {
+        var found: [(epoch: UInt64, host: String, volume: String, directory: String)] = []
+        for status in marks.isEmpty ? [] : view.hosts.map(\.hostStatus) + view.list.formerStatuses {
+            for (volume, record) in status.details.lineages ?? [:] where status.volumes.contains(volume) {
+                guard let lineage = record.lineage else { continue }
+                for mark in marks {
+                    let isDescendant: Bool =
+                        mark.marker.map { $0.id == lineage.id && $0.point.epoch < lineage.point.epoch }
+                        ?? false
+                    guard isDescendant || mark.formerVolume == volume && record.location.isEmpty else {
+                        continue
+                    }
+                    found.append((lineage.point.epoch, status.host, volume, mark.directory))
+                }
+            }
+        }
+        guard let newest = found.max(by: <) else { return nil }
+        (host, volume, directory, self.view) = (newest.host, newest.volume, newest.directory, view)
+    }
+
+    package var problem: (what: String, fix: String) {
+        let move: String = "mesh volume move \(volume) \(view.list.host)"
+        let hasOrder: Bool = view.list.works.contains { $0.volumes.contains(volume) }
+        return (
+            "\(directory) is outdated: its data has continued in the volume \(volume) on \(host); nothing was changed",
+            (hasOrder
+                ? "undo the change, and bring the data back first: \(move)"
+                : "start the project as it was last applied, and bring the data back first: \(move)")
+                + "; to use the outdated files anyway, copy them with cp -r"
+        )
+    }
+}
+
+/// A bind whose data isn't in the user's directory on this host any more.
+package struct MovedBind: Hashable, Sendable {
+    /// The changes that the user has made to the directory since.
+    package struct Edits: Hashable, Sendable {
+        /// Relative to the directory.
+        package var files: [String] = []
+        /// The files that the service has changed too.
+        package var conflicts: [String] = []
+        /// Why the home can't take the edits; empty if it can.
+        package var obstacle: String = ""
+        /// Whether so many files were removed that this counts as a cleanup of the unused directory.
+        package var isCleared: Bool = false
+
+        package init() {}
+    }
+
+    /// As `NAMESPACE/NAME`.
+    package let volume: String
+    package let directory: String
+    package let home: String
+    /// A workload that mounts the volume, for which this host has an operator's key.
+    package let workload: WorkloadName
+
+    package init(volume: String, directory: String, home: String, workload: WorkloadName) {
+        self.volume = volume
+        self.directory = directory
+        self.home = home
+        self.workload = workload
+    }
+
+    /// The first few of some files, with their whole paths.
+    package func paths(of files: [String]) -> String {
+        files.prefix(3).map { $0.isEmpty ? directory : "\(directory)/\($0)" }.joined(separator: ", ")
+            + (files.count > 3 ? " and \(files.count - 3) more" : "")
+    }
+}

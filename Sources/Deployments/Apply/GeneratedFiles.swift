@@ -1,0 +1,68 @@
+// The secrets and configs of a project as they will lie on the disk, before any is written.
+
+import Applications
+import Glibc
+import HostSupport
+import Identity
+import Planning
+import Primitives
+import SystemIO
+import Workloads
+
+package struct GeneratedFiles {
+    /// By `NAMESPACE/NAME`.
+    private var managed: [String: ComposeWorkload.ManagedFile] = [:]
+    private var ofManifests: [String: [String: [UInt8]]] = [:]
+    /// The host's ids for each owner of the image's.
+    private var owners: [String: (user: UInt32, group: UInt32)] = [:]
+
+    package init(_ workloads: [AppliedWorkload], manifests: AppliedManifests?) {
+        for workload in workloads {
+            for file in workload.compose?.files ?? [] {
+                managed[workload.spec.title(ofVolume: file.name)] = file
+            }
+        }
+        for file in manifests?.plan.files ?? [] {
+            ofManifests["\(file.namespace)/\(file.path.prefix { $0 != "/" })", default: [:]][file.path] =
+                file.bytes
+        }
+    }
+
+    /// Empty if the files are too large to travel, or this user won't be able to read them.
+    package mutating func files(of volume: String) throws -> [CarriedFile] {
+        guard let file = managed[volume] else {
+            let sorted: [(key: String, value: [UInt8])] = (ofManifests[volume] ?? [:]).sorted {
+                $0.key.split(separator: "/").lexicographicallyPrecedes($1.key.split(separator: "/"))
+            }
+            return sorted.map {
+                CarriedFile(name: $0.key, mode: 0o444, user: geteuid(), group: getegid(), content: $0.value)
+            }
+        }
+        let content: [UInt8] = try ComposeNeeds.content(of: file)
+        let (user, group): (UInt32, UInt32) = try ids(of: file)
+        let permission: UInt32 = user == geteuid() ? 0o400 : group == getegid() ? 0o040 : 0o004
+        guard content.count <= Limits.carriedBytesMaximum, geteuid() == 0 || file.mode & permission != 0
+        else {
+            return []
+        }
+        return [
+            CarriedFile(name: file.name, mode: file.mode & 0o777, user: user, group: group, content: content)
+        ]
+    }
+
+    /// Only the launcher knows the subordinate ids, so an empty file is given to the owner.
+    private mutating func ids(of file: ComposeWorkload.ManagedFile) throws -> (user: UInt32, group: UInt32) {
+        guard let owner = file.owner, owner != "0:0" else { return (geteuid(), getegid()) }
+        if let known = owners[owner] { return known }
+        var template: [CChar] = Array("/tmp/mesh-owner.XXXXXX".utf8CString)
+        guard let made = mkdtemp(&template) else { throw WriteFailure.unwritable("/tmp") }
+        let directory = String(cString: made)
+        defer { _ = try? removeTree(directory) }
+        try FileContent.write([], to: directory + "/file")
+        try ComposeNeeds.give(directory + "/file", toOwnerOf: file)
+        var status = stat()
+        guard stat(directory + "/file", &status) == 0 else { throw WriteFailure.unwritable(directory) }
+        owners[owner] = (status.st_uid, status.st_gid)
+        return (status.st_uid, status.st_gid)
+    }
+}

@@ -1,0 +1,63 @@
+// Reads the files that travel in orders from this host's disk.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Identity
+import Planning
+import Primitives
+import SystemIO
+import Workloads
+
+extension CarriedFile {
+    /// A file that a service mounts; nil if it is one of mesh's own, or a link leads out of the confinement.
+    init?(at path: String, confinement: String?, _ paths: MeshPaths) {
+        self.init(at: path, as: "") { real in
+            ![paths.state, paths.runtime, paths.domain].contains {
+                real.isWithin(path: FilePath.resolved($0))
+            }
+                && confinement.map { real.isWithin(path: FilePath.resolved($0)) } != false
+        }
+    }
+
+    /// The files of a volume, which is given as `NAMESPACE/NAME`; empty unless all of them can travel.
+    static func all(ofVolume title: String, _ paths: MeshPaths) -> [CarriedFile] {
+        var room: Int = Limits.carriedBytesMaximum
+        let name = String(title.drop { $0 != "/" }.dropFirst())
+        return all(at: "\(paths.volumesDirectory)/\(title)", as: name, &room) ?? []
+    }
+
+    private static func all(at path: String, as name: String, _ room: inout Int) -> [CarriedFile]? {
+        guard FileStatus(path)?.isDirectory == true else {
+            guard let file = CarriedFile(at: path, as: name, if: { _ in true }), file.content.count <= room
+            else {
+                return nil
+            }
+            room -= file.content.count
+            return [file]
+        }
+        var found: [CarriedFile] = []
+        for entry in FileBytes.names(in: path) {
+            guard let files = all(at: "\(path)/\(entry)", as: "\(name)/\(entry)", &room) else { return nil }
+            found += files
+        }
+        return found.isEmpty ? nil : found
+    }
+
+    /// - Parameter isAllowed: gets the real path of the open file, since a workload may change a link before the read.
+    private init?(at path: String, as name: String, if isAllowed: (String) -> Bool) {
+        // Opening a device or a pipe for reading could have an effect, or block.
+        let handle: Int32 = open(path, Int32(MESH_PLACE_ONLY) | O_CLOEXEC)
+        guard handle >= 0 else { return nil }
+        defer { close(handle) }
+        let opened: String = "/proc/self/fd/\(handle)"
+        var status = stat()
+        guard fstat(handle, &status) == 0, status.st_mode & S_IFMT == S_IFREG,
+            status.st_size <= Limits.carriedBytesMaximum, isAllowed(FilePath.resolved(opened)),
+            let content = try? FileContent.read(opened, atMost: Limits.carriedBytesMaximum)
+        else { return nil }
+        self.init(
+            name: name, mode: status.st_mode & 0o777, user: status.st_uid, group: status.st_gid,
+            content: content)
+    }
+}

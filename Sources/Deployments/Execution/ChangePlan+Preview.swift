@@ -1,0 +1,66 @@
+// A plan as `mesh apply --diff` prints it.
+
+import AgentLogic
+import HostSupport
+import Identity
+import Planning
+import Workloads
+
+extension ChangePlan {
+    /// A line for each applied workload. The JSON form also lists the operations, without their secrets.
+    package var preview: ManagedOutcomes {
+        var outcomes = ManagedOutcomes()
+        for case .awaitState(let state) in flattened {
+            if let line = state.preview { outcomes.add(state.name, line) }
+        }
+        outcomes.operations = flattened.flatMap(\.rows)
+        return outcomes
+    }
+}
+
+extension PlannedOperation {
+    fileprivate var rows: [JSON] {
+        func row(
+            _ kind: String, _ subjects: [some CustomStringConvertible] = [String](), cause: String? = nil
+        ) -> JSON {
+            .object([
+                "operation": .text(kind), "subjects": .list(subjects.map { .text($0.description) }),
+                "cause": cause.map(JSON.text) ?? .null,
+            ])
+        }
+        switch self {
+        case .planAgain: return [row("plan-again")]
+        case .joinDomain: return [row("join-domain")]
+        case .makeDirectory(let path): return [row("make-directory", [path])]
+        case .storeKey(_, let volumes, _): return [row("store-key", volumes)]
+        case .deliverEdits(let bind): return [row("deliver-edits", [bind.directory])]
+        case .storeDirectory(let path, _): return [row("store-directory", [path])]
+        case .offerFiles(let archives, _): return [row("offer-files", Set(archives.values.joined()).sorted())]
+        case .place(let orders, _):
+            return orders.map { order in
+                guard case .run(_, let isStopped, _) = order.subject else {
+                    return row("remove", [order.name], cause: order.cause)
+                }
+                return row(isStopped ? "stop" : "run", [order.name], cause: order.cause)
+            }
+        case .placeHost: return [row("share-duty")]
+        case .restartInstance(let slot): return [row("restart-instance", [slot])]
+        case .awaitState(let state):
+            return [row(state.awaitsHealth ? "await-health" : "await-start", [state.name])]
+        case .awaitEnd(let names, _): return [row("await-end", names)]
+        case .sweepArchives(let specs), .removeFiles(let specs):
+            return [row("remove-unused-files", specs.map(\.workload))]
+        case .report, .fail, .remark, .unlessFailed: return []
+        case .project(.installFiles): return [row("install-files")]
+        case .project(.invite): return [row("invite")]
+        case .project(.stopDocker): return [row("stop-docker")]
+        case .project(.copyFromDocker(let move)): return [row("copy-from-docker", move.volumes.keys.sorted())]
+        case .project(.writeFiles(let names)): return [row("write-files", names)]
+        case .project(.keepSources): return [row("keep-sources")]
+        case .project(.awaitSites(let names)): return [row("await-sites", names)]
+        case .project(.setAlerts): return [row("set-alerts")]
+        case .project(.removeData(let volumes)): return [row("remove-data", volumes)]
+        case .project(.runOnce(let run)): return [row("run-once", [run.name])]
+        }
+    }
+}

@@ -1,0 +1,178 @@
+// Reads the orders and statuses for the planner from this host's runner, and answers the planner's questions.
+
+import AgentLogic
+import Applications
+import ConfigFiles
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Placement
+import Planning
+import Primitives
+import SystemIO
+import Volumes
+import Workloads
+
+struct FactGatherer {
+    private let directories: MeshDirectories
+    private let source: (any ProjectSource)?
+    /// Nil if no workload is managed yet.
+    private let runner: RunnerClient?
+    private let domain: DomainHosts?
+    /// All questions about young programs share this deadline.
+    private let startDeadline: Int = monotonicMilliseconds() + 10_000
+    /// The archives of directories, by their digests.
+    private(set) var archives: [String: [UInt8]] = [:]
+    private var paths: MeshPaths { directories.paths }
+
+    init(_ directories: MeshDirectories, source: (any ProjectSource)?) throws {
+        self.directories = directories
+        self.source = source
+        runner = try RunnerClient.connectIfWorkloadsExist(directories)
+        domain = try runner.flatMap { try DomainHosts($0) }
+    }
+
+    func facts(for intent: Intent) throws -> DomainFacts {
+        let trust: TrustFiles? = try TrustFiles(paths)
+        let issued: [IdentityPattern]? = trust?.issuer?.contents.names
+        // The root's key places everything, and only hosts that came by an invitation know of others' work.
+        let invited: [IdentityPattern]? =
+            trust?.hasRootKey == false && issued?.contains(.meshOwn) == true ? issued : nil
+        try awaitDomain(for: intent, isInvited: invited != nil)
+        var facts = DomainFacts(
+            own: try runner.map { try scope(DomainHosts(own: $0)) }
+                ?? .empty(on: ImageHost.ownName(paths) ?? ""),
+            domain: try domain.map(scope), now: WallTime.current(),
+            entropy: try KeyFiles.random().withUnsafeBytes { Array($0) })
+        facts.couldJoin = domain == nil && DomainHosts.couldTakePart(paths)
+        facts.operatorNames = domain?.key?.certificate.contents.names
+        // A host that has yet to take part is asked once it knows its domain's workloads.
+        facts.invitedNames = facts.couldJoin && (try? OperatorKey.own(paths)) != nil ? nil : invited
+        facts.isRoot = geteuid() == 0
+        facts.mayRunGateway =
+            (facts.isRoot || FileStatus(MeshPaths.systemNodeDirectory) == nil)
+            && issued?.contains { $0.matches(.gateway) } != false
+        return facts
+    }
+
+    /// A runner that has just started doesn't know the domain's orders yet. This host's own orders don't wait for that.
+    private func awaitDomain(for intent: Intent, isInvited: Bool) throws {
+        guard let domain else { return }
+        switch intent {
+        case .apply(let project, _):
+            if project.workloads.contains(where: { domain.mayOperate($0.spec.workload) }) {
+                try domain.waitUntilHeard()
+            } else {
+                guard isInvited, !project.workloads.isEmpty else { return }
+                try? domain.waitUntilHeard()
+            }
+            try domain.waitForNewHosts()
+        case .change(_, let selection):
+            let own = Set(try DomainHosts(own: domain.runner).placed().works.map(\.workload))
+            if selection.scope != .host, !own.isSuperset(of: selection.groups.joined()) {
+                try domain.waitUntilHeard()
+            }
+        case .update(_, .host), .run: return
+        case .update, .share, .rehome, .start, .down: try domain.waitUntilHeard()
+        }
+    }
+
+    private func scope(_ hosts: DomainHosts) throws -> ScopeFacts {
+        let view: VolumeView = try hosts.volumeView()
+        var orders: [WorkloadName: PlacementOrder] = [:]
+        for name in view.list.works.map(\.workload) {
+            if let order = try hosts.acceptedOrder(.order(name)), order.spec != nil { orders[name] = order }
+        }
+        return ScopeFacts(hosts.scope, view, orders: orders)
+    }
+
+    private func hosts(of scope: OrderScope) -> DomainHosts? {
+        scope == .domain ? domain : runner.map(DomainHosts.init(own:))
+    }
+
+    // MARK: Questions
+
+    mutating func answer(_ question: PlanQuestion) throws -> PlanAnswer {
+        switch question {
+        case .path(let path): return .path(state(of: location(of: path)))
+        case .marks(let path): return .marks(DirectoryMark.all(of: path, paths))
+        case .edits(let bind): return .edits(BindEdits(bind, paths).preview())
+        case .pathOwners(let asked):
+            return .pathOwners(try domain.map { try PathOwners(of: asked, $0) } ?? PathOwners())
+        case .file(let path, let confinement):
+            // A sent file can't lead out of a bind of this host before it is installed.
+            let place: String = location(of: path)
+            let file: CarriedFile? = CarriedFile(
+                at: place, confinement: place == path ? confinement : nil, paths)
+            return .files(file.map { [$0] } ?? [])
+        case .storedVolume(let title): return .files(CarriedFile.all(ofVolume: title, paths))
+        case .generatedVolume(let title): return .files(try source?.generatedFiles(of: title) ?? [])
+        case .hasVolume(let title): return .flag(FileStatus(ManagedVolume(title, in: paths).directory) != nil)
+        case .archive(let path): return .archive(try pack(path))
+        case .realPath(let path): return .text(FilePath.resolved(path))
+        case .backupKey(let id, let volume):
+            var settings = BackupSettings()
+            settings.keyID = id
+            return .text(BackupKey.held(settings, of: volume, paths)?.text)
+        case .lastBackupKey(let volumes): return .text(BackupKey.last(of: volumes, paths)?.text)
+        case .formerOrder(let name, let scope):
+            return .order(try hosts(of: scope)?.order(of: name, former: true))
+        case .configuration(let text, let source):
+            let domain: String? = TrustFiles.ownDomain(paths)
+            return .configuration(
+                (try? ConfigurationCompiler.compile(text, file: source, trustDomain: domain))?.configuration)
+        case .hasImage(let name, let digest):
+            return .flag(ImageStore(paths: paths).image(name, digest: digest) != nil)
+        case .lasts(let name, let scope): return .flag(try lasts(name, in: scope))
+        case .knowsDomain: return .flag(try domain?.knowsDomain() ?? true)
+        case .managerAdvice: return .text((try? DomainManagers(paths))?.wayOut)
+        case .addressBook: return .addressBook(AddressBook(paths))
+        case .policy: return .policy((try? HeldPolicy.compiled(paths)) ?? nil)
+        }
+    }
+
+    private func location(of path: String) -> String { source?.location(of: path) ?? path }
+
+    private func state(of path: String) -> PathState {
+        guard let status = FileStatus(path) else {
+            var parent: String = FilePath.directory(of: path)
+            while parent != "/", FileStatus(parent, followsLink: false) == nil {
+                parent = FilePath.directory(of: parent)
+            }
+            return .missing(
+                isCreatable: FileStatus(path, followsLink: false) == nil
+                    && FileStatus(parent)?.isDirectory == true
+                    && access(parent, W_OK | X_OK) == 0)
+        }
+        // The files of an image's user may be out of sight.
+        let isClosed: Bool = status.permissions & 0o005 == 0 && status.owner != geteuid()
+        return status.isDirectory && !isClosed && FileBytes.names(in: path).isEmpty
+            ? .emptyDirectory : .filled
+    }
+
+    private mutating func pack(_ path: String) throws(CommandError) -> DirectoryArchive? {
+        guard FileStatus(location(of: path)) != nil else { return nil }
+        let archive: FileArchive
+        do { archive = try FileArchive(directory: location(of: path)) } catch {
+            throw CommandError(
+                "\(path) can't travel, since \(error.what)", fix: "apply it again", exitCode: 2)
+        }
+        let bytes: [UInt8] = archive.encoded()
+        let digest: String = FileArchive.digest(of: bytes)
+        archives[digest] = bytes
+        return DirectoryArchive(digest: digest, isEmpty: archive.entries.isEmpty)
+    }
+
+    /// An instance that has just started, or that a new runner has just taken over, shows within seconds whether it lasts.
+    private func lasts(_ name: WorkloadName, in scope: OrderScope) throws(CommandError) -> Bool {
+        guard let hosts = hosts(of: scope) else { return true }
+        var lasts: Bool?
+        try hosts.runner.wait(deadline: startDeadline) { () throws(CommandError) in
+            lasts = try hosts.view().lasts(name, in: scope)
+            return lasts != nil
+        }
+        return lasts ?? true
+    }
+}

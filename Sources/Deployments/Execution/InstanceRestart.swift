@@ -1,0 +1,53 @@
+// Restarts one instance of this host, as `mesh restart shop/web.2` asks.
+
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+enum InstanceRestart {
+    static func run(_ slot: Slot, _ runner: RunnerClient, _ outcomes: inout ManagedOutcomes)
+        throws(CommandError)
+    {
+        let name: String = "instance \(slot.number + 1)"
+        guard let before = try runner.list().first(where: { $0.slot == slot }), before.state != .stopped
+        else {
+            return outcomes.fail(slot.workload, "has no \(name) on this host", fix: "see mesh ps --wide")
+        }
+        _ = try runner.ask(.restart(slot))
+        if let trouble = try wait(after: before, runner) {
+            outcomes.fail(slot.workload, "\(name) \(trouble)", fix: "see mesh ps, and mesh logs \(slot)")
+        } else {
+            outcomes.add(slot.workload, "\(name) was restarted")
+        }
+    }
+
+    /// - Returns: nil once the next launch runs its program, or has succeeded.
+    private static func wait(after before: ManagedWorkload, _ runner: RunnerClient) throws(CommandError)
+        -> String?
+    {
+        let spec = StoredOrders.spec(of: before.workload, in: runner.paths)
+        let deadline = monotonicMilliseconds() + Int(clamping: spec?.stopTimeout.milliseconds ?? 0) + 60_000
+        var failure: String? = "doesn't run again"
+        try runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) { () throws(CommandError) in
+            guard let now = try runner.list().first(where: { $0.slot == before.slot }) else { return true }
+            if now.state == .running, now.process != before.process,
+                let directory = Instance.directory(ofLauncher: now.process, in: runner.paths),
+                AdminClient.ask([(directory + "/" + MeshPaths.adminSocketName, .get("/status"))]).allSatisfy({
+                    (try? $0.get()) != nil
+                })
+            {
+                failure = nil
+                return true
+            }
+            guard now.restarts > before.restarts, now.state == .ended || now.state == .waiting else {
+                return false
+            }
+            failure = now.state == .ended ? nil : "has ended again: \(now.lastEnd)"
+            return true
+        }
+        return failure
+    }
+}

@@ -1,0 +1,238 @@
+// Asks the planner for a command's operations, and runs them in their order. It decides nothing.
+//
+// Theory of operation
+//
+//   Each batch of orders names the orders that the planner saw. If another command has changed one of them, the runner refuses the
+//   whole batch, and the executor plans again with the new facts.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Planning
+import SystemIO
+import Volumes
+import Workloads
+
+package struct PlanExecutor {
+    private enum Progress {
+        case done
+        case needsNewPlan
+        /// A batch was refused, because another command had changed one of these workloads.
+        case outdated([WorkloadName])
+    }
+
+    private static let conflictsMaximum: Int = 3
+    /// Files, domain, docker, invitation and sharing each need a new plan once.
+    private static let preparationsMaximum: Int = 8
+    /// A volume that was just restored or moved is reported within a second.
+    private static let statusMilliseconds: Int = 3_000
+
+    package var outcomes = ManagedOutcomes()
+    /// The last plan.
+    package private(set) var plan: ChangePlan?
+    /// Lines for standard error, besides the plan's notes.
+    package private(set) var remarks: [String] = []
+    private let directories: MeshDirectories
+    private let source: (any ProjectSource)?
+    private var archives: [String: [UInt8]] = [:]
+    private var scopes: [OrderScope: DomainHosts] = [:]
+    /// The launches that ran on this host before the plan's first order.
+    private var processes: [WorkloadName: Set<Int32>]?
+
+    package init(_ directories: MeshDirectories, source: (any ProjectSource)? = nil) {
+        self.directories = directories
+        self.source = source
+    }
+
+    /// Plans a command without running it.
+    package mutating func preview(_ intent: Intent) throws -> ChangePlan {
+        let deadline: Int = monotonicMilliseconds() + PlanExecutor.statusMilliseconds
+        var gatherer = try FactGatherer(directories, source: source)
+        var facts: DomainFacts = try gatherer.facts(for: intent)
+        while true {
+            switch Planner().plan(intent, facts) {
+            case .operations(let found):
+                archives.merge(gatherer.archives) { $1 }
+                return found
+            case .needs(let questions):
+                for question in questions { facts.answers[question] = try gatherer.answer(question) }
+            case .refusal(let refusal):
+                guard refusal.mayPassSoon, monotonicMilliseconds() < deadline else {
+                    throw refusal.error(directories.paths)
+                }
+                usleep(UInt32(RunnerClient.clockRecheck) * 1_000)
+                let answers: [PlanQuestion: PlanAnswer] = facts.answers
+                facts = try gatherer.facts(for: intent)
+                facts.answers = answers
+            }
+        }
+    }
+
+    package mutating func run(_ first: Intent) throws {
+        var (intent, conflicts, preparations): (Intent, Int, Int) = (first, 0, 0)
+        let earlier: ManagedOutcomes = outcomes
+        if case .run = intent {} else { try RunnerClient.replaceIfEarlier(directories) }
+        while true {
+            let found: ChangePlan = try preview(intent)
+            (plan, outcomes, remarks, processes) = (found, earlier, [], nil)
+            if case .apply = intent, let domain = DomainHosts.running(directories.paths) {
+                ImageHost.begin(domain.runner)
+            }
+            switch try run(found.operations) {
+            case .done: return
+            case .needsNewPlan:
+                preparations += 1
+                guard preparations <= PlanExecutor.preparationsMaximum else {
+                    throw CommandError("this host doesn't get ready for the orders", fix: "see mesh check")
+                }
+            case .outdated(let names):
+                let subject: String = names.prefix(5).map(\.description).joined(separator: ", ")
+                conflicts += 1
+                guard found.mayRepeat, conflicts <= PlanExecutor.conflictsMaximum else {
+                    throw CommandError(
+                        "another command has just changed one of \(subject), so these weren't changed",
+                        fix: "see mesh history, and repeat the command if it is still right")
+                }
+                Notices.send("mesh: another command has just changed one of \(subject); planning again\n")
+            }
+            intent = try source?.intent() ?? intent
+        }
+    }
+
+    /// The result of a command that prints nothing but its outcomes.
+    package func answer(json: Bool) -> CommandOutput {
+        var answer: CommandOutput = outcomes.answer(json: json)
+        answer.warning += ((plan?.notes ?? []) + remarks).map { Table.visible($0) + "\n" }.joined()
+        return answer
+    }
+
+    // MARK: Operations
+
+    private mutating func run(_ operations: [PlannedOperation]) throws -> Progress {
+        for operation in operations {
+            let progress: Progress = try run(operation)
+            guard case .done = progress else { return progress }
+        }
+        return .done
+    }
+
+    private mutating func run(_ operation: PlannedOperation) throws -> Progress {
+        var paths: MeshPaths { directories.paths }
+        switch operation {
+        case .planAgain: return .needsNewPlan
+        case .joinDomain:
+            let domain = try DomainHosts(try RunnerClient.started(directories), begins: true)
+            // The next plan reports a domain that it needs and doesn't hear.
+            try? domain?.waitUntilHeard()
+        case .project(let step): try source?.perform(step, &outcomes)
+        case .makeDirectory(let path): try OriginDirectory.make(path, paths)
+        case .storeKey(let key, let volumes, let notice):
+            try BackupKey(text: key).keep(for: volumes, paths)
+            if let notice { Notices.send("mesh: \(notice)\n") }
+        case .storeDirectory(_, let digest): try ProjectStore(paths).keep(archives[digest] ?? [], as: digest)
+        case .deliverEdits(let bind): try BindEdits(bind, paths).deliver()
+        case .offerFiles(let archives, let isForManagers): offer(archives, isForManagers: isForManagers)
+        case .place(let orders, let scope):
+            guard try place(orders, in: scope) else { return .outdated(orders.map(\.name)) }
+        case .placeHost(let subject, let scope): try hosts(of: scope).send(subject)
+        case .restartInstance(let slot): try InstanceRestart.run(slot, try hosts(of: .host).runner, &outcomes)
+        case .awaitState(let state): try wait(for: state)
+        case .awaitEnd(let names, let scope):
+            try hosts(of: scope).waitUntilEnded(names)
+            try GatewayWait(hosts: try hosts(of: scope)).untilClosed(names)
+        case .sweepArchives(let specs): ProjectStore(paths).sweep(after: specs)
+        case .removeFiles(let specs):
+            GrantedFiles.removeSecrets(of: specs, in: paths)
+            ProjectStore(paths).sweep(after: specs)
+            RegistryAccess(paths).sweep(after: specs)
+        case .report(let name, let text): outcomes.add(name, text)
+        case .fail(let name, let text, let fix): outcomes.fail(name, text, fix: fix)
+        case .remark(let line): remarks.append(line)
+        case .unlessFailed(let names, let subject, let inner):
+            guard let failed = (names ?? outcomes.failed.sorted()).first(where: outcomes.failed.contains)
+            else {
+                return try run(inner)
+            }
+            if let subject {
+                outcomes.fail(
+                    subject, "isn't changed, since the change of \(failed) has failed",
+                    fix: "fix that, and apply it again")
+            }
+        }
+        return .done
+    }
+
+    /// Starts the runner if none runs.
+    private mutating func hosts(of scope: OrderScope) throws -> DomainHosts {
+        if let hosts = scopes[scope] { return hosts }
+        let runner: RunnerClient = try scopes.values.first?.runner ?? RunnerClient.started(directories)
+        guard let hosts = scope == .host ? DomainHosts(own: runner) : try DomainHosts(runner) else {
+            throw CommandError("this host has just left its domain", fix: "see mesh hosts")
+        }
+        scopes[scope] = hosts
+        return hosts
+    }
+
+    private func offer(_ archives: [String: [WorkloadName]], isForManagers: Bool) {
+        for failure in ProjectTransfer(directories.paths).offer(archives, isForManagers: isForManagers) {
+            let warning: String =
+                isForManagers
+                ? "the applied files haven't reached \(failure); it fetches them later"
+                : "the project's files haven't reached \(failure)"
+            Notices.send(Table.visible("warning: \(warning)") + "\n")
+        }
+    }
+
+    private mutating func place(_ orders: [PlannedOrder], in scope: OrderScope) throws -> Bool {
+        let hosts: DomainHosts = try hosts(of: scope)
+        processes = try processes ?? hosts.runner.runningProcesses()
+        let entries: [DomainHosts.BatchEntry] = try orders.map { order in
+            var entry = DomainHosts.BatchEntry(order.subject, expecting: order.expected)
+            switch order.former {
+            case .replaced: break
+            case .fallback(let subject): entry.fallback = subject
+            case .unchanged:
+                if case .order(let bytes) = try hosts.ask(.formerOrder(order.name)) { entry.former = bytes }
+            case .earlier(let subject, let time): entry.former = hosts.key?.order(subject, after: time)
+            }
+            return entry
+        }
+        return try hosts.place(entries)
+    }
+
+    private mutating func wait(for state: AwaitedState) throws {
+        let hosts: DomainHosts = try hosts(of: state.scope)
+        processes = try processes ?? hosts.runner.runningProcesses()
+        let wait = StateWait(state, hosts, formerProcesses: processes?[state.name] ?? [])
+        var outcome: DomainHosts.Outcome = try wait.outcome()
+        var refused: Set<String> = []
+        while case .failed = outcome, !state.movable.isEmpty,
+            let home = try hosts.acceptedOrder(.order(state.name))?.spec?.placement.home,
+            refused.insert(home).inserted
+        {
+            let move: ChangePlan = try preview(.rehome(state.name, movable: state.movable, refused: refused))
+            guard !move.operations.isEmpty, case .done = try run(move.operations) else { break }
+            outcome = try wait.outcome()
+        }
+        try wait.report(outcome, &outcomes)
+    }
+}
+
+extension PlanRefusal {
+    func error(_ paths: MeshPaths) -> CommandError {
+        switch self {
+        case .invalid(let what, let fix, let exitCode): CommandError(what, fix: fix, exitCode: exitCode)
+        case .noHome(let reason, let spec): reason.wording(for: spec)
+        case .alertsNeedManager:
+            CommandError(
+                "alerts are the whole domain's, and this host is no manager; nothing was changed",
+                fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
+        case .noOperatorKey(let subject):
+            CommandError(
+                "this host has no operator's key for \(subject); nothing was changed",
+                fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
+        }
+    }
+}

@@ -1,0 +1,135 @@
+// Waits until a workload runs by its order, and words the result.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Planning
+import Volumes
+import Workloads
+
+struct StateWait {
+    private let state: AwaitedState
+    private let hosts: DomainHosts
+    /// The workload's launches that ran on this host before the command.
+    private let formerProcesses: Set<Int32>
+    private var name: WorkloadName { state.name }
+
+    init(_ state: AwaitedState, _ hosts: DomainHosts, formerProcesses: Set<Int32>) {
+        self.state = state
+        self.hosts = hosts
+        self.formerProcesses = formerProcesses
+    }
+
+    func outcome() throws(CommandError) -> DomainHosts.Outcome {
+        try hosts.waitUntilPlaced(
+            name, version: state.version, isChange: state.isChange, awaitsHealth: state.awaitsHealth)
+    }
+
+    func report(_ outcome: DomainHosts.Outcome, _ outcomes: inout ManagedOutcomes) throws {
+        switch state.reason {
+        case .linked: return
+        case .restarted: outcomes.add(name, try afterStart(outcome), hosts)
+        case .rolledBack: outcomes.add(name, try afterStart(outcome), hosts, prefix: "is as before, and ")
+        case .applied(let change, let isSame): try report(outcome, change, isSame: isSame, &outcomes)
+        }
+    }
+
+    private func afterStart(_ outcome: DomainHosts.Outcome) throws -> DomainHosts.Outcome {
+        guard case .runs(let instances) = outcome else { return outcome }
+        // A scheduled workload counts as ready even if the run that was asked for has failed.
+        if let ended = instances.first(where: { $0.claim.signs.contains(.ended) }) {
+            return .failed(try hosts.wording(ofFailed: ended), fix: "see mesh ps, and its output")
+        }
+        guard let spec = try hosts.acceptedOrder(.order(name))?.spec else { return outcome }
+        return try GatewayWait(hosts: hosts).failure(of: spec) ?? outcome
+    }
+
+    private func report(
+        _ first: DomainHosts.Outcome, _ change: SpecChange, isSame: Bool, _ outcomes: inout ManagedOutcomes
+    ) throws {
+        var outcome: DomainHosts.Outcome = first
+        if case .failed = outcome, state.acceptsOnlyInstance, try acceptOnlyInstance() {
+            outcome = try self.outcome()
+        }
+        guard let order = try hosts.acceptedOrder(.order(name)), let spec = order.spec else {
+            return outcomes.add(name, outcome, hosts)
+        }
+        guard case .runs(let instances) = outcome else {
+            let waits: PendingWorkload? =
+                spec.placement.home.isEmpty ? nil : try PendingWorkload.all(hosts, of: name).first
+            guard let waits, !waits.advice.isEmpty else { return outcomes.add(name, outcome, hosts) }
+            return outcomes.fail(name, "waits: \(waits.reason)", fix: waits.advice.joined(separator: "; "))
+        }
+        // The version has proved itself, which a later order tells all hosts. On this host alone it would run a job again.
+        let isOver: Bool = state.scope == .host && instances.contains { $0.claim.standing == .completed }
+        if state.endsFallback, !isOver, order.version == state.version {
+            _ = try hosts.place([DomainHosts.BatchEntry(order.subject, expecting: order.subject)])
+        }
+        if let failure = try GatewayWait(hosts: hosts).failure(of: spec) {
+            return outcomes.add(name, failure, hosts)
+        }
+        guard state.scope == .host else {
+            let prefix: String =
+                switch change {
+                case .new: ""
+                case .none where isSame: "nothing changed, and "
+                case .live(let keys): "took over \(keys.joined(separator: ", ")), and "
+                case .none, .kept, .restart: "was changed, and "
+                }
+            return outcomes.add(name, outcome, hosts, prefix: prefix)
+        }
+        if let next = try AppliedTimes.outcome(spec, hosts.runner) {
+            return outcomes.add(name, next, on: instances.hosts)
+        }
+        let keepsRunning: Bool =
+            try !formerProcesses.isEmpty
+            && !formerProcesses.isDisjoint(with: hosts.runner.runningProcesses()[name] ?? [])
+        switch change {
+        case .none where keepsRunning: outcomes.add(name, "runs, and nothing changed", on: instances.hosts)
+        case .live(let keys) where keepsRunning, .kept(let keys) where keepsRunning:
+            outcomes.add(name, "took over \(keys.joined(separator: ", "))", on: instances.hosts)
+        default:
+            let isFresh: Bool = !formerProcesses.isEmpty && !instances.isEmpty
+            outcomes.add(name, outcome, hosts, prefix: isFresh ? "was restarted, and " : "")
+        }
+    }
+
+    private func isReset(_ held: HeldVolume) -> Bool {
+        guard case .applied(.new, _) = state.reason, !held.location.isEmpty else {
+            return held.isOnlyInstance
+        }
+        return held.isOnlyInstance || held.hold.reason == .emptied
+            || held.hold.reason == .foreign && state.newDirectories.contains(held.location)
+    }
+
+    /// People reset a service by removing it with its files. If no other instance exists, there is nothing to wait for.
+    private func acceptOnlyInstance() throws -> Bool {
+        guard let group = try hosts.groups().first(where: { $0.workloads.contains(name.description) }),
+            let spec = group.members.first(where: { $0.spec.workload == name })?.spec,
+            let held = try HeldVolume(among: spec.volumes, home: group.home, hosts),
+            try group.volumes.allSatisfy({
+                try HeldVolume(among: [$0], home: group.home, hosts).map(isReset) != false
+            })
+        else { return false }
+        try VolumeRecovery.accept(group, hosts)
+        Notices.send(
+            Table.visible(
+                "note: \(held.reason); \(held.isOnlyInstance ? "it has no copy" : "its copy is set aside"), and \(name) begins with what is there"
+            )
+                + "\n")
+        return true
+    }
+}
+
+extension RunnerClient {
+    /// The launches that run on this host.
+    func runningProcesses() throws(CommandError) -> [WorkloadName: Set<Int32>] {
+        var processes: [WorkloadName: Set<Int32>] = [:]
+        for instance in try list() where instance.state == .running {
+            processes[instance.workload, default: []].insert(instance.process)
+        }
+        return processes
+    }
+}

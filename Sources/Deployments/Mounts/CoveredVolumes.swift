@@ -1,0 +1,34 @@
+// Warns of a new mount at the path of an image's volume, which hides the data that the instances have there.
+
+import Applications
+import HostClient
+import Identity
+import Volumes
+import Workloads
+
+package enum CoveredVolumes {
+    package static func warnings(for workloads: [AppliedWorkload], _ paths: MeshPaths) -> [String] {
+        workloads.flatMap { workload -> [String] in
+            let mounts: [Volume] = workload.configuration.images.flatMap(\.volumes)
+            guard !mounts.isEmpty, let former = StoredOrders.spec(of: workload.spec.workload, in: paths),
+                let before = former.typedWithoutPeers, mounts != before.images.flatMap(\.volumes)
+            else { return [] }
+            let shared: [String] = workload.compose?.imageVolumes.map(\.target) ?? []
+            // A volume that is mounted under the same name keeps the data.
+            var unstated: WorkloadSpec = former
+            unstated.mounts = former.mounts.filter { mount in
+                !mount.isRedirected
+                    || mounts.contains { $0.target == mount.target && $0.source == .named(mount.volume) }
+            }
+            return UnnamedMount.all(of: before, unstated, paths).compactMap { mount in
+                guard case .declaredByImage(let target) = mount,
+                    mounts.contains(where: { $0.target == target }),
+                    !shared.contains(target)
+                else { return nil }
+                return
+                    "warning: \(former.workload): the new mount at \(target) hides the data that it had there; mesh rollback"
+                    + " returns to it, and mesh rm sets it aside (docs/guides/volumes.md)"
+            }
+        }
+    }
+}

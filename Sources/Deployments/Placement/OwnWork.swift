@@ -1,0 +1,50 @@
+// Makes a host's own workloads the domain's, after it has invited others or has joined.
+
+import HostClient
+import HostSupport
+import Identity
+import Planning
+import Workloads
+
+package enum OwnWork {
+    /// After an invitation this host takes part in the domain, as its guests will.
+    ///
+    /// - Returns: lines for the person who invites.
+    package static func shareAfterInvitation(_ directories: MeshDirectories) -> [String] {
+        do {
+            let runner: RunnerClient = try RunnerClient.started(directories)
+            guard let domain = try DomainHosts(runner, begins: true, hasPendingInvites: true) else {
+                return []
+            }
+            return (StartAtBoot().enable().map { ["note: \($0)"] } ?? []) + share(with: domain, directories)
+        } catch {
+            return ["note: this host takes no part in its domain until the next mesh apply: \(error)"]
+        }
+    }
+
+    /// Shares all that this host runs by its own orders, as far as its operator's key goes.
+    ///
+    /// - Returns: lines for the person who has invited or joined.
+    package static func share(with domain: DomainHosts, _ directories: MeshDirectories) -> [String] {
+        do {
+            let works: [PlacedList.Work] = try DomainHosts(own: domain.runner).placed().works
+            guard domain.key != nil, works.contains(where: { !IdentityPattern.meshOwn.matches($0.workload) })
+            else {
+                return []
+            }
+            try domain.waitUntilHeard()
+            var executor = PlanExecutor(directories)
+            try executor.run(.share)
+            var names: [WorkloadName] = []
+            for case .place(let orders, _) in executor.plan?.operations ?? [] {
+                names += orders.map(\.name).filter { !IdentityPattern.meshOwn.matches($0) }
+            }
+            guard !names.isEmpty else { return [] }
+            return [
+                "note: this host's work goes on, and is the domain's now: \(names.map(\.description).joined(separator: ", "))"
+            ]
+        } catch {
+            return ["note: this host's work goes on here alone, until it is applied again: \(error)"]
+        }
+    }
+}

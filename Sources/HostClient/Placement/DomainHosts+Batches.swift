@@ -1,0 +1,73 @@
+// Sends several orders that the runner takes together, and only if it still has the orders that their author saw.
+
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+extension DomainHosts {
+    package struct BatchEntry {
+        package let subject: PlacementOrder.Subject
+        /// Nil if the workload is to have no order so far.
+        package let expected: PlacementOrder.Subject?
+        /// Holds in the order's place if its version fails before it has proved itself.
+        package var fallback: PlacementOrder.Subject?
+        /// A signed order that `mesh rollback` is to return to.
+        package var former: [UInt8]?
+
+        package init(_ subject: PlacementOrder.Subject, expecting expected: PlacementOrder.Subject?) {
+            self.subject = subject
+            self.expected = expected
+        }
+    }
+
+    /// An order that the runner has verified already.
+    package func acceptedOrder(_ request: RunnerRequest) throws(CommandError) -> PlacementOrder? {
+        guard case .order(let bytes?) = try ask(request) else { return nil }
+        return PlacementOrder(accepted: bytes)
+    }
+
+    /// - Returns: false if another order holds than an entry expects. Nothing has changed then.
+    package func place(_ entries: [BatchEntry]) throws(CommandError) -> Bool {
+        var orders: [PlacementOrder] = entries.map { stamped($0.subject).order }
+        // If two batches cross, the later one wins all workloads that both name.
+        let time: WallTime = orders.map(\.issuedAt).max() ?? WallTime.current()
+        var requests: [RunnerRequest] = []
+        for (index, entry) in entries.enumerated() {
+            orders[index].issuedAt = time
+            requests.append(.stage(try encoded(orders[index]), expecting: entry.expected?.digest ?? 0))
+            if let fallback = entry.fallback {
+                var next = PlacementOrder(
+                    domain: orders[index].domain, issuedAt: orders[index].fallbackTime, subject: fallback)
+                next.origin = orders[index].origin.map {
+                    PlacementOrder.Origin(host: $0.host, after: orders[index])
+                }
+                requests.append(.stageFormer(try encoded(next)))
+            } else if let former = entry.former {
+                requests.append(.stageFormer(former))
+            }
+        }
+        guard try runner.takesBatches() else {
+            return try placeSingly(entries, requests)
+        }
+        for request in requests { _ = try runner.ask(request) }
+        return try ask(.commit) == .done
+    }
+
+    /// Serves a host whose installed `mesh-runner` is still that of an earlier release.
+    private func placeSingly(_ entries: [BatchEntry], _ requests: [RunnerRequest]) throws(CommandError)
+        -> Bool
+    {
+        for entry in entries {
+            guard let name = (entry.subject.spec ?? entry.expected?.spec)?.workload else { continue }
+            let current: PlacementOrder.Subject? = try acceptedOrder(.order(name))?.subject
+            guard current?.digest ?? 0 == entry.expected?.digest ?? 0 else { return false }
+        }
+        for request in requests {
+            if case .stage(let order, _) = request { _ = try ask(.place(order)) }
+            if case .stageFormer(let order) = request { _ = try ask(.placeFormer(order)) }
+        }
+        return true
+    }
+}

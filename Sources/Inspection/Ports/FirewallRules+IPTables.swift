@@ -1,0 +1,92 @@
+// Reads the table `filter` in the output of iptables-save, where ufw keeps its rules.
+
+import Identity
+import Workloads
+
+extension FirewallRules {
+    package init(iptables text: String, for packet: IncomingPacket) {
+        let lines = text.split(separator: "\n").drop { $0 != "*filter" }.prefix { $0 != "COMMIT" }
+        for line in lines {
+            let words: [String] = FirewallRules.words(of: line)
+            guard words.count >= 2 else { continue }
+            if words[0].hasPrefix(":") {
+                chains[String(words[0].dropFirst())] = []
+                if words[0] == ":INPUT" { entries.append(("INPUT", words[1] == "DROP")) }
+            } else if words[0] == "-A", let rule = FirewallRules.rule(words[2...], packet) {
+                chains[words[1], default: []].append(rule)
+            }
+        }
+    }
+
+    /// A quoted text is one word, which keeps its first quote, so that it is never taken for an option.
+    private static func words(of line: Substring) -> [String] {
+        var words: [String] = [""]
+        var (isQuoted, isEscaped): (Bool, Bool) = (false, false)
+        for character in line {
+            if character == " ", !isQuoted {
+                words.append("")
+                continue
+            }
+            if character == "\"", !isEscaped { isQuoted.toggle() }
+            isEscaped = character == "\\" && !isEscaped
+            words[words.count - 1].append(character)
+        }
+        return words.filter { !$0.isEmpty }
+    }
+
+    /// Nil for a rule that only counts, logs or marks.
+    private static func rule(_ words: ArraySlice<String>, _ packet: IncomingPacket) -> Rule? {
+        var rest: ArraySlice<String> = words
+        var conditions: [Bool?] = []
+        while var option = rest.popFirst() {
+            let isNegated: Bool = option == "!"
+            if isNegated { option = rest.popFirst() ?? "" }
+            if option == "-j" || option == "-g" {
+                let target: String = rest.first ?? ""
+                return action(target, returns: option == "-j").map {
+                    Rule(applies: all(conditions), action: $0)
+                }
+            }
+            let values: ArraySlice<String> = rest.prefix { !$0.hasPrefix("-") && $0 != "!" }
+            rest.removeFirst(values.count)
+            conditions.append(holds(option, values.first ?? "", packet).map { $0 != isNegated })
+        }
+        return nil
+    }
+
+    private static func action(_ target: String, returns: Bool) -> Action? {
+        switch target {
+        case "ACCEPT": .accept
+        case "DROP", "REJECT": .drop
+        case "RETURN": .return
+        case "LOG", "NFLOG", "MARK", "CONNMARK", "AUDIT", "SET": nil
+        default: returns ? .jump(target) : .goTo(target)
+        }
+    }
+
+    private static func holds(_ option: String, _ value: String, _ packet: IncomingPacket) -> Bool? {
+        let items: [Substring] = value.split(separator: ",")
+        switch option {
+        case "-m":
+            let understood = ["tcp", "udp", "multiport", "conntrack", "state", "addrtype", "comment"]
+            return understood.contains(value) ? true : nil
+        case "--comment": return true
+        case "-p": return value == packet.port.protocol.description
+        case "-i": return packet.arrives(by: value, wildcard: "+")
+        case "-s", "-d": return IncomingPacket.hasAddress(in: value)
+        case "--state", "--ctstate":
+            return items.contains("NEW") ? true : items.contains("DNAT") ? nil : false
+        case "--dst-type": return items.contains("LOCAL")
+        // A client's own port is never a well-known one.
+        case "--sport": return UInt16(value).map { $0 < 1_024 } == true ? false : nil
+        case "--dport", "--dports":
+            return any(
+                items.map { item in
+                    let ends: [UInt16] = item.split(separator: ":").compactMap { UInt16($0) }
+                    guard let first = ends.first, let last = ends.last else { return nil }
+                    return first <= packet.port.port && packet.port.port <= last
+                })
+        default: return nil
+        }
+    }
+}

@@ -1,0 +1,111 @@
+// This host's firewall: whether it closes a port, and the command that opens the port.
+
+import Glibc
+import HostSupport
+import Identity
+import SystemIO
+import Workloads
+
+struct HostFirewall {
+    /// A port that the rules close, or that they may close if this user can't read them.
+    struct Obstacle {
+        /// The firewall's name, as its users know it.
+        let name: String
+        let command: String
+        let isCertain: Bool
+    }
+
+    private let iptables: [(program: String, rules: String)]
+    private let nftables: JSON?
+    private let device: String? = HostFirewall.defaultDevice()
+
+    init() {
+        let isRoot: Bool = geteuid() == 0
+        // The legacy program would load its kernel modules, so it runs only if they have tables.
+        let hasLegacy: Bool = FileBytes.text("/proc/net/ip_tables_names")?.isEmpty == false
+        let programs: [String] = !isRoot ? [] : ["iptables"] + (hasLegacy ? ["iptables-legacy"] : [])
+        iptables = programs.compactMap { program in
+            HostFirewall.output(of: program + "-save").map { (program, String(decoding: $0, as: UTF8.self)) }
+        }
+        nftables =
+            isRoot
+            ? HostFirewall.output(of: "nft", ["--json", "list", "ruleset"]).flatMap(JSON.init(parsing:)) : nil
+    }
+
+    var isReadable: Bool { !iptables.isEmpty || nftables != nil }
+
+    func obstacle(to port: ServicePort) -> Obstacle? {
+        let packet = IncomingPacket(port: port, device: device)
+        for (program, rules) in iptables
+        where !FirewallRules(iptables: rules, for: packet).droppingChains.isEmpty {
+            if rules.split(separator: "\n").contains(where: { $0.hasPrefix(":ufw-user-input ") }),
+                HostFirewall.hasUFW
+            {
+                return HostFirewall.ufw(port, isCertain: true)
+            }
+            let command = "sudo \(program) -I INPUT -p \(port.protocol) --dport \(port.port) -j ACCEPT"
+            return Obstacle(name: "iptables", command: command, isCertain: true)
+        }
+        if let chains = nftables.map({ FirewallRules(nftables: $0, for: packet).droppingChains }),
+            !chains.isEmpty
+        {
+            if chains[0].hasPrefix("inet firewalld ") { return HostFirewall.firewalld(port, isCertain: true) }
+            return HostFirewall.nft(port, chains: chains, isCertain: true)
+        }
+        guard !isReadable else { return nil }
+        if HostFirewall.hasUFW { return HostFirewall.ufw(port, isCertain: false) }
+        if HostFirewall.isActive("firewalld") { return HostFirewall.firewalld(port, isCertain: false) }
+        guard HostFirewall.isActive("nftables") else { return nil }
+        return HostFirewall.nft(port, chains: ["inet filter input"], isCertain: false)
+    }
+
+    private static func ufw(_ port: ServicePort, isCertain: Bool) -> Obstacle {
+        Obstacle(name: "ufw", command: "sudo ufw allow \(port.port)/\(port.protocol)", isCertain: isCertain)
+    }
+
+    private static func firewalld(_ port: ServicePort, isCertain: Bool) -> Obstacle {
+        let command =
+            "sudo firewall-cmd --permanent --add-port=\(port.port)/\(port.protocol) && sudo firewall-cmd --reload"
+        return Obstacle(name: "firewalld", command: command, isCertain: isCertain)
+    }
+
+    private static func nft(_ port: ServicePort, chains: [String], isCertain: Bool) -> Obstacle {
+        let commands: [String] = chains.map { chain in
+            let words: String = chain.split(separator: " ").map { ShellWord.quoted(String($0)) }.joined(
+                separator: " ")
+            return "sudo nft insert rule \(words) \(port.protocol) dport \(port.port) accept"
+        }
+        return Obstacle(name: "nftables", command: commands.joined(separator: " && "), isCertain: isCertain)
+    }
+
+    // MARK: The host
+
+    private static var hasUFW: Bool {
+        FileBytes.text("/etc/ufw/ufw.conf")?.split(separator: "\n").contains("ENABLED=yes") == true
+    }
+
+    private static func isActive(_ service: String) -> Bool {
+        var status = stat()
+        return lstat("/run/systemd/units/invocation:\(service).service", &status) == 0
+    }
+
+    private static func output(of name: String, _ arguments: [String] = []) -> [UInt8]? {
+        guard
+            let program = ProgramSearch.find(
+                name, directory: "/", searchPath: "/usr/local/sbin:/usr/sbin:/sbin:/usr/bin")
+        else { return nil }
+        let deadline: Int = monotonicMilliseconds() + 10_000
+        let run: ToolRun? = try? ToolRun.run(
+            [program] + arguments, hasStalled: { monotonicMilliseconds() > deadline })
+        return run?.hasSucceeded == true ? run?.output : nil
+    }
+
+    private static func defaultDevice() -> String? {
+        let routes: [[Substring]] = (FileBytes.text("/proc/net/route") ?? "").split(separator: "\n").map {
+            $0.split(whereSeparator: \.isWhitespace)
+        }
+        return routes.first { $0.count > 7 && $0[1] == "00000000" && $0[7] == "00000000" }.map {
+            String($0[0])
+        }
+    }
+}

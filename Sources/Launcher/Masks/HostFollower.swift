@@ -1,0 +1,138 @@
+// Keeps a running workload's masks, name files and view of /run up to date while the host changes.
+//
+// Theory of operation
+//
+//   Three kinds of event cause an update of all trees: a change of the workload's mounts, which includes a mount that the
+//   kernel has detached; a change in /etc or /run; and a change in a directory above a masked path. Each directory reports one
+//   change, and is watched again after a pause. For the last kind that pause grows while nothing of interest changes, so that a
+//   busy /tmp doesn't keep every init awake.
+
+import CLinuxShims
+import Glibc
+import Primitives
+import SystemIO
+
+final class HostFollower {
+    private struct Watch {
+        var notice: DirectoryNotice
+        var pause: MonotonicTime.Duration
+        var quietUntil = MonotonicTime(nanoseconds: 0)
+        var isDue: Bool = true
+    }
+
+    /// Descriptors that report POLLPRI after a change of the workload's mounts.
+    let mountTables: [Int32]
+
+    private let trees: [MaskedTree]
+    /// The mount namespace that shows the host.
+    private let outer: Int32
+    private var masks: MaskPlan
+    private var names: NameFileWriter?
+    private var prompt = Watch(notice: DirectoryNotice(signal: SIGIO), pause: .milliseconds(1))
+    private var lazy = Watch(notice: DirectoryNotice(signal: SIGURG), pause: HostFollower.lazyPause.shortest)
+    private var lastFailure: LaunchFailure?
+
+    private static let lazyPause: (shortest: MonotonicTime.Duration, longest: MonotonicTime.Duration) = (
+        .seconds(1), .seconds(16)
+    )
+
+    /// Moves the caller into the outer namespace.
+    init(_ trees: [MaskedTree], outer: Int32, _ plan: LaunchPlan) throws(LaunchFailure) {
+        var tables: [Int32] = []
+        for tree in trees {
+            try MountSetup.enter(tree.namespace)
+            tables.append(open("/proc/self/mountinfo", O_RDONLY | O_CLOEXEC))
+        }
+        try MountSetup.enter(outer)
+        mountTables = tables
+        self.trees = trees
+        self.outer = outer
+        masks = plan.masks
+        names = plan.image == nil ? NameFileWriter(plan) : nil
+    }
+
+    /// When `act` has work.
+    var dueAt: MonotonicTime? {
+        let watches: [MonotonicTime] = [prompt, lazy].filter(\.isDue).map(\.quietUntil)
+        return (watches + trees.flatMap(\.views).compactMap(\.dueAt)).min()
+    }
+
+    /// - Returns: false for a signal that isn't about the host's directories.
+    func take(_ signal: mesh_signal) -> Bool {
+        if prompt.notice.matches(signal) {
+            prompt.isDue = true
+        } else if lazy.notice.matches(signal) {
+            let (shortest, longest) = HostFollower.lazyPause
+            if !lazy.isDue {
+                lazy.pause =
+                    MonotonicTime.current() < lazy.quietUntil ? min(lazy.pause * 4, longest) : shortest
+            }
+            (lazy.isDue, prompt.isDue) = (true, true)
+        } else {
+            return false
+        }
+        return true
+    }
+
+    func requestUpdate() { prompt.isDue = true }
+
+    func act() {
+        let now = MonotonicTime.current()
+        guard let dueAt, dueAt <= now else { return }
+        if prompt.isDue, prompt.quietUntil <= now { watchPromptly() }
+        if lazy.isDue, lazy.quietUntil <= now {
+            lazy.notice.removeAll()
+            for path in masks.watchedDirectories { lazy.notice.watch(path, for: [.created, .deleted]) }
+            // A kernel that sends no notices is asked every second.
+            (lazy.isDue, lazy.quietUntil) = (!lazy.notice.isSupported, now + lazy.pause)
+        }
+        if update() {
+            // Further changes tend to follow, as when a directory is removed and made again.
+            (lazy.isDue, lazy.pause, lazy.quietUntil) = (true, HostFollower.lazyPause.shortest, now)
+        }
+        prompt.quietUntil = MonotonicTime.current() + prompt.pause
+    }
+
+    /// Gives the host the last changes that the ended program made in /run.
+    func finish() {
+        for view in trees.flatMap(\.views) where view.linkedPath != nil {
+            try? view.prepare(hiding: masks.places, isLast: true)
+        }
+    }
+
+    private func watchPromptly() {
+        prompt.isDue = false
+        prompt.notice.removeAll()
+        let views: [RunView] = trees.flatMap(\.views)
+        for path in Set(views.map(\.path) + views.compactMap(\.linkedPath)) {
+            prompt.notice.watch(path, for: [.created, .deleted])
+        }
+        for path in names?.directories ?? [] {
+            prompt.notice.watch(path, for: [.created, .deleted, .modified])
+        }
+    }
+
+    /// - Returns: whether a masked path has appeared or disappeared.
+    private func update() -> Bool {
+        let former: [String] = masks.directories + masks.files
+        masks = masks.resurveyed()
+        for tree in trees {
+            var failure: LaunchFailure?
+            do { try tree.prepare(masks) } catch { failure = error }
+            if tree.hasPendingMounts {
+                do throws(LaunchFailure) {
+                    try MountSetup.enter(tree.namespace)
+                    try tree.apply()
+                } catch { failure = failure ?? error }
+                // The next update would otherwise take the workload's files for the host's.
+                guard (try? MountSetup.enter(outer)) != nil else { _exit(ExitCode.ownFailure) }
+            }
+            guard let failure, failure != lastFailure else { continue }
+            lastFailure = failure
+            StandardStreams.printError(
+                "can't follow a change of the host's files: \(failure); restart the workload")
+        }
+        names?.update()
+        return masks.directories + masks.files != former
+    }
+}

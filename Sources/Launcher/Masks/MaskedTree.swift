@@ -1,0 +1,211 @@
+// A directory of the host as a workload sees it: the whole tree for a host program, or a bind such as `/:/host` in an image.
+//
+// Theory of operation
+//
+//   An update has two halves. `prepare` runs in a mount namespace that shows the host, and makes detached copies of whatever
+//   is missing. `apply` attaches them in the workload's tree: first the views of /run, then masks, then binds. The launch's
+//   first update and all later ones (`HostFollower`) are the same code.
+//
+//   The workload can change its tree, and init may be root. So all places are opened below descriptors, without following links.
+
+import CLinuxShims
+import Glibc
+import Primitives
+import SystemIO
+
+final class MaskedTree {
+    enum Access {
+        /// Writable, and later mounts of the host appear.
+        case following
+        case writable
+        case readOnly
+    }
+
+    /// The real path of the host's directory.
+    let source: String
+    let views: [RunView]
+    /// The mount namespace of the workload's tree, and the root of this directory in it.
+    private(set) var namespace: Int32 = -1
+    private var root: Int32 = -1
+
+    private let access: Access
+    /// The tmpfs over each masked directory. Holding it keeps its device number from being used again.
+    private var masks: [String: Int32] = [:]
+    private var pendingMasks: [(path: String, tree: Int32)] = []
+    private var pendingBinds: [(bind: MaskPlan.Bind, tree: Int32)] = []
+
+    /// - Parameter name: unique among all trees of the host.
+    init(_ source: String, access: Access, _ plan: MaskPlan, name: String) {
+        self.source = source
+        self.access = access
+        views = plan.runDirectories.filter { MaskPlan.holds(source, $0) }.enumerated().map {
+            RunView($1, name: "\(name)-\($0)", access: access)
+        }
+    }
+
+    var hasPendingMounts: Bool {
+        !pendingMasks.isEmpty || !pendingBinds.isEmpty || views.contains(where: \.hasPendingMounts)
+    }
+
+    /// Finishes the first update. The caller is in the workload's tree, and gives up the descriptor `root`.
+    func start(at root: Int32) throws(LaunchFailure) {
+        self.root = root
+        namespace = try ProgramNamespace.own("mnt")
+        try apply(isFirst: true)
+    }
+
+    // MARK: In the host's view
+
+    func prepare(_ plan: MaskPlan, isLast: Bool = false) throws(LaunchFailure) {
+        for view in views { try view.prepare(hiding: plan.places, isLast: isLast) }
+        let isFirst: Bool = root < 0
+        for path in plan.directories where needsMask(path, plan) {
+            let mask: stat? = masks[path].flatMap(MaskedTree.status)
+            guard isFirst || shown(path).map({ $0.st_dev != mask?.st_dev }) == true else { continue }
+            let mode: mode_t = MaskedTree.status(ofHost: path)?.st_mode ?? 0o700
+            pendingMasks.append((path, try MountSetup.newMemory(mode: mode, for: path)))
+        }
+        for path in plan.files where needsMask(path, plan) {
+            guard isFirst || shown(path).map({ $0.st_mode & S_IFMT != S_IFCHR }) == true else { continue }
+            pendingMasks.append((path, try checked(mesh_open_tree("/dev/null", 0), "can't hold /dev/null")))
+        }
+        for bind in plan.binds where bind.target != source && MaskPlan.holds(source, bind.target) {
+            let isCovered: Bool = pendingMasks.contains { MaskPlan.holds($0.path, bind.target) }
+            guard isFirst || isCovered || isMissing(bind, plan) else { continue }
+            let tree: Int32 = mesh_open_tree(bind.source, 0)
+            // A socket is missing while its service restarts.
+            guard isFirst || tree >= 0 else { continue }
+            pendingBinds.append((bind, try checked(tree, "can't hold \(bind.source)")))
+            if access != .following { _ = mesh_make_private(tree) }
+        }
+        for view in views {
+            for path in plan.sessionDirectories where MaskPlan.holds(view.path, path) && view.hasPendingMounts
+            {
+                MountSetup.makePlace(
+                    path.dropFirst(view.path.count), below: view.directory, isDirectory: true, mode: 0o700)
+            }
+        }
+    }
+
+    private func needsMask(_ path: String, _ plan: MaskPlan) -> Bool {
+        MaskPlan.holds(source, path) && path != source && view(hiding: path, plan.places) == nil
+            && !plan.binds.contains { $0.target == path }
+    }
+
+    private func view(hiding path: String, _ places: Set<String>) -> RunView? {
+        views.first { view in
+            MaskPlan.holds(view.path, path)
+                && places.contains("\(view.path)/\(path.dropFirst(view.path.count + 1).prefix { $0 != "/" })")
+        }
+    }
+
+    private func isMissing(_ bind: MaskPlan.Bind, _ plan: MaskPlan) -> Bool {
+        guard let wanted = MaskedTree.status(ofHost: bind.source) else { return false }
+        let place: Int32 = open(bind.target)
+        // Init makes a missing file only below a mask, never on the host.
+        guard place >= 0 else { return plan.hides(bind.target) }
+        defer { close(place) }
+        var mount = statvfs()
+        guard let found = MaskedTree.status(place), fstatvfs(place, &mount) == 0 else { return false }
+        return found.st_dev != wanted.st_dev || found.st_ino != wanted.st_ino
+            || bind.isReadOnly && UInt(mount.f_flag) & MountFlag.readOnly == 0
+    }
+
+    // MARK: In the workload's tree
+
+    /// Attaches as much as it can, and then throws the first failure.
+    func apply(isFirst: Bool = false) throws(LaunchFailure) {
+        let (newMasks, binds) = (pendingMasks, pendingBinds)
+        (pendingMasks, pendingBinds) = ([], [])
+        var failure: LaunchFailure?
+        func attempt(_ step: () throws(LaunchFailure) -> Void) {
+            do { try step() } catch { failure = failure ?? error }
+        }
+        for view in views {
+            attempt { () throws(LaunchFailure) in
+                try view.apply { () throws(LaunchFailure) in
+                    try checked(open(view.path, below: root, at: source), "can't open \(view.path)")
+                }
+            }
+        }
+        for (path, tree) in newMasks {
+            if let former = masks.updateValue(tree, forKey: path) { close(former) }
+        }
+        // A read-only mask takes no more files once it is attached.
+        for (bind, tree) in binds { makePlace(for: bind.target, isDirectory: MountSetup.isDirectory(tree)) }
+        for (path, tree) in newMasks {
+            attempt { () throws(LaunchFailure) in try attach(tree, at: path, isReadOnly: false) }
+        }
+        for (bind, tree) in binds {
+            defer { close(tree) }
+            attempt { () throws(LaunchFailure) in
+                try attach(
+                    tree, at: bind.target, isReadOnly: bind.isReadOnly, replaces: !isFirst && !bind.isReadOnly
+                )
+            }
+        }
+        if let failure { throw failure }
+    }
+
+    private func makePlace(for path: String, isDirectory: Bool) {
+        if let (masked, tree) = masks.first(where: { $0.key != path && MaskPlan.holds($0.key, path) }) {
+            MountSetup.makePlace(path.dropFirst(masked.count), below: tree, isDirectory: isDirectory)
+        } else if let view = views.first(where: { MaskPlan.holds($0.path, path) }), shown(path) == nil {
+            MountSetup.makePlace(
+                path.dropFirst(view.path.count), below: view.directory, isDirectory: isDirectory)
+        }
+    }
+
+    /// - Parameter replaces: detaches an earlier mount first, so that restarts of a service don't pile mounts up.
+    private func attach(_ tree: Int32, at path: String, isReadOnly: Bool, replaces: Bool = false)
+        throws(LaunchFailure)
+    {
+        if replaces, case let former = open(path), former >= 0 {
+            MountSetup.detach(former)
+            close(former)
+        }
+        let place: Int32 = open(path)
+        // The host has removed the file again, or the workload can't reach it either.
+        if place < 0, [ENOENT, ENOTDIR, ELOOP, EACCES].contains(errno) { return }
+        try checked(place, "can't open \(path)")
+        defer { close(place) }
+        do throws(LaunchFailure) {
+            try MountSetup.attach(
+                tree, on: place, called: path, isReadOnly: isReadOnly || access == .readOnly)
+        } catch {
+            let isRemoved: Bool = [place, tree].contains { MaskedTree.status($0)?.st_nlink == 0 }
+            if !isRemoved { throw error }
+        }
+    }
+
+    // MARK: Places
+
+    /// Opens the place at which the workload sees a path of the host.
+    private func open(_ path: String) -> Int32 {
+        guard let view = views.first(where: { MaskPlan.holds($0.path, path) }) else {
+            return open(path, below: root, at: source)
+        }
+        return open(path, below: view.mounted, at: view.path)
+    }
+
+    private func open(_ path: String, below directory: Int32, at top: String) -> Int32 {
+        mesh_open_beneath(directory, "./" + path.dropFirst(top.count))
+    }
+
+    private func shown(_ path: String) -> stat? {
+        let place: Int32 = open(path)
+        guard place >= 0 else { return nil }
+        defer { close(place) }
+        return MaskedTree.status(place)
+    }
+
+    private static func status(_ descriptor: Int32) -> stat? {
+        var status = stat()
+        return fstat(descriptor, &status) == 0 ? status : nil
+    }
+
+    private static func status(ofHost path: String) -> stat? {
+        var status = stat()
+        return stat(path, &status) == 0 ? status : nil
+    }
+}

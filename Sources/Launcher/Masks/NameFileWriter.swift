@@ -1,0 +1,69 @@
+// Writes a workload's resolv.conf and hosts into its instance's directory, and keeps them in line with the host's.
+
+import Glibc
+import SystemIO
+import Workloads
+
+struct NameFileWriter {
+    private static let sources: [String] = ["/etc/resolv.conf", "/etc/hosts"]
+
+    private let plan: LaunchPlan
+    private var stamps: [FileStamp?] = NameFileWriter.currentStamps()
+
+    init(_ plan: LaunchPlan) { self.plan = plan }
+
+    /// The directories in which the host changes its files, or the files that their links lead to.
+    var directories: Set<String> {
+        Set(
+            (NameFileWriter.sources + NameFileWriter.sources.map(MaskPlan.resolved)).map(
+                Directory.parent(of:)))
+    }
+
+    func write() throws(LaunchFailure) {
+        for (path, content) in files() { try checked(FileBytes.overwrite(path, with: content, mode: 0o644)) }
+    }
+
+    /// Rewrites the files in place, since they are mounted.
+    mutating func update() {
+        let current: [FileStamp?] = NameFileWriter.currentStamps()
+        guard current != stamps else { return }
+        stamps = current
+        for (path, content) in files() {
+            guard let former = FileBytes.read(path), former != content else { continue }
+            let file: Int32 = open(path, O_WRONLY | O_NOFOLLOW | O_CLOEXEC)
+            guard file >= 0 else { continue }
+            // A reader before the truncation sees empty lines, and no part of the former content.
+            let padding = [UInt8](repeating: UInt8(ascii: "\n"), count: max(0, former.count - content.count))
+            if FileBytes.write(content + padding, to: file) { _ = ftruncate(file, off_t(content.count)) }
+            close(file)
+        }
+    }
+
+    private func files() -> [(path: String, content: [UInt8])] {
+        let resolver: String = NameFiles.resolver(
+            host: FileBytes.read("/etc/resolv.conf") ?? [], range: plan.ownAddress.ranges.own)
+        let hosts: String = NameFiles.hosts(
+            plan.configuration.workload, own: plan.ownAddress.v4,
+            host: plan.image?.hostName ?? NameFileWriter.hostName(),
+            file: plan.image == nil ? FileBytes.read("/etc/hosts") ?? [] : [],
+            hasState: plan.configuration.hasState, known: plan.configuration.names,
+            callsOwnInstances: plan.configuration.callsOwnInstances)
+        return [
+            (plan.instanceDirectory + "/resolv.conf", Array(resolver.utf8)),
+            (plan.instanceDirectory + "/hosts", Array(hosts.utf8)),
+        ]
+    }
+
+    private static func currentStamps() -> [FileStamp?] {
+        sources.map { path in
+            var status = stat()
+            return stat(path, &status) == 0 ? FileStamp(status) : nil
+        }
+    }
+
+    private static func hostName() -> String {
+        var name = [CChar](repeating: 0, count: 256)
+        guard gethostname(&name, name.count - 1) == 0 else { return "" }
+        return SystemText(name).description
+    }
+}

@@ -1,0 +1,23 @@
+// The key `run-directories`: directories in /run that the host and the workload share. A directory that the program made itself
+// would exist in its view alone (`RunView`).
+
+import Glibc
+import Workloads
+
+enum RunDirectories {
+    /// Makes the missing ones, for the workload's user. Call this before the launcher becomes that user.
+    static func make(for configuration: WorkloadConfiguration) throws(LaunchFailure) {
+        for name in configuration.runDirectories where !Directories.exists("/run/" + name) {
+            let path: String = "/run/" + name
+            guard mkdir(path, 0o755) == 0 || errno == EEXIST else {
+                throw LaunchFailure(
+                    "can't make \(path) of run-directories: \(errorText(errno))",
+                    fix: "make it as root, or by a line in /etc/tmpfiles.d")
+            }
+            chmod(path, 0o755)
+            guard case .named(let user) = configuration.user, configuration.images.isEmpty else { continue }
+            let account: Account = try Account.named(user)
+            try checked(lchown(path, account.userID, account.groupID), "can't give \(path) to \(user)")
+        }
+    }
+}

@@ -1,0 +1,66 @@
+// Looks at the processes of a launch that takes too long. A timeout alone names no cause.
+
+import Glibc
+import SystemIO
+import Workloads
+
+struct LateStart {
+    /// The part that the launch is waiting for.
+    enum Step: String {
+        case sidecar = "mesh-sidecar"
+        case network = "the program's network"
+        case files = "the program's files"
+    }
+
+    enum Verdict {
+        case waitAgain
+        case waitWithoutLimit
+        case fail(String, observation: String)
+    }
+
+    /// How often the timeout has passed.
+    private var waits: UInt64 = 0
+
+    private static let waitsMaximum: UInt64 = 10
+
+    /// The launch goes on while a process is ready to run, or the host is too busy to judge. The first wait is reported.
+    mutating func review(_ step: Step, of processes: [pid_t], _ plan: LaunchPlan) -> Verdict {
+        waits += 1
+        let after: String = "after \(waits * Supervisor.startTimeout / 1_000_000_000) s"
+        // Filling a volume takes as long as the disk needs.
+        if step == .files,
+            plan.image?.hasManagedVolumes == true || plan.parts.contains(where: \.image.hasManagedVolumes)
+        {
+            StandardStreams.printError(
+                "still preparing the volumes \(after); a large new volume or a slow disk takes longer")
+            return .waitWithoutLimit
+        }
+        let states: [(process: pid_t, state: UInt8)] = processes.filter { $0 > 0 }.compactMap { process in
+            ProcessStatus(of: process).map { (process, $0.state) }
+        }
+        let load: String? = HostLoad.remark
+        let observation: String = (states.map(LateStart.describe) + [load].compactMap { $0 }).joined(
+            separator: ", and ")
+        let isStopped: Bool = states.contains { "Tt".utf8.contains($0.state) }
+        let isRunning: Bool = states.contains { $0.state == UInt8(ascii: "R") }
+        guard waits < LateStart.waitsMaximum, !isStopped, isRunning || load != nil else {
+            let what: String =
+                step == .sidecar ? "mesh-sidecar isn't ready" : "the set-up of \(step.rawValue) isn't done"
+            return .fail("\(what) \(after)", observation: observation)
+        }
+        if waits == 1 {
+            StandardStreams.printError("still waiting for \(step.rawValue) \(after): \(observation)")
+        }
+        return .waitAgain
+    }
+
+    private static func describe(_ process: pid_t, _ state: UInt8) -> String {
+        switch Unicode.Scalar(state) {
+        case "R": return "process \(process) is running"
+        case "T", "t": return "process \(process) is stopped"
+        default:
+            let place: String = FileBytes.text("/proc/\(process)/wchan") ?? "0"
+            return "process \(process) is waiting" + (place == "0" ? "" : " in the kernel's \(place)")
+        }
+    }
+}

@@ -1,0 +1,13 @@
+import Glibc
+import SystemIO
+
+enum ProgramSignal {
+    /// Reports a signal that is denied. Otherwise the program would seem to ignore it.
+    static func send(_ signal: Int32, to process: pid_t) {
+        guard kill(process, signal) < 0, errno != ESRCH else { return }
+        let reason: String = errorText(errno)
+        let suspect: String? = SecurityModule.suspect(confining: process) ?? SecurityModule.suspect()
+        StandardStreams.printError(
+            "can't send signal \(signal) to the program: \(reason)" + (suspect.map { "; \($0)" } ?? ""))
+    }
+}

@@ -1,0 +1,236 @@
+// `mesh apply` and `mesh up`: checks the files, brings their images, and has the executor run the planner's operations.
+
+import Applications
+import Deployments
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Inspection
+import Planning
+import Volumes
+import Workloads
+
+final class ProjectApplication: ProjectSource {
+    private let project: RequestedProject
+    /// The files with the roles of their mounts, as the last plan had them.
+    private var applied: AppliedFiles
+    /// The selected workloads of the last plan.
+    private var workloads: [AppliedWorkload] = []
+    private var archives: [AppliedSources.Archive] = []
+    /// Lines for standard error, from reading the project and from the operations.
+    private var readingNotes: [String] = []
+    private var operationNotes: [String] = []
+    private var move: MoveIn?
+    private var invitation: CommandOutput?
+
+    private var request: ProjectRequest { project.request }
+    private var paths: MeshPaths { request.paths }
+    private var isPreview: Bool { request.has(.diff) }
+
+    init(_ project: RequestedProject) {
+        self.project = project
+        applied = project.files
+    }
+
+    func answer() throws -> CommandOutput {
+        try refuseFiles()
+        let started: [AppliedWorkload] = try project.files.workloads(of: request.services, withNeeds: true)
+        if request.has(.fromDocker) { return try moveIn() }
+        if let compose = project.files.compose, !isPreview, !started.isEmpty {
+            try MoveIn.refuseBeside(compose, request)
+        }
+        return try carryOut()
+    }
+
+    private func refuseFiles() throws {
+        let files: AppliedFiles = project.files
+        try files.refuseEscapes(paths)
+        try files.compose?.refuse()
+        if case let problems = ReservedNamespace.problems(of: files.workloads),
+            let file = problems.first?.file
+        {
+            throw ConfigurationFailure(file: file, problems: problems)
+        }
+        try files.compose?.refuseOutsiders(in: paths)
+        _ = try AppliedPlacement.complete(files.workloads, on: request.host)
+        try files.manifests?.refuse()
+    }
+
+    private func moveIn() throws -> CommandOutput {
+        guard let compose = project.files.compose else {
+            throw CommandError("none of these is a compose file", fix: "name one", exitCode: 2)
+        }
+        // A terminal that hangs up must not leave the project stopped on both sides. Children get the usual action.
+        for number in [SIGHUP, SIGPIPE] { signal(number) { _ in } }
+        move = try MoveIn(compose, request)
+        try move?.takeImages(of: project.files.workloads)
+        let names: [WorkloadName] = project.files.workloads.map(\.spec.workload)
+        var answer: CommandOutput
+        do { answer = try carryOut() } catch {
+            guard let outcome = move?.goBack(names) else { throw error }
+            let failure = CommandError(error)
+            throw CommandError("\(failure.what); \(outcome)", fix: failure.fix, exitCode: failure.exitCode)
+        }
+        guard answer.exitCode == 0 else {
+            answer.warning += (move?.goBack(names)).map { Table.visible("mesh: \($0)") + "\n" } ?? ""
+            return answer
+        }
+        try move?.succeed()
+        let lines: String = ProjectApplication.text(move?.lines ?? [])
+        if request.isJSON { answer.warning += lines } else { answer.text = lines + answer.text }
+        return answer
+    }
+
+    private func carryOut() throws -> CommandOutput {
+        if !isPreview {
+            try ComposeNeeds(
+                paths: paths, isFresh: request.has(.pull), rebuilds: request.has(.build),
+                received: project.received
+            ).bringImages(project.files.workloads)
+        }
+        try takeImages()
+        var executor = PlanExecutor(request.directories, source: self)
+        guard !isPreview else {
+            let plan: ChangePlan = try executor.preview(try intent())
+            var outcomes: ManagedOutcomes = plan.preview
+            if let alerts = applied.alerts { outcomes.add(alerts: try alerts.preview(paths)) }
+            return try answer(outcomes, of: plan)
+        }
+        try executor.run(try intent())
+        operationNotes += executor.remarks.filter { _ in !request.isJSON }
+        // Images of versions before the last are of no more use.
+        if request.has(.pull) || request.has(.build) { try? ImageStore(paths: paths).clean() }
+        return try answer(executor.outcomes, of: executor.plan)
+    }
+
+    private func takeImages() throws {
+        try project.files.takeImages(in: paths, pulls: !isPreview, isFresh: request.has(.pull))
+    }
+
+    // MARK: For the executor
+
+    func intent() throws -> Intent {
+        applied = project.files
+        try applied.assignRoles(paths)
+        applied.noteIgnoredSettings(
+            isInDomain: request.invitations != 0 || DomainHosts.couldTakePart(paths), paths)
+        readingNotes = try AppliedNeeds(applied.workloads, in: paths).notes
+        var all: [AppliedWorkload] = try AppliedSites.complete(
+            AppliedPlacement.complete(applied.workloads, on: request.host), request.directories)
+        let sources: [AppliedSources] = AppliedSources.all(
+            of: all, compose: applied.compose, manifests: applied.manifests,
+            projectName: request.selection.projectName,
+            options: request.host.map { ["--on", $0] } ?? [])
+        archives = sources.compactMap { $0.pack(for: &all, paths, warnings: &readingNotes) }
+        let chosen = Set(try applied.workloads(of: request.services, withNeeds: true).map(\.spec.workload))
+        workloads = all.filter { chosen.contains($0.spec.workload) }
+        readingNotes += CoveredVolumes.warnings(for: workloads, paths)
+
+        var planned: Project = project.project(of: all)
+        planned.absorbed = applied.mounts.absorbed
+        planned.departed = applied.compose?.departed(in: paths) ?? []
+        planned.neighbours = applied.compose?.networks.others.map(\.workload) ?? []
+        planned.hasAlerts = applied.alerts != nil
+        var options = ApplyOptions()
+        options.selection = chosen
+        options.awaitsHealth = request.has(.wait)
+        options.removesOrphans = request.has(.removeOrphans)
+        options.invitations = invitation == nil ? request.invitations : 0
+        options.docker = try move?.pendingProject(of: applied)
+        return .apply(planned, options)
+    }
+
+    func perform(_ operation: ProjectOperation, _ outcomes: inout ManagedOutcomes) throws {
+        switch operation {
+        case .installFiles:
+            try project.install()
+            try refuseFiles()
+            try takeImages()
+        case .invite(let hosts):
+            invitation = try Invitation(hosts: hosts, managers: true, directories: request.directories)
+                .issue()
+        case .stopDocker(let plan): try move?.stopDocker(for: plan)
+        case .copyFromDocker(let plan): try move?.copy(plan)
+        case .writeFiles(let names): try project.writeFiles(of: names)
+        case .keepSources:
+            operationNotes =
+                archives.compactMap { $0.keep(in: paths) }
+                + AppliedImages.prepareUpdates(of: workloads, in: paths)
+        case .awaitSites: try AppliedSites.report(workloads, paths, &outcomes)
+        case .setAlerts: operationNotes += try applied.alerts?.carryOut(request.directories, &outcomes) ?? []
+        case .removeData, .runOnce: preconditionFailure("an apply has no such operation")
+        }
+    }
+
+    func generatedFiles(of volume: String) throws -> [CarriedFile] { try project.generatedFiles(of: volume) }
+
+    func location(of path: String) -> String { project.location(of: path) }
+
+    // MARK: The answer
+
+    private static func text(_ lines: [String]) -> String { lines.map { Table.visible($0) + "\n" }.joined() }
+
+    private func answer(_ outcomes: ManagedOutcomes, of plan: ChangePlan?) throws -> CommandOutput {
+        let names: [WorkloadName] = workloads.map(\.spec.workload)
+        var lines: [String] = applied.workloads.flatMap { workload in
+            workload.notes.map { "\($0.file ?? workload.spec.source):\($0.line): note: \($0.error)" }
+        }
+        lines += (applied.compose?.notes ?? []) + (applied.manifests?.notes ?? [])
+        lines += applied.skipped.map { "\($0): note: passed over, since it names no workload" }
+        lines += (plan?.notes ?? []) + [try SealChecks.note(of: names, paths)].compactMap { $0 }
+        lines += (plan?.linked ?? []).map {
+            "note: \($0) \(isPreview ? "would share" : "now shares") a network with this project"
+        }
+        lines += operationNotes + readingNotes + (applied.compose?.leftovers(in: paths) ?? [])
+        lines += HostLimits.notes(on: workloads.map(\.configuration)) + (isPreview ? [] : closedPorts())
+        lines += TakeoverReport.notes(on: workloads.map(\.spec), paths)
+        lines += MovedBinds.lines(of: names, paths).map { "note: \($0)" } + applied.warnings
+
+        var answer: CommandOutput = outcomes.answer(json: request.isJSON)
+        answer.warning = (invitation?.warning ?? "") + ProjectApplication.text(lines) + answer.warning
+        guard !isPreview else { return answer }
+        if invitation == nil, applied.alerts != nil || plan?.needsStartAtBoot == true,
+            let advice = StartAtBoot().advice
+        {
+            answer.warning += "note: \(advice)\n"
+        }
+        if !request.isJSON { addForecast(to: &answer) }
+        if let invitation { answer.text += "\n" + invitation.text }
+        return answer
+    }
+
+    private func closedPorts() -> [String] {
+        var names = Set(
+            workloads.filter { !$0.spec.published.isEmpty || !$0.configuration.publish.isEmpty }.map(
+                \.spec.workload))
+        if workloads.contains(where: { !$0.spec.placement.sites.isEmpty }) { names.insert(.sites) }
+        guard !names.isEmpty else { return [] }
+        return ClosedPorts.findings(of: names, paths).map { "warning: \($0.subject): \($0.text); \($0.fix)" }
+    }
+
+    /// Scripts read the lines about workloads, so they get only a note, and only about data at risk.
+    private func addForecast(to answer: inout CommandOutput) {
+        let isShown: Bool = isatty(STDOUT_FILENO) == 1
+        let names = Set(workloads.map(\.spec).filter { isShown || !$0.volumes.isEmpty }.map(\.workload))
+        guard !names.isEmpty, let summary = try? ForecastReport(paths).summary(of: names) else { return }
+        if isShown {
+            answer.text += Table.visible(summary.text) + "\n"
+        } else if !summary.isWell {
+            answer.warning += Table.visible("note: \(summary.text)") + "\n"
+        }
+    }
+}
+
+extension ChangePlan {
+    /// Whether something is to come back after a reboot that wasn't before.
+    fileprivate var needsStartAtBoot: Bool {
+        flattened.contains { operation in
+            guard case .awaitState(let state) = operation, case .applied(let change, _) = state.reason else {
+                return false
+            }
+            return change == .new || state.scope == .domain
+        }
+    }
+}

@@ -1,0 +1,129 @@
+// Opens this host to others, and words the join token.
+
+import ConfigFiles
+import Deployments
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+struct Invitation {
+    /// The workloads that the invited hosts may run, as patterns.
+    var names: [String] = []
+    var addresses: [String] = []
+    var port: UInt16?
+    var hosts: Int = 1
+    var managers: Bool = false
+    var ttl: String = "10m"
+    let directories: MeshDirectories
+    var isJSON: Bool = false
+
+    func issue() throws -> CommandOutput {
+        let patterns = try (managers && !names.contains("*/*") ? ["*/*"] : names).map {
+            try IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil)
+        }
+        let life = try PolicyGrammar.stated { () throws(ConfigurationError) in try PolicyGrammar.duration(ttl)
+        }
+        guard life <= Limits.invitationLife else {
+            throw CommandError(
+                "a join token is valid for ten minutes at most, not for \(ttl)", fix: "leave --ttl out")
+        }
+        // A first runner moves this user's node, and so comes before that is asked.
+        if !patterns.isEmpty { _ = try? RunnerClient.started(directories) }
+        let paths = directories.paths
+        let listening = try ListeningPort(paths, desired: port)
+        let named = try addresses.map { (text) throws(CommandError) in
+            try HostEndpoints.read(text, port: port ?? listening.port)
+        }
+        try listening.write()
+        let node = try RunningNode(directories)
+        try DomainManagers.refuseUnlessManager(paths)
+        let secret = try Invitation.secret()
+        let order = HostOrder.invite(
+            proof: SHA256.hash(secret.proof), names: patterns, for: life, hosts: hosts, manages: managers)
+        let bundle = try Invitation.open(order, paths)
+        try node.expect(secret, for: life)
+
+        let places = named.isEmpty ? HostEndpoints.own(port: listening.port) : named
+        guard !places.isEmpty else {
+            throw CommandError(
+                "this host has no address that another one could reach",
+                fix: "connect it to a network, or name one by --address")
+        }
+        let code = JoinToken(addresses: places, bundle: bundle, secret: secret)
+        var answer = answer(code, bundle, patterns, life)
+        if !patterns.isEmpty {
+            answer.warning += OwnWork.shareAfterInvitation(directories).map {
+                Table.visible($0) + "\n"
+            }
+            .joined()
+        }
+        return answer
+    }
+
+    /// - Returns: the bundle that the issuer keeps for the guests, whose hash belongs in the join token.
+    private static func open(_ invitation: HostOrder, _ paths: MeshPaths) throws(CommandError) -> TrustBundle
+    {
+        var before = try TrustFiles(paths)?.bundle
+        while true {
+            try IssuerLink.ask(invitation, paths)
+            guard let bundle = try TrustFiles(paths)?.bundle else {
+                throw CommandError(
+                    "there is no trust domain in \(paths.trustDirectory)", fix: "see mesh check")
+            }
+            if bundle == before { return bundle }
+            before = bundle
+        }
+    }
+
+    /// Describes what invited hosts may do besides running programs.
+    private func rights(_ bundle: TrustBundle, _ patterns: [IdentityPattern]) -> String {
+        guard patterns.contains(.everything) else { return "" }
+        let room = Limits.managersByInvitation - max(bundle.roster.managers.count, 1)
+        guard managers, room > 0 else { return Invitation.mayOperate }
+        let subject = hosts > room ? "Each of the first \(room)" : hosts == 1 ? "It" : "Each"
+        return
+            "\n\(subject) becomes a manager: it can deploy, invite and remove hosts, also should this host be lost."
+    }
+
+    private func answer(
+        _ code: JoinToken, _ bundle: TrustBundle, _ patterns: [IdentityPattern],
+        _ life: MonotonicTime.Duration
+    ) -> CommandOutput {
+        let end = WallClock.rfc3339(WallClock.now() + Int(life.milliseconds / 1000))
+        if isJSON {
+            let facts: JSON = .object([
+                "code": .text(code.text), "expires": .text(end), "hosts": .number(hosts),
+                "trust_domain": .text(bundle.trustDomain),
+                "addresses": .list(code.addresses.map { .text($0.description) }),
+                "may_run": .list(patterns.map { .text($0.description) }),
+            ])
+            return CommandOutput(text: "\(facts)\n")
+        }
+        let mayRun =
+            patterns.isEmpty
+            ? "nothing: name workloads by --may-run '*', and make another token"
+            : patterns.map(\.description).joined(separator: ", ")
+        let (guests, each) = hosts == 1 ? ("One host", "It") : ("\(hosts) hosts", "Each")
+        return CommandOutput(
+            text: """
+                \(guests) may join \(bundle.trustDomain) by this token, until \(end).
+                \(each) may run \(mayRun).\(rights(bundle, patterns))
+                \(each) connects to \(code.addresses.map(\.description).joined(separator: " or ")), by TCP.
+                \(NodeUnit(directories.paths).enable().map { $0 + "\n" } ?? "")There, type mesh join and the token:
+
+                \(code.text)
+
+                """)
+    }
+
+    private static let mayOperate =
+        "\nAnd operate the domain: deploy, lock and remove hosts, also should this host be lost."
+
+    private static func secret() throws(CommandError) -> InvitationSecret {
+        let bytes = try KeyFiles.random().withUnsafeBytes { Array($0.prefix(InvitationSecret.byteCount)) }
+        return InvitationSecret(bytes)!
+    }
+}

@@ -1,0 +1,64 @@
+// The files of a request as they are read, here or after they came by ssh.
+
+import Applications
+import Deployments
+import HostSupport
+import Identity
+import Planning
+import Workloads
+
+final class RequestedProject {
+    let request: ProjectRequest
+    var files: AppliedFiles
+    private let receiver: ProjectReceiver?
+    private var generated: GeneratedFiles?
+
+    var paths: MeshPaths { request.paths }
+    var received: ReceivedProject? { receiver?.received }
+
+    init(_ request: ProjectRequest, _ receiver: ProjectReceiver?) throws {
+        self.request = request
+        self.receiver = receiver
+        files = try RequestedProject.read(request, receiver)
+    }
+
+    private static func read(_ request: ProjectRequest, _ receiver: ProjectReceiver?) throws -> AppliedFiles {
+        var selection: ComposeSelection = request.selection
+        selection.received = receiver?.received
+        return try AppliedFiles(
+            request.files, trustDomain: request.trustDomain, selection: selection, directories: request.paths,
+            runsCommands: request.verb == .apply)
+    }
+
+    /// Moves the sent files into their place, and reads them again from there.
+    func install() throws {
+        try receiver?.install()
+        (files, generated) = (try RequestedProject.read(request, receiver), nil)
+    }
+
+    /// The workloads for the planner, with the paths that they have once their files are installed.
+    func project(of workloads: [AppliedWorkload]) -> Project {
+        var project = Project(workloads.map { received?.installed($0) ?? $0 })
+        project.isStaged = received?.isStaged == true
+        for workload in workloads {
+            project.bindDirectories[workload.spec.workload] = (workload.compose?.hostPaths ?? [])
+                .filter { $0.isMade && $0.path.hasPrefix(workload.spec.directory + "/") }
+                .map { received?.installed($0.path) ?? $0.path }
+        }
+        return project
+    }
+
+    func location(of path: String) -> String { receiver?.location(of: path) ?? path }
+
+    func generatedFiles(of volume: String) throws -> [CarriedFile] {
+        generated = generated ?? GeneratedFiles(files.workloads, manifests: files.manifests)
+        return try generated?.files(of: volume) ?? []
+    }
+
+    func writeFiles(of names: [WorkloadName]) throws {
+        let chosen = Set(names)
+        try ComposeNeeds(paths: paths, isFresh: false).writeFiles(
+            files.workloads.filter { chosen.contains($0.spec.workload) })
+        try files.manifests?.writeFiles(in: paths)
+    }
+}

@@ -1,0 +1,74 @@
+// Runs a project's command on the host to which `MESH_HOST` has sent the files.
+
+import ArgumentParser
+import Deployments
+import HostSupport
+
+enum ReceivedCommand {
+    /// The hidden subcommand that reads a `ProjectRequest`, and then the project.
+    static let subcommand: String = "receive-intent"
+    /// Clients of 0.3.0 use this one, and send the command's arguments with the project.
+    static let earlierSubcommand: String = "receive-project"
+    /// With this option the subcommand only exits with 0, which tells the client that this host knows it.
+    static let probeOption: String = "--probe"
+    /// Separates the output of the login's scripts from the command's.
+    static let marker: [UInt8] = Array("\0mesh intent\n".utf8)
+
+    /// - Returns: false if the words name no such subcommand.
+    static func runIfNamed(_ words: [String]) throws -> Bool {
+        switch words {
+        case [subcommand, probeOption]: break
+        case [subcommand]:
+            try StandardOutput.write(marker)
+            guard let request = try? ProjectRequest(canonical: try ProjectReceiver.frame()) else {
+                throw CommandError(
+                    "the command didn't arrive whole, or this host's release doesn't know all of it",
+                    fix: "repeat it, or see mesh upgrade", exitCode: 64)
+            }
+            let receiver = try ProjectReceiver()
+            defer { receiver.end() }
+            try run(request, receiver)
+        case [earlierSubcommand]:
+            let receiver = try ProjectReceiver()
+            defer { receiver.end() }
+            guard let command = try Mesh.parseAsRoot(receiver.project.words) as? any ProjectCommand else {
+                throw CommandError(
+                    "mesh \(receiver.project.words.first ?? "") takes no project here",
+                    fix: "see mesh upgrade",
+                    exitCode: 64)
+            }
+            try run(command.request, receiver)
+        default:
+            guard words.count == 2, words[0] == PreparedRun.subcommand else { return false }
+            RemoteCommand.endWithConnection()
+            try PreparedRun(savedAt: words[1]).execute()
+        }
+        return true
+    }
+
+    private static func run(_ sent: ProjectRequest, _ receiver: ProjectReceiver) throws {
+        var request: ProjectRequest = sent
+        let named: SentProject.Named = receiver.project.named
+        (request.files, request.selection.file, request.selection.envFile) = (
+            named.files, named.composeFiles, named.envFiles
+        )
+        let notes: String = try receiver.enter(request.paths).map { Table.visible($0) + "\n" }.joined()
+        // The command may have read the files beside their place.
+        let staged: ReceivedProject = receiver.received
+        var answer: CommandOutput
+        do { answer = try request.answer(from: receiver) } catch let failure as CommandError {
+            throw CommandError(
+                staged.installed(failure.what), fix: staged.installed(failure.fix), exitCode: failure.exitCode
+            )
+        } catch let failure as ConfigurationFailure {
+            answer = CommandOutput(text: "", exitCode: 2, warning: "\(failure)\n")
+        }
+        if request.verb == .plan, !request.isJSON {
+            answer.text += notes.isEmpty ? "" : "\n" + notes
+        } else if request.verb == .apply, answer.exitCode != 2 {
+            answer.warning += notes
+        }
+        (answer.text, answer.warning) = (staged.installed(answer.text), staged.installed(answer.warning))
+        try answer.say()
+    }
+}

@@ -1,0 +1,202 @@
+// The last step of `mesh run`: this process becomes the launcher, or relays the program's streams from another host.
+//
+// With `MESH_HOST` a first connection sends the project and saves this value. A second one, which has the terminal, runs it.
+
+import Applications
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Planning
+import Primitives
+import SystemIO
+import Workloads
+
+struct PreparedRun {
+    /// The hidden subcommand that runs a saved value.
+    static let subcommand: String = "receive-run"
+    /// A value that nobody has run by then belongs to a connection that broke off.
+    private static let savedSeconds: Int = 3_600
+
+    private let run: PlannedRun
+    private let command: [String]
+    private let directories: MeshDirectories
+    /// Whether another host has sent the spec, with its files and the digest of its image.
+    private var isSent: Bool = false
+
+    private var paths: MeshPaths { directories.paths }
+    private var directory: String { paths.state + "/runs" }
+
+    init(_ run: PlannedRun, command: [String], directories: MeshDirectories) {
+        self.run = run
+        self.command = command
+        self.directories = directories
+    }
+
+    /// The run that this host's agent has received; nil if no agent has started this process.
+    init?(sentWith command: [String], directories: MeshDirectories) throws {
+        guard let file = getenv(OrderedRun.specVariable).flatMap({ Int32(String(cString: $0)) }) else {
+            return nil
+        }
+        unsetenv(OrderedRun.specVariable)
+        defer { close(file) }
+        lseek(file, 0, SEEK_SET)
+        let spec = try WorkloadSpec(canonical: FileBytes.read(file, upTo: 8 << 20) ?? [])
+        self.init(
+            PlannedRun(name: spec.workload, host: nil, spec: spec), command: command, directories: directories
+        )
+        isSent = true
+    }
+
+    // MARK: Between two connections
+
+    /// - Returns: the path for `init(savedAt:)`.
+    func save() throws -> String {
+        for name in FileBytes.names(in: directory)
+        where name.hasSuffix(".sent")
+            && FileStatus("\(directory)/\(name)")?.modified ?? 0 < WallClock.now() - PreparedRun.savedSeconds
+        {
+            unlink("\(directory)/\(name)")
+        }
+        func optional(_ text: String?) -> CBOR { text.map(CBOR.text) ?? .null }
+        let item = CBOR.array([
+            .text(run.name.description), optional(run.host), run.spec.map { .bytes($0.encoded()) } ?? .null,
+            .texts(command), optional(directories.runtimeDirectory), optional(directories.stateDirectory),
+        ])
+        let path: String = "\(directory)/\(try KeyFiles.serial()).sent"
+        try write(item.encoded(), to: path)
+        return path
+    }
+
+    init(savedAt path: String) throws {
+        guard path.hasSuffix(".sent") else {
+            throw CommandError("\(path) is no prepared run", fix: "use mesh run", exitCode: 64)
+        }
+        let bytes: [UInt8] = try FileContent.read(path, atMost: 16 << 20)
+        let fields = try CBORFields(array: CBOR(canonical: bytes), of: "prepared run", atLeast: 6)
+        let run = try PlannedRun(
+            name: WorkloadName(argument: fields.text(0)), host: fields[1]?.asText,
+            spec: fields[2]?.asBytes.map { try WorkloadSpec(canonical: $0) })
+        self.init(
+            run, command: try fields.texts(3),
+            directories: MeshDirectories(
+                runtimeDirectory: fields[4]?.asText, stateDirectory: fields[5]?.asText))
+        unlink(path)
+    }
+
+    // MARK: Running
+
+    func execute() throws -> Never {
+        do {
+            guard let host = run.host else { try launch() }
+            var order = ProgramOrder(words: command.map { Array($0.utf8) })
+            order.hasTerminal = isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1
+            order.environment = getenv("TERM").map { [Array("TERM=\(String(cString: $0))".utf8)] } ?? []
+            let name: String = run.name.description
+            try RemoteProgram.run(
+                .run, order, spec: run.spec, isInteractive: true,
+                at: ProgramTarget(host: host, workload: name, instance: name), paths)
+        } catch let failure as CommandError where failure.exitCode != 126 {
+            throw CommandError(failure.what, fix: failure.fix, exitCode: OrderedRun.ownFailure)
+        }
+    }
+
+    private func launch() throws -> Never {
+        guard let spec = run.spec, let given = spec.typed else {
+            throw CommandError(
+                "the config of \(run.name) can't be read", fix: "install the same mesh on all hosts")
+        }
+        guard let launcher = ProgramSearch.own("mesh-launch") else {
+            throw CommandError(
+                "mesh-launch is neither beside mesh nor on the PATH", fix: "install all of mesh together")
+        }
+        var configuration: WorkloadConfiguration = PreparedRun.withoutServing(given)
+        configuration.hasInit = spec.hasInit
+        // Each service has one file, which the next run overwrites.
+        let file: String = "\(directory)/\(run.name.namespace).\(run.name.name).yaml"
+        try write(Array(YAMLText.file(configuration).utf8), to: file)
+        if isSent { try receiveFiles(of: spec) }
+        // Directories that were named by options are the launch's, too.
+        setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
+        setenv("MESH_STATE_DIR", paths.state, 1)
+        let mounts: [Mount] = (isSent ? spec : StoredOrders.spec(of: run.name, in: paths))?.mounts ?? []
+        if let variable = binds(of: configuration, among: mounts).variable { putenv(strdup(variable)) }
+        if isSent, !spec.images.isEmpty {
+            setenv(MeshPaths.orderedImageName, spec.images.text, 1)
+        } else if let image = try? ImageName(parsing: configuration.image.name),
+            let digest = ImageStore(paths: paths).takenImage(image, for: run.name)?.digest
+        {
+            var digests = ImageDigests()
+            digests[image] = digest
+            setenv(MeshPaths.orderedImageName, digests.text, 0)
+        }
+        chdir(spec.directory)
+        let words: [String] =
+            [launcher, "--config", file, "--join"] + (command.isEmpty ? [] : ["--"] + command)
+        execv(launcher, words.map { strdup($0) } + [nil])
+        throw CommandError(
+            "\(launcher) can't be executed: \(errorText(errno))", fix: "check its permissions", exitCode: 126)
+    }
+
+    /// Nobody calls a run, and the run may call its own service.
+    private static func withoutServing(_ given: WorkloadConfiguration) -> WorkloadConfiguration {
+        var configuration: WorkloadConfiguration = given
+        configuration.publish = []
+        configuration.accepts = []
+        configuration.serves = []
+        configuration.log = nil
+        configuration.calls = given.calls.filter { $0.target != given.workload }
+        if configuration.calls.count < Limits.configurationListMaximum {
+            configuration.calls.append(.init(target: given.workload, port: nil))
+        }
+        // As its hostname, a name of the service would lead to this program.
+        let hostName: String = given.image.hostName.lowercased()
+        if MeshNames.dashed(hostName) == given.workload.name
+            || given.names.contains(where: { $0.name == hostName })
+        {
+            configuration.image.hostName = ""
+        }
+        return configuration
+    }
+
+    private func receiveFiles(of spec: WorkloadSpec) throws {
+        if let path = spec.paths.first(where: { spec.needs(path: $0) && FileStatus($0) == nil }) {
+            throw CommandError(
+                "\(path) is missing on \(ImageHost.ownName(paths) ?? "this host")", fix: "create it there")
+        }
+        for file in spec.files {
+            let path: String = paths.volumeDirectory(file.name, of: spec.workload.namespace)
+            try write(file.content, to: path)
+            if geteuid() == 0 { lchown(path, file.user, file.group) }
+            chmod(path, file.mode & 0o777)
+        }
+    }
+
+    /// The service's binds whose data or files are on this host, which needn't be at their paths.
+    private func binds(of configuration: WorkloadConfiguration, among mounts: [Mount]) -> [Mount] {
+        configuration.image.volumes.compactMap { volume in
+            guard case .path(let path) = volume.source else { return nil }
+            let found: [Mount] = mounts.filter { mount in
+                guard mount.path != nil, mount.target == volume.target else { return false }
+                if mount.files != nil { return isSent || FileStatus(path) == nil }
+                return mount.isRedirected
+                    ? FileStatus(paths.volumeDirectory(mount.volume, of: run.name.namespace)) != nil
+                    : mount.confinement != nil && mount.path == path
+            }
+            var mount: Mount? = found.first { $0.path == path } ?? found.first
+            mount?.program = ""
+            // Without a path the launcher takes the archive, in place of the applying host's directory.
+            mount?.files?.path = ""
+            return mount
+        }
+    }
+
+    private func write(_ bytes: [UInt8], to path: String) throws {
+        try PrivateDirectory.make(FilePath.directory(of: path), in: paths)
+        do throws(FileError) { try FileBytes.replace(path, with: bytes, isDurable: false) } catch {
+            throw CommandError(
+                "\(path) can't be written: \(errorText(error.code))", fix: "check its directory")
+        }
+    }
+}

@@ -1,0 +1,149 @@
+// Finds the service of `mesh run`, and runs the operations that come before its program.
+
+import Applications
+import Deployments
+import HostClient
+import HostSupport
+import Identity
+import Planning
+import Workloads
+
+final class RunPreparation: ProjectSource {
+    private let request: ProjectRequest
+    /// Nil if no file here has the service.
+    private let project: RequestedProject?
+    private var planned: PlannedRun?
+
+    private var service: String { request.services[0] }
+    private var paths: MeshPaths { request.paths }
+
+    init(_ request: ProjectRequest, _ receiver: ProjectReceiver?) throws {
+        self.request = request
+        project = try RunPreparation.project(for: request, receiver)
+    }
+
+    /// The compose project that has the service, read with the service's profiles.
+    static func project(for given: ProjectRequest, _ receiver: ProjectReceiver?) throws -> RequestedProject? {
+        guard (try? ComposeDirectory.named(given.files, given.selection)) != nil else { return nil }
+        let service: String = given.services[0]
+        var project = try RequestedProject(given, receiver)
+        if let profiles = project.files.compose?.plan.missingProfiles(of: service), !profiles.isEmpty {
+            var request: ProjectRequest = given
+            request.selection.profile += profiles
+            project = try RequestedProject(request, receiver)
+        }
+        if project.files.service(called: service) != nil {
+            try project.files.compose?.refuse(isForOtherHost: SSHHost.named() != nil)
+            return project
+        }
+        if let file = given.selection.file.first {
+            let names: [String] = project.files.workloads.compactMap(\.compose?.service)
+            throw CommandError(
+                "there is no service \"\(service)\" in \(file)",
+                fix: "use one of: \(names.joined(separator: ", "))",
+                exitCode: OrderedRun.ownFailure)
+        }
+        // A service that the file defines but can't run must not lead to another project's.
+        if ProjectNames(given.paths)?.workload(called: service) != nil { try project.files.compose?.refuse() }
+        return nil
+    }
+
+    func prepare() throws -> PreparedRun {
+        if let project, let workload = project.files.service(called: service) {
+            try project.files.refuseEscapes(paths)
+            try ComposeNeeds(paths: paths, isFresh: false, received: project.received).bringImages(
+                [workload], among: project.files.workloads)
+        }
+        var executor = PlanExecutor(request.directories, source: self)
+        try executor.run(try intent())
+        for note in executor.plan?.notes ?? [] { Notices.send(Table.visible(note) + "\n") }
+        guard let planned else { preconditionFailure("the plan of a run ends with its program") }
+        return PreparedRun(planned, command: request.command, directories: request.directories)
+    }
+
+    // MARK: For the executor
+
+    func intent() throws -> Intent {
+        var run: RunIntent = try project.map(fromFile) ?? RunIntent(try managedWorkload(), of: nil)
+        (run.hasCommand, run.host, run.isLocal) = (
+            !request.command.isEmpty, request.host, request.has(.local)
+        )
+        return .run(run)
+    }
+
+    private func fromFile(_ project: RequestedProject) throws -> RunIntent {
+        var files: AppliedFiles = project.files
+        // Another host needs the digest of the image, and the roles of the mounts.
+        if let name = files.service(called: service)?.spec.workload,
+            StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec != nil
+        {
+            try files.takeImages(of: name, in: paths)
+            try files.assignRoles(paths)
+        }
+        guard let workload = files.service(called: service) else {
+            throw CommandError("the file has lost the service \(service)", fix: "repeat the command")
+        }
+        let planned: Project = project.project(of: [workload])
+        return RunIntent(planned.workloads[0], of: planned)
+    }
+
+    private func managedWorkload() throws -> AppliedWorkload {
+        func failure(_ what: String, fix: String) -> CommandError {
+            CommandError(what, fix: fix, exitCode: OrderedRun.ownFailure)
+        }
+        let text: String = ProjectNames(paths)?.workload(called: service) ?? service
+        guard let runner = try RunnerClient.connectIfWorkloadsExist(request.directories) else {
+            throw failure(
+                "no compose file here has a service \"\(text)\", and no managed workload has that name",
+                fix: "name the file by -f")
+        }
+        let specs: [WorkloadName: WorkloadSpec] = StoredOrders.specs(in: runner.paths)
+        let name: WorkloadName = try ManagedNames.workloads([text], among: specs.mapValues(\.source))[0]
+        guard let spec = specs[name], !spec.isOutline else {
+            throw failure(
+                "this host may not read the order of \(name)",
+                fix: "type this on a host that may run it (mesh hosts)")
+        }
+        guard let configuration = spec.readConfiguration() else {
+            throw failure("the spec of \(name) can't be read", fix: "apply its file again")
+        }
+        return AppliedWorkload(spec: spec, configuration: configuration)
+    }
+
+    func perform(_ operation: ProjectOperation, _ outcomes: inout ManagedOutcomes) throws {
+        switch operation {
+        case .installFiles:
+            try project?.install()
+            try project?.files.refuseEscapes(paths)
+        case .writeFiles(let names): try project?.writeFiles(of: names)
+        case .runOnce(let run): planned = run
+        default: preconditionFailure("a run has no such operation")
+        }
+    }
+
+    func generatedFiles(of volume: String) throws -> [CarriedFile] {
+        try project?.generatedFiles(of: volume) ?? []
+    }
+
+    func location(of path: String) -> String { project?.location(of: path) ?? path }
+}
+
+extension AppliedFiles {
+    /// A compose service with the config that runs it alone, without the services that share its network.
+    func service(called text: String) -> AppliedWorkload? {
+        for var workload in workloads {
+            let names: [String] = [InstanceName(text).workload, text]
+            let isFirst: Bool = names.contains {
+                [workload.compose?.service, workload.spec.workload.description].contains($0)
+            }
+            let members: [ComposeWorkload] = workload.compose?.members ?? []
+            if members.isEmpty, isFirst { return workload }
+            guard !members.isEmpty,
+                let index = members.firstIndex(where: { names.contains($0.service) }) ?? (isFirst ? 0 : nil)
+            else { continue }
+            workload.configuration = workload.configuration.alone(workload.configuration.programs[index])
+            return workload
+        }
+        return nil
+    }
+}

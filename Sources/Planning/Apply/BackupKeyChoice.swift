@@ -1,0 +1,77 @@
+// The keys that one `mesh apply` gives to backups without a password. A destination has one key, since it has one repository.
+
+import AgentLogic
+import Identity
+import Primitives
+import Workloads
+
+struct BackupKeyChoice {
+    private let draft: PlanDraft
+    /// The specs with backups: the applied ones, the current ones, and those that have got a key here.
+    private var others: [WorkloadSpec]
+    /// The keys that this plan stores, by their ids.
+    private var planned: [String: String] = [:]
+
+    init(applied: [WorkloadSpec], _ draft: PlanDraft) {
+        self.draft = draft
+        let hasBackups: Bool = applied.contains { $0.placement.data.backup != nil }
+        others = hasBackups ? (applied + draft.facts.specs).filter { $0.placement.data.backup != nil } : []
+    }
+
+    /// Gives a spec the id of its key: the former one, its destination's, or a new one that is printed.
+    mutating func settle(_ spec: inout WorkloadSpec, after former: WorkloadSpec?) {
+        guard let settings = spec.placement.data.backup, settings.password.isEmpty, !spec.volumes.isEmpty
+        else {
+            return
+        }
+        let before: BackupSettings? = former?.placement.data.backup
+        let shared: (key: String, owner: WorkloadName)? =
+            before?.repository == settings.repository ? nil : keyOfDestination(of: spec)
+        defer { others.append(spec) }
+        if shared == nil, let id = before?.keyID, !id.isEmpty {
+            spec.placement.data.backup?.keyID = id
+            return
+        }
+        let password: String? = before.flatMap { $0.password.isEmpty ? nil : $0.password }
+        let known: String? = shared?.key ?? password ?? draft.text(.lastBackupKey(spec.volumes))
+        let key: String = known ?? newKey()
+        let id: String = BackupSettings.id(ofKey: key)
+        spec.placement.data.backup?.keyID = id
+        planned[id] = key
+        var notice: String?
+        if let shared {
+            notice =
+                "the backups of \(spec.workload) share their place, and so their key, with \(shared.owner)"
+        } else if known == nil {
+            notice =
+                "the backups of \(spec.workload) have a new key, which is shown only now. Keep it away from these hosts: no"
+                + " backup can be read without it.\n  RESTIC_PASSWORD=\(key)"
+        }
+        draft.add(.storeKey(key, volumes: spec.volumes, notice: notice))
+    }
+
+    private func newKey() -> String {
+        let bytes: [UInt8] = draft.deriveBytes()
+        return (0..<5).map { (group: Int) -> String in Array(bytes[group * 4..<group * 4 + 4]).hex }
+            .joined(separator: "-")
+    }
+
+    /// Nil if no other workload backs up there with a key that this host has.
+    private func keyOfDestination(of spec: WorkloadSpec) -> (key: String, owner: WorkloadName)? {
+        for other in others where other.workload != spec.workload {
+            guard let settings = other.placement.data.backup,
+                settings.repository == spec.placement.data.backup?.repository,
+                settings.host == nil || other.workload.namespace == spec.workload.namespace,
+                let volume = other.volumes.first
+            else { continue }
+            if !settings.password.isEmpty { return (settings.password, other.workload) }
+            if !settings.keyID.isEmpty,
+                let key = planned[settings.keyID]
+                    ?? draft.text(.backupKey(id: settings.keyID, volume: volume))
+            {
+                return (key, other.workload)
+            }
+        }
+        return nil
+    }
+}

@@ -1,0 +1,65 @@
+// Decides which workloads' instances get addresses of their own, and by which salt.
+
+import AgentLogic
+import Applications
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+struct InstanceAddressChoice {
+    private let draft: PlanDraft
+    private let applied: [WorkloadSpec]
+    /// Asked for only if a salt is needed.
+    private lazy var book: AddressBook? = {
+        guard case .addressBook(var book)? = draft.ask(.addressBook) else { return nil }
+        let current = Set(draft.facts.specs.map(\.workload))
+        for spec in applied where !current.contains(spec.workload) { book?.add(spec) }
+        return book
+    }()
+
+    init(applied: [WorkloadSpec], _ draft: PlanDraft) {
+        self.draft = draft
+        self.applied = applied
+    }
+
+    mutating func settle(_ workload: inout AppliedWorkload, after former: WorkloadSpec?, in scope: OrderScope)
+    {
+        let hosts: [ViewedHost] = scope == .domain ? draft.facts.domain?.view.hosts ?? [] : []
+        let name: WorkloadName = workload.spec.workload
+        let isSeveral: Bool = workload.spec.placement.mayHaveSeveral && !workload.spec.schedule.isSet
+        // The shared address of an earlier release may stand in a pg_hba.conf.
+        let isEarlier: Bool = former != nil && former?.addressing == nil
+        guard
+            let isWanted = workload.hasInstanceAddresses
+                ?? (workload.compose == nil || isEarlier ? nil : true)
+        else {
+            if isSeveral, workload.compose != nil {
+                draft.plan.notes.append(
+                    "note: the instances of \(name) share one address, as under the release that began it;"
+                        + " instance-addresses: true gives each its own (docs/guides/networking.md)")
+            }
+            return
+        }
+        workload.spec.addressing = .shared
+        let salt: UInt16? = former?.addressing?.salt
+        guard isWanted, salt != nil || isSeveral else { return }
+        if salt == nil, let host = hosts.first(where: { $0.hostStatus.details.lineages == nil }) {
+            draft.plan.notes.append(
+                "note: the instances of \(name) share one address, since \(host.hostStatus.host) runs an earlier release;"
+                    + " apply it again after mesh upgrade")
+            return
+        }
+        workload.spec.addressing = .own(
+            salt: book?.salt(for: workload.spec, after: salt) ?? salt ?? 0,
+            listNames: workload.compose?.listNames ?? [])
+        book?.add(workload.spec)
+        // A workload that serves nobody would take a call to its own name for that of `mesh run`.
+        guard workload.configuration.isServer else { return }
+        let calls: [WorkloadConfiguration.Call] = workload.configuration.calls
+        let own: [WorkloadConfiguration.Call] = (workload.compose?.ownCalls ?? []).filter {
+            !calls.contains($0)
+        }
+        if calls.count + own.count <= Limits.configurationListMaximum { workload.configuration.calls += own }
+    }
+}

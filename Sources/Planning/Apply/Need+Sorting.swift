@@ -1,0 +1,33 @@
+import Identity
+import Workloads
+
+extension Need {
+    /// Sorts each item after its dependencies, and otherwise keeps the order. So no host hears of a change before that of its
+    /// needs.
+    package static func sorted<Item>(_ items: [Item], by spec: (Item) -> WorkloadSpec) -> [Item] {
+        var left = Dictionary(items.map { (spec($0).workload, $0) }) { first, _ in first }
+        var sorted: [Item] = []
+        for first in items {
+            // The way from `first`, with the needs of each that are still to be followed.
+            var way: [(item: Item, rest: [Need])] = []
+            var next: WorkloadName? = spec(first).workload
+            repeat {
+                if let name = next, let item = left.removeValue(forKey: name) {
+                    way.append((item, spec(item).needs.reversed()))
+                }
+                next = way.isEmpty ? nil : way[way.count - 1].rest.popLast()?.workload
+                if next == nil, let done = way.popLast() { sorted.append(done.item) }
+            } while !way.isEmpty
+        }
+        return sorted
+    }
+
+    /// The workloads in the order of their ends: none of them is needed by one of the same level, or of a later one.
+    package static func endLevels(of names: [WorkloadName], among specs: [WorkloadSpec]) -> [[WorkloadName]] {
+        var depths: [WorkloadName: Int] = [:]
+        for spec in sorted(specs, by: { $0 }) {
+            depths[spec.workload] = spec.needs.compactMap { depths[$0.workload].map { $0 + 1 } }.max() ?? 0
+        }
+        return Dictionary(grouping: names) { depths[$0] ?? 0 }.sorted { $0.key > $1.key }.map(\.value)
+    }
+}

@@ -1,0 +1,112 @@
+// Links services of several projects that share a network: each calls and accepts the other, and knows its names unless its own
+// project has them.
+//
+// Before a project starts, the orders of the other projects get the same links, which running sidecars take over. A flow needs
+// both ends, so a service that leaves a network is out of it at once.
+
+import Applications
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+package struct NetworkLinks {
+    /// The workloads that others are linked with.
+    private let members: [WorkloadSpec]
+
+    package init(_ specs: [WorkloadSpec]) {
+        members = specs.filter { !$0.networks.isEmpty }.sorted { $0.workload < $1.workload }
+    }
+
+    /// - Returns: the callers, each with a network that both are in.
+    @discardableResult
+    package func link(_ configuration: inout WorkloadConfiguration, in networks: [NetworkMembership])
+        throws(PlanRefusal) -> [(WorkloadName, String)]
+    {
+        guard !members.isEmpty else { return [] }
+        let own: WorkloadName = configuration.workload
+        let before: WorkloadConfiguration = configuration
+        let near: [WorkloadName] =
+            [own] + configuration.calls.map(\.target).filter { $0.namespace == own.namespace }
+        var taken = Set(near.map(\.name) + configuration.names.map { MeshNames.dashed($0.name) })
+        var callers: [(WorkloadName, String)] = []
+        for member in members {
+            let shared: [NetworkMembership] = member.networks.filter { networks.contains(where: $0.meets) }
+            guard let theirs = shared.first, let ours = networks.first else { continue }
+            if ours.accepts, theirs.calls {
+                configuration.acceptAllPorts(from: member.workload)
+                callers.append((member.workload, theirs.network))
+            }
+            guard ours.calls, theirs.accepts else { continue }
+            if !configuration.calls.contains(where: { $0.target == member.workload }) {
+                configuration.calls.append(.init(target: member.workload, port: nil))
+            }
+            for alias in shared.flatMap(\.aliases)
+            where taken.insert(MeshNames.dashed(alias.lowercased())).inserted {
+                let name: KnownName? = try? ConfigurationGrammar.knownName(
+                    "\(alias)=\(member.workload)", namespace: own.namespace)
+                if let name { configuration.names.append(name) }
+            }
+        }
+        if configuration != before, let excess = configuration.contradictions().first {
+            throw .invalid(
+                "\(own) shares its networks with too many services: \(excess.error.what)",
+                fix: "divide them into several networks", exitCode: 2)
+        }
+        return callers
+    }
+
+    /// Adds the missing links to the orders of other projects' workloads.
+    func addOrders(for neighbours: [WorkloadName], _ draft: PlanDraft) throws(PlanRefusal) {
+        for name in neighbours {
+            guard let scope = OrderScope.allCases.first(where: { draft.facts[$0]?.orders[name] != nil }),
+                case .run(var spec, let isStopped, let turn)? = draft.subject(of: name, in: scope),
+                let before = spec.typed
+            else { continue }
+            var after: WorkloadConfiguration = before
+            try link(&after, in: spec.networks)
+            guard after != before else { continue }
+            guard isStopped || mayChange(spec, in: scope, draft),
+                scope == .host || draft.facts.mayOperate(name)
+            else {
+                draft.plan.notes.append(
+                    "note: \(name) shares a network with this project from its next apply on: mesh apply \(spec.source)"
+                )
+                continue
+            }
+            draft.plan.linked.append(name)
+            spec.statedLaunchVersion = spec.launchVersion
+            (spec.compiled, spec.configuration) = (
+                after.encoded(), Array(YAMLText.file(after).utf8) + spec.saltLine
+            )
+            var order = PlannedOrder(
+                name, .run(spec, isStopped: isStopped, turn: turn), because: "shares a network")
+            // `mesh rollback` still leads to the version before its own last change.
+            order.former = .unchanged
+            draft.place([order], in: scope)
+            guard !isStopped, !spec.schedule.isSet else { continue }
+            var state = AwaitedState(name, scope, .linked)
+            state.version = spec.version(turn: turn)
+            draft.add(.awaitState(state))
+        }
+    }
+
+    /// False while a change is on trial, and if the order would start a program again that has ended.
+    private func mayChange(_ spec: WorkloadSpec, in scope: OrderScope, _ draft: PlanDraft) -> Bool {
+        guard let facts = draft.facts[scope],
+            draft.formerOrder(of: spec.workload, in: scope)?.issuedAt
+                != facts.orders[spec.workload]?.fallbackTime
+        else { return false }
+        if spec.schedule.isSet { return true }
+        let running: [PlacedInstance] = facts.placer.progress(of: spec.workload, in: scope).running
+        return !running.isEmpty && running.allSatisfy { $0.claim.standing == .ready }
+    }
+}
+
+extension WorkloadConfiguration {
+    package mutating func acceptAllPorts(from caller: WorkloadName) {
+        if !accepts.contains(where: { $0.from == caller.pattern }) {
+            accepts.append(.init(from: caller.pattern, ports: []))
+        }
+    }
+}

@@ -1,0 +1,82 @@
+// A name has one owner: a host that may not operate the domain doesn't start a workload that the domain runs.
+//
+// If any name in a command's files is the domain's, nothing is started or changed. While the domain is unreachable, this host's
+// last knowledge of it counts, and workloads that must never run twice aren't started at all.
+
+import AgentLogic
+import Identity
+import Placement
+import Workloads
+
+struct OwnedNames {
+    private let draft: PlanDraft
+    private var facts: DomainFacts { draft.facts }
+
+    init(_ draft: PlanDraft) { self.draft = draft }
+
+    func refuse(_ applied: [WorkloadSpec]) throws(PlanRefusal) {
+        guard let invited = facts.invitedNames else { return }
+        let specs: [WorkloadSpec] = applied.filter { spec in
+            facts.operatorNames?.contains { $0.matches(spec.workload) } != true
+        }
+        if let domain = facts.domain { try refuseTaken(specs, by: domain) }
+        let barred: [WorkloadName] = specs.map(\.workload).filter { name in
+            !invited.contains { $0.matches(name) }
+        }
+        guard barred.isEmpty else {
+            throw .invalid(
+                "this host wasn't invited to run \(barred.map(\.description).joined(separator: ", ")); nothing was changed",
+                fix:
+                    "apply it on the host that invited this one, or join again by a join token that permits it: mesh invite"
+                    + " --may-run, and mesh join --leave")
+        }
+    }
+
+    private func refuseTaken(_ specs: [WorkloadSpec], by domain: ScopeFacts) throws(PlanRefusal) {
+        let names = Set(specs.map(\.workload))
+        let taken: [PlacedList.Work] = domain.view.list.works.filter { names.contains($0.workload) }
+        guard taken.isEmpty else { throw refusal(of: taken, domain.view.hosts) }
+        // This command doesn't start workloads that already run here.
+        guard let first = specs.first(where: { $0.needsHome && facts.own.orders[$0.workload] == nil }),
+            !draft.flag(.knowsDomain)
+        else { return }
+        throw .invalid(
+            "this host doesn't hear enough others of its domain, which may run \(first.workload); that must never"
+                + " run twice, and nothing was changed",
+            fix: "apply it again once more of them answer (mesh ps --wide), or apply it there")
+    }
+
+    private func refusal(of works: [PlacedList.Work], _ hosts: [ViewedHost]) -> PlanRefusal {
+        let own: [String] = works.map(\.workload).filter { facts.own.orders[$0] != nil }.map(\.description)
+        let rest: String =
+            own.isEmpty
+            ? ""
+            : "; this host keeps one of its own beside that, which mesh rm \(own.joined(separator: " ")) ends here"
+        return .invalid(
+            "the domain \(works.map { state(of: $0, hosts) }.joined(separator: ", and ")); nothing was changed",
+            fix: operators(of: works, hosts) + rest)
+    }
+
+    private func state(of work: PlacedList.Work, _ hosts: [ViewedHost]) -> String {
+        let places: [String] = hosts.filter { host in
+            host.isAlive && host.hostStatus.assignments.keys.contains { $0.workload == work.workload }
+        }.map(\.hostStatus.host)
+        if !places.isEmpty { return "runs \(work.workload) on \(places.sorted().joined(separator: ", "))" }
+        if !work.isWanted { return "has \(work.workload), which is stopped" }
+        return work.home.isEmpty
+            ? "has \(work.workload), which no host runs now"
+            : "has \(work.workload), which waits for \(work.home)"
+    }
+
+    /// Names the hosts on which these workloads can be changed.
+    private func operators(of works: [PlacedList.Work], _ hosts: [ViewedHost]) -> String {
+        let able: [ViewedHost] = hosts.filter { host in
+            works.allSatisfy { host.hostStatus.details.mayOperate($0.workload) }
+        }
+        let key: String = "give this host an operator's key: mesh trust operator-key"
+        if let host = able.first(where: \.isAlive) { return "apply it on \(host.hostStatus.host), or \(key)" }
+        if let advice = draft.text(.managerAdvice) { return advice }
+        guard let host = able.first else { return "apply it on the host that invited this one, or \(key)" }
+        return "apply it on \(host.hostStatus.host) once that answers, or \(key)"
+    }
+}

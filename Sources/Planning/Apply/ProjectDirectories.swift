@@ -1,0 +1,47 @@
+// Names the archives of a project's read-only directories in a domain's orders.
+
+import Identity
+import Workloads
+
+struct ProjectDirectories {
+    /// The workloads of each archive that no current order names.
+    private(set) var new: [String: [WorkloadName]] = [:]
+    private var stored: Set<String> = []
+    private let draft: PlanDraft
+
+    init(_ draft: PlanDraft) { self.draft = draft }
+
+    /// Gives each such mount its files. On a host alone it is an ordinary bind, and so is an empty directory.
+    mutating func settle(_ spec: inout WorkloadSpec, after current: WorkloadSpec?, in scope: OrderScope) {
+        for (index, mount) in spec.mounts.enumerated() where mount.role == .project && scope == .domain {
+            spec.mounts[index].files = files(of: mount, in: spec, after: current?.mount(like: mount)?.files)
+        }
+        spec.mounts.removeAll { $0.role == .project && $0.files == nil }
+    }
+
+    private mutating func files(of mount: Mount, in spec: WorkloadSpec, after current: ProjectDirectory?)
+        -> ProjectDirectory?
+    {
+        guard let path = mount.path, let here = draft.facts.domain?.here else { return nil }
+        let relative = String(path.dropFirst(spec.directory.count + 1))
+        let former: ProjectDirectory? = current?.relativePath == relative ? current : nil
+        let archive: DirectoryArchive? = draft.archive(of: path)
+        // A checkout that lacks the files says nothing against them.
+        guard let archive, !archive.isEmpty || former?.host == here && former?.path == path else {
+            if former != nil {
+                draft.plan.notes.append(
+                    "note: \(path) has no files here, so \(spec.workload) keeps those that were applied before"
+                )
+            }
+            return former
+        }
+        let digest: String = archive.digest
+        if stored.insert(digest).inserted { draft.add(.storeDirectory(path, digest: digest)) }
+        // The same files from another checkout change nothing, unless the first one has moved.
+        if let former, former.digest == digest, former.host != here || draft.exists(former.path) {
+            return former
+        }
+        if former?.digest != digest { new[digest, default: []].append(spec.workload) }
+        return ProjectDirectory(digest: digest, host: here, path: path, relativePath: relative)
+    }
+}

@@ -1,0 +1,221 @@
+// Plans `mesh apply` and `mesh up`.
+//
+// A workload's order is the domain's if this host may operate that name, and is for this host alone otherwise. The scope decides
+// the salt, the home and the files that travel.
+
+import AgentLogic
+import Applications
+import Identity
+import Primitives
+import Workloads
+
+struct ProjectPlanner {
+    private let draft: PlanDraft
+    private let project: Project
+    private let options: ApplyOptions
+    private var facts: DomainFacts { draft.facts }
+
+    init(_ draft: PlanDraft, _ project: Project, _ options: ApplyOptions) {
+        self.draft = draft
+        self.project = project
+        self.options = options
+    }
+
+    func plan() throws(PlanRefusal) {
+        var workloads: [AppliedWorkload] = project.workloads.filter {
+            options.selection?.contains($0.spec.workload) != false || draft.defect == .ignoresSelection
+        }
+        let names: [WorkloadName] = workloads.map(\.spec.workload)
+        if project.hasAlerts, facts.domain != nil, facts.operatorNames?.contains(.everything) != true {
+            throw .alertsNeedManager
+        }
+        try OwnedNames(draft).refuse(project.workloads.map(\.spec))
+        try prepare(workloads)
+        draft.addFiles(of: names, in: project)
+        draft.add(.project(.keepSources))
+        try UnusedDirectories(draft).refuseMounts(of: workloads)
+        var homes: VolumeHomes = try findHomes(of: &workloads)
+        guard draft.openQuestions.isEmpty else { return }
+
+        var directories = ProjectDirectories(draft)
+        let parts: [Part] = split(workloads, &directories)
+        guard draft.openQuestions.isEmpty else { return }
+        var rollout = Rollout(draft, awaitsHealth: options.awaitsHealth)
+        rollout.joinProjects(parts.filter { $0.scope == .domain }.map(\.workload.spec), homes)
+        for part in parts { try rollout.add(part.workload, in: part.scope, &homes) }
+        try UnusedDirectories(draft).deliverEdits(for: rollout.domainSpecs)
+
+        try NetworkLinks(project.workloads.map(\.spec)).addOrders(for: project.neighbours, draft)
+        // Hosts that lack a directory refuse its workload, so the files go before the orders.
+        if !directories.new.isEmpty { draft.add(.offerFiles(directories.new, isForManagers: false)) }
+        stopFormerWriters(of: rollout.newVolumes)
+        removeRelays(replacedIn: parts)
+        rollout.addOperations()
+        try finish(workloads)
+    }
+
+    private func scope(of name: WorkloadName) -> OrderScope { facts.mayOperate(name) ? .domain : .host }
+
+    private func currentSpec(of name: WorkloadName) -> WorkloadSpec? {
+        facts[scope(of: name)]?.orders[name]?.spec ?? facts.own.orders[name]?.spec
+    }
+
+    /// Adds the operations after which the project or the domain has to be read again.
+    private func prepare(_ workloads: [AppliedWorkload]) throws(PlanRefusal) {
+        func step(_ operations: PlannedOperation...) { draft.plan.operations += operations + [.planAgain] }
+        if project.isStaged { step(.project(.installFiles)) }
+        if facts.couldJoin { step(.joinDomain) }
+        if let docker = options.docker {
+            let move = try MoveInPlan(docker, started: Set(workloads.map(\.spec.workload)), draft)
+            step(.project(.stopDocker(move)), .project(.copyFromDocker(move)))
+        }
+        if options.invitations > 0 { step(.project(.invite(hosts: options.invitations))) }
+
+        let operated: [AppliedWorkload] = workloads.filter { facts.mayOperate($0.spec.workload) }
+        noteOwn(workloads.map(\.spec.workload).filter { !facts.mayOperate($0) })
+        guard !operated.isEmpty else { return }
+        let names = Set(operated.map(\.spec.workload))
+        let sharing = WorkloadSharing(names.union(operated.flatMap(\.spec.needs).map(\.workload)), draft)
+        if let name = sharing.duplicates.first(where: names.contains) {
+            throw .invalid(
+                "this host keeps \(name) alone, beside the one that the domain runs; nothing was changed",
+                fix: "end the one here first: mesh rm \(name)")
+        }
+        if try sharing.addOperations() { step() }
+    }
+
+    private func noteOwn(_ names: [WorkloadName]) {
+        guard facts.domain != nil, !names.isEmpty else { return }
+        guard facts.operatorNames == nil else {
+            return draft.plan.notes.append(
+                "note: this host's operator's key isn't for \(names.map(\.description).joined(separator: ", ")),"
+                    + " which it keeps alone")
+        }
+        draft.plan.notes.append(
+            "note: this host has no operator's key, and so runs it alone; apply it on the one that invited it,"
+                + " for any host to run it")
+        if let advice = draft.text(.managerAdvice) { draft.plan.notes.append("note: \(advice)") }
+    }
+
+    /// Finds the hosts that the data is tied to, by the current orders and by the origins of binds.
+    private func findHomes(of workloads: inout [AppliedWorkload]) throws(PlanRefusal) -> VolumeHomes {
+        func specs(of workloads: [AppliedWorkload]) -> [WorkloadSpec] {
+            workloads.filter { facts.mayOperate($0.spec.workload) }.map(\.specWithDataVolumes)
+        }
+        let works: [PlacedList.Work] = facts.domain?.view.list.works ?? []
+        let applied: [WorkloadSpec] = specs(of: workloads)
+        var homes = VolumeHomes(standing: works, applied: applied)
+        if let domain = facts.domain {
+            homes.findProjects(besides: draft.domainSpecs, among: domain.view.hosts)
+        }
+        if let domain = facts.domain, applied.contains(where: { !$0.mounts.isEmpty }) {
+            var origins = BindOrigins(domain, applied: applied.map(\.workload), draft)
+            try origins.refuse(absorbed: project.absorbed)
+            origins.settle(&workloads, &homes)
+            homes.update(specs(of: workloads))
+        }
+        let volumes = Set(applied.flatMap(\.volumes))
+        for split in VolumeSplit.all(in: works) where volumes.contains(split.volume) {
+            draft.plan.notes.append("warning: \(split.problem.what); \(split.problem.fix)")
+        }
+        return homes
+    }
+
+    /// A workload or its port relay, as an order of its scope has it.
+    private struct Part {
+        let workload: AppliedWorkload
+        let scope: OrderScope
+    }
+
+    private func split(_ workloads: [AppliedWorkload], _ directories: inout ProjectDirectories) -> [Part] {
+        var keys = BackupKeyChoice(applied: workloads.map(\.spec), draft)
+        var addresses = InstanceAddressChoice(applied: workloads.map(\.spec), draft)
+        var parts: [Part] = []
+        for var workload in Need.sorted(workloads, by: \.spec) {
+            let scope: OrderScope = scope(of: workload.spec.workload)
+            let current: WorkloadSpec? = currentSpec(of: workload.spec.workload)
+            keys.settle(&workload.spec, after: current)
+            directories.settle(&workload.spec, after: current, in: scope)
+            addresses.settle(&workload, after: current, in: scope)
+            let carrying: AppliedWorkload = TravellingFiles(draft).added(to: workload, in: scope)
+            parts += PortPublishing(scope: scope, draft: draft).split(carrying, after: current).map {
+                Part(workload: $0, scope: scope)
+            }
+        }
+        return parts
+    }
+
+    /// A service that was renamed must not write to its data beside its successor.
+    private func stopFormerWriters(of taken: Set<String>) {
+        for scope in OrderScope.allCases where !taken.isEmpty {
+            var orders: [PlannedOrder] = []
+            for name in project.departed where scope == .host || facts.mayOperate(name) {
+                guard case .run(let spec, false, let turn)? = draft.subject(of: name, in: scope) else {
+                    continue
+                }
+                let written: [String] =
+                    (spec.typedWithoutPeers?.writtenVolumes ?? [])
+                    + spec.mounts.filter { $0.isRedirected && !$0.isReadOnly }.map {
+                        spec.title(ofVolume: $0.volume)
+                    }
+                guard let volume = written.first(where: taken.contains) else { continue }
+                let cause: String = "the file no longer names it, and a new service has \(volume)"
+                orders.append(PlannedOrder(name, .run(spec, isStopped: true, turn: turn), because: cause))
+                draft.plan.notes.append("note: \(name) is stopped, since \(cause)")
+            }
+            draft.place(orders, in: scope)
+            if !orders.isEmpty { draft.add(.awaitEnd(orders.map(\.name), scope)) }
+        }
+    }
+
+    /// Removes the port relays of workloads that publish no port any more, or publish them by themselves.
+    private func removeRelays(replacedIn parts: [Part]) {
+        let kept = Set(parts.map(\.workload.spec.workload))
+        for scope in OrderScope.allCases {
+            let relays: [WorkloadName] = parts.filter {
+                $0.scope == scope && $0.workload.spec.published.isEmpty
+            }
+            .map(\.workload.spec.workload.portRelay)
+            .filter { !kept.contains($0) && draft.subject(of: $0, in: scope) != nil }
+            draft.place(relays.map { PlannedOrder($0, .remove($0), because: "no port needs it") }, in: scope)
+            if !relays.isEmpty { draft.add(.awaitEnd(relays, scope)) }
+        }
+    }
+
+    private func finish(_ workloads: [AppliedWorkload]) throws(PlanRefusal) {
+        var sources: [String: [WorkloadName]] = [:]
+        for spec in workloads.map(\.spec) where scope(of: spec.workload) == .domain {
+            guard let digest = spec.appliedSource?.digest,
+                digest != currentSpec(of: spec.workload)?.appliedSource?.digest
+            else { continue }
+            sources[digest, default: []].append(spec.workload)
+        }
+        if !sources.isEmpty { draft.add(.offerFiles(sources, isForManagers: true)) }
+        let sites: [WorkloadName] = workloads.filter { !$0.spec.placement.sites.isEmpty }.map(\.spec.workload)
+        if !sites.isEmpty { draft.add(.project(.awaitSites(sites))) }
+        if project.hasAlerts { draft.add(.project(.setAlerts)) }
+        draft.add(.sweepArchives(workloads.compactMap { currentSpec(of: $0.spec.workload) }))
+        guard options.removesOrphans, !project.departed.isEmpty else { return }
+        let removal: [PlannedOperation] = try draft.collect { () throws(PlanRefusal) in
+            try LifecyclePlanner(draft).down(project.departed, volumes: [])
+        }.map { operation in
+            // Scripts read the lines about the file's own services.
+            guard case .report(let name, let text) = operation else { return operation }
+            return .remark("\(name): \(text)")
+        }
+        draft.add(.unlessFailed(nil, subject: nil, removal))
+    }
+}
+
+extension PlanDraft {
+    /// Writes secrets and configs, and creates the missing directories of binds. A directory that an order names may hold data on
+    /// another host, and isn't created.
+    func addFiles(of names: [WorkloadName], in project: Project) {
+        add(.project(.writeFiles(names)))
+        let missing: [String] = names.flatMap { project.bindDirectories[$0] ?? [] }.filter {
+            state(of: $0) == .missing(isCreatable: true)
+        }
+        let ordered: Set<String> = missing.isEmpty ? [] : Set(facts.specs.flatMap(\.paths))
+        for path in missing where !ordered.contains(path) { makeDirectory(path) }
+    }
+}

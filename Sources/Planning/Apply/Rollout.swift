@@ -1,0 +1,298 @@
+// Compares applied workloads with their current orders, and plans the new orders and the waits for them.
+
+import AgentLogic
+import Applications
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+struct Rollout {
+    private struct Step {
+        let scope: OrderScope
+        let spec: WorkloadSpec
+        let turn: UInt64
+        let change: SpecChange
+        /// Whether the current order says the same, and its program should be running.
+        var isSame: Bool = false
+        var needsOrder: Bool = true
+        /// The former order, if it works and can come back should the new version fail.
+        var fallback: PlacementOrder.Subject?
+        /// Whether the workload was stopped or removed, after which its owner may have replaced its files on purpose.
+        var wasDown: Bool = false
+        /// Whether the data of a bind is known to be on its home, so that no other host can stand in.
+        var hasOrigin: Bool = false
+        /// The StatefulSet whose other members have to run while this one restarts.
+        var set: String?
+
+        var name: WorkloadName { spec.workload }
+        var isPortRelay: Bool { IdentityPattern.meshOwn.matches(name) }
+
+        var order: PlannedOrder {
+            var order = PlannedOrder(name, .run(spec, isStopped: false, turn: turn), because: change.cause)
+            if let fallback { order.former = .fallback(fallback) }
+            return order
+        }
+    }
+
+    private let draft: PlanDraft
+    private let awaitsHealth: Bool
+    private var steps: [Step] = []
+    private var groupKeys: [WorkloadName: String] = [:]
+    /// Later than all claims that this host knows, whatever its clock says.
+    private let claimTime: UInt64
+    private var facts: DomainFacts { draft.facts }
+
+    init(_ draft: PlanDraft, awaitsHealth: Bool = false) {
+        self.draft = draft
+        self.awaitsHealth = awaitsHealth
+        claimTime = (draft.facts.domain?.view.list.works ?? []).flatMap(\.placement.claims.values)
+            .reduce(UInt64(clamping: draft.facts.now.milliseconds)) { max($0, $1 &+ 1) }
+    }
+
+    /// The data volumes of workloads that have no order yet.
+    var newVolumes: Set<String> { Set(steps.filter { $0.change == .new }.flatMap(\.spec.dataVolumes)) }
+
+    var domainSpecs: [WorkloadSpec] { steps.filter { $0.scope == .domain }.map(\.spec) }
+
+    // MARK: Steps
+
+    /// A workload's key depends on the homes of the whole project, so those are tried out before the first step.
+    mutating func joinProjects(_ applied: [WorkloadSpec], _ homes: VolumeHomes) {
+        var (specs, trial): ([WorkloadSpec], VolumeHomes) = (applied, homes)
+        for index in specs.indices
+        where specs[index].placement.data.isProtected || !specs[index].volumes.isEmpty {
+            try? settleHome(
+                of: &specs[index], after: draft.spec(of: specs[index].workload, in: .domain), &trial)
+        }
+        groupKeys = draft.groupKeys(with: specs)
+    }
+
+    mutating func add(_ applied: AppliedWorkload, in scope: OrderScope, _ homes: inout VolumeHomes)
+        throws(PlanRefusal)
+    {
+        var workload: AppliedWorkload = applied
+        let current: PlacementOrder.Subject? = draft.subject(of: applied.spec.workload, in: scope)
+        var (old, isStopped, turn): (WorkloadSpec?, Bool, UInt64) = (nil, false, 0)
+        if case .run(let spec, let stopped, let last)? = current {
+            (old, isStopped, turn) = (spec, stopped, last)
+        }
+        let before: WorkloadConfiguration? = old.flatMap(draft.configuration)
+        if scope == .domain {
+            try settleHome(of: &workload.spec, after: old, &homes)
+            if let old, let before, !old.compiled.isEmpty { workload.keepSpelling(of: old, before) }
+            // The domain remembers a job's run beyond a stop, since a move of its data stops it too.
+            if isStopped, old?.restart != .always, old?.schedule.isSet == false { turn += 1 }
+        }
+        continueSettings(of: &workload, after: old, wasStopped: isStopped, in: scope)
+
+        var change = SpecChange(from: old, before, to: workload)
+        if draft.defect == .restartsUnchanged, change == .none { change = .restart(["its config"]) }
+        var spec: WorkloadSpec = workload.spec(continuing: change.needsStart ? nil : old)
+        // `init` and the addresses are no part of the version, so the salt makes the new one.
+        let needsSalt: Bool =
+            old.map { $0.isProcessOne != spec.isProcessOne || spec.hasOtherAddresses(than: $0) } ?? false
+        if scope == .domain || needsSalt, change.needsStart { spec = draft.salted(spec) }
+
+        let hasEnded: Bool = !change.needsStart && !isStopped && hasEndedInstance(of: spec, in: scope)
+        // If its order is repeated, this host's own runner starts the instances that have ended. Other hosts need a new turn.
+        if hasEnded, scope == .domain { turn += 1 }
+        var step = Step(scope: scope, spec: spec, turn: turn, change: change)
+        step.isSame =
+            change == .none && !isStopped && !hasEnded
+            && facts[scope]?.orphans.contains(spec.workload) != true
+            && old?.placement == spec.placement && old?.mounts == spec.mounts
+        step.needsOrder = !step.isSame || needsOrder(although: step, isSameAs: current)
+        if draft.defect == .previewsCrashedAsSame, hasEnded { step.isSame = true }
+        step.wasDown = old == nil || isStopped
+        step.hasOrigin = applied.spec.mounts.contains { $0.origin?.host.isEmpty == false }
+        if let old, change.needsStart, !step.isPortRelay { step.fallback = fallback(of: step, to: old) }
+        // A member that is down has nothing to wait for, and may be what the others need to become ready.
+        if step.fallback != nil { step.set = applied.compose?.parallelSet }
+        steps.append(step)
+    }
+
+    private func settleHome(of spec: inout WorkloadSpec, after old: WorkloadSpec?, _ homes: inout VolumeHomes)
+        throws(PlanRefusal)
+    {
+        if spec.needsHome, let view = facts.domain?.view {
+            if draft.defect == .choosesHomesByMember {
+                homes = VolumeHomes(standing: view.list.works, applied: [spec])
+            }
+            do throws(HomeChoice.Refusal) { try HomeChoice(view).settle(&spec, former: old, &homes) } catch {
+                throw .noHome(error, spec)
+            }
+        }
+        if let key = groupKeys[spec.workload] { spec.placement.data.group = key }
+        BindOrigins.complete(&spec)
+    }
+
+    /// Takes over the settings that depend on how the workload has run so far.
+    private func continueSettings(
+        of workload: inout AppliedWorkload, after old: WorkloadSpec?, wasStopped: Bool, in scope: OrderScope
+    ) {
+        // A database may say `restart: "no"`, too, and has to run wherever its data goes.
+        if workload.compose?.job.isDeclared != true, !workload.dataVolumes.isEmpty {
+            workload.spec.job.isDeclared = false
+        }
+        workload.spec.noteClaims(after: old, wasStopped: wasStopped, at: claimTime)
+        workload.spec.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
+        if workload.spec.hasInit == nil, !workload.configuration.images.isEmpty, !keepsInit(old, in: scope) {
+            workload.spec.hasInit = false
+        }
+    }
+
+    /// A service that an earlier release started keeps init unless it fails to start, as one with s6-overlay does.
+    private func keepsInit(_ former: WorkloadSpec?, in scope: OrderScope) -> Bool {
+        guard let former, former.hasInit == nil, former.typedWithoutPeers?.images.isEmpty != true else {
+            return false
+        }
+        guard !former.job.isDeclared, !former.schedule.isSet else { return true }
+        return facts[scope]?.placer.lasts(former.workload, in: scope)
+            ?? draft.flag(.lasts(former.workload, scope))
+    }
+
+    /// A host alone runs a job again at each apply, as docker compose does. A domain runs it once for each change.
+    private func hasEndedInstance(of spec: WorkloadSpec, in scope: OrderScope) -> Bool {
+        if draft.defect == .leavesCrashedInDomain, scope == .domain { return false }
+        return facts[scope]?.hasEndedInstance(of: spec, includesJobs: scope == .host) == true
+    }
+
+    private func needsOrder(although step: Step, isSameAs current: PlacementOrder.Subject?) -> Bool {
+        guard let old = current?.spec else { return true }
+        let spec: WorkloadSpec = step.spec
+        guard step.scope == .domain else {
+            // A repeated order also ends the pause before a restart, and clears the report of a fallback.
+            let placer: HostPlacer = facts.own.placer
+            return old != spec || placer.progress(of: step.name, in: .host).state != .done
+                || placer.setbacks.contains { $0.setback.workload == step.name }
+        }
+        // Other commands read these members, such as the files that were applied.
+        return old.appliedSource != spec.appliedSource || old.imageOrigins != spec.imageOrigins
+            || old.job != spec.job || old.hasInit != spec.hasInit || old.addressing != spec.addressing
+    }
+
+    /// Nil unless the former spec serves now. A job doesn't: its former version would run once more, and count as completed.
+    /// A spec with frozen files has none either, since a host of an earlier release would write them over the data.
+    private func fallback(of step: Step, to former: WorkloadSpec) -> PlacementOrder.Subject? {
+        guard !former.isOutline, !former.schedule.isSet, !step.spec.schedule.isSet,
+            former.frozenVolumes.isEmpty,
+            let running = facts[step.scope]?.placer.progress(of: step.name, in: step.scope).running,
+            running.contains(where: { $0.claim.standing == .ready }),
+            // A version that can't return to its data is no fallback.
+            var old = try? RollbackPlanner(draft, step.scope).returning([(former, step.spec)]).first
+        else { return nil }
+        // The name leads to the new image. A domain's orders pin theirs in any case.
+        if step.scope == .host, old.images.differs(from: step.spec.images) {
+            let isStored: Bool = old.imageNames.allSatisfy { name in
+                old.images[name].map { draft.flag(.hasImage(name, digest: $0)) } == true
+            }
+            guard isStored else { return nil }
+            old.statedLaunchVersion = old.launchVersion
+            old.orderImages()
+        }
+        return .run(old, isStopped: false, turn: step.turn)
+    }
+
+    // MARK: Operations
+
+    func addOperations() {
+        // Beside a gateway a port relay runs on hosts of earlier releases alone, which aren't waited for.
+        let idle = Set(steps.filter { !$0.spec.published.isEmpty }.map(\.name.portRelay))
+        let movable = Set(steps.filter { $0.change == .new && !$0.hasOrigin }.map(\.name))
+        // A port relay starts once its workload has released the port.
+        for part in [steps.filter { !$0.isPortRelay }, steps.filter(\.isPortRelay)] {
+            for scope in OrderScope.allCases {
+                let due: [Step] = part.filter { $0.scope == scope && $0.set == nil && $0.needsOrder }
+                draft.place(due.map(\.order), in: scope)
+            }
+            var members: [String: [WorkloadName]] = [:]
+            for step in part where !idle.contains(step.name) {
+                let wait: PlannedOperation = .awaitState(awaited(step, movable: movable))
+                guard let set = step.set else {
+                    draft.add(wait)
+                    continue
+                }
+                draft.place([step.order], in: step.scope)
+                let order: PlannedOperation = draft.plan.operations.removeLast()
+                draft.add(.unlessFailed(members[set] ?? [], subject: step.name, [order, wait]))
+                members[set, default: []].append(step.name)
+            }
+        }
+    }
+
+    private func awaited(_ step: Step, movable: Set<WorkloadName>) -> AwaitedState {
+        var state = AwaitedState(step.name, step.scope, .applied(step.change, isSame: step.isSame))
+        state.version = step.isSame && step.scope == .domain ? nil : step.spec.version(turn: step.turn)
+        state.isChange =
+            step.fallback != nil || step.change.needsStart && step.change != .new && step.scope == .domain
+        state.awaitsHealth = awaitsHealth && draft.defect != .skipsHealthWait || step.scope == .domain
+        state.endsFallback = step.fallback != nil
+        state.acceptsOnlyInstance = step.wasDown
+        if step.change == .new {
+            // A directory of the project that has to be created is no mount point, so no disk can be missing there.
+            state.newDirectories = step.spec.mounts.compactMap(\.origin?.path).filter {
+                $0.isWithin(path: step.spec.sourceDirectory) && draft.makesDirectory($0)
+            }
+        }
+        if movable.contains(step.name), !step.spec.placement.home.isEmpty { state.movable = movable }
+        return state
+    }
+
+    // MARK: Other intents
+
+    /// Replaces the specs of running workloads by those with newer images.
+    static func update(_ specs: [WorkloadSpec], in scope: OrderScope, _ draft: PlanDraft) {
+        var rollout = Rollout(draft)
+        for spec in Need.sorted(specs, by: { $0 }) {
+            guard case .run(let old, false, let turn)? = draft.subject(of: spec.workload, in: scope) else {
+                continue
+            }
+            var step = Step(scope: scope, spec: spec, turn: turn, change: .restart(["its image"]))
+            step.fallback = rollout.fallback(of: step, to: old)
+            rollout.steps.append(step)
+        }
+        // The specs were derived from the orders, so they would undo another command's change.
+        draft.plan.mayRepeat = false
+        rollout.addOperations()
+    }
+
+    /// A workload that must never run twice is only one host's to take. If that host refuses, its group gets the next one.
+    static func rehome(
+        _ name: WorkloadName, movable: Set<WorkloadName>, refused: Set<String>, _ draft: PlanDraft
+    ) {
+        guard let domain = draft.facts.domain else { return }
+        let members: [VolumeGroup.Member] = domain.view.list.works.compactMap { work in
+            guard !work.home.isEmpty,
+                case .run(let spec, let isStopped, let turn)? = domain.orders[work.workload]?.subject
+            else { return nil }
+            return VolumeGroup.Member(spec: spec, isStopped: isStopped, turn: turn)
+        }
+        func nextHome(of group: VolumeGroup) -> String? {
+            guard group.workloads.contains(name.description),
+                group.members.allSatisfy({ movable.contains($0.spec.workload) }),
+                domain.placer.answers(to: name).contains(where: {
+                    $0.host == group.home && $0.verdict == .refuses
+                }),
+                let next = try? HomeChoice(domain.view).choose(
+                    for: HomeGroup(group.members.map(\.spec)), but: refused)
+            else { return nil }
+            return refused.contains(next) ? nil : next
+        }
+        // The rest of the project may have data on its home by now. The refused part then runs apart from it.
+        let groups: [VolumeGroup] = VolumeGroup.all(of: members) + VolumeGroup.parts(of: members)
+        guard
+            let (group, next) = groups.lazy.compactMap({ group in nextHome(of: group).map { (group, $0) } })
+                .first
+        else { return }
+        let orders: [PlannedOrder] = group.members.map { member in
+            var spec: WorkloadSpec = member.spec
+            spec.setHome(to: next, among: domain.view.hosts)
+            BindOrigins.complete(&spec, after: group.home)
+            return PlannedOrder(
+                spec.workload, .run(spec, isStopped: false, turn: member.turn), because: "its home refuses it"
+            )
+        }
+        draft.place(orders, in: .domain, isAtomic: true)
+    }
+}

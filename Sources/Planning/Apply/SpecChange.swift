@@ -1,0 +1,61 @@
+// The difference between a spec and its predecessor, and how it is applied.
+
+import Applications
+import Placement
+import Workloads
+
+package enum SpecChange: Equatable {
+    case new
+    case none
+    /// The sidecar applies these keys while the program runs.
+    case live([String])
+    /// The runner applies these keys, and neither program nor sidecar notices.
+    case kept([String])
+    /// These keys need a restart of the program.
+    case restart([String])
+
+    /// - Parameter before: the old spec's config; nil if it can't be read.
+    init(from old: WorkloadSpec?, _ before: WorkloadConfiguration?, to new: AppliedWorkload) {
+        guard let old else {
+            self = .new
+            return
+        }
+        guard let before else {
+            self = .restart(["its config"])
+            return
+        }
+        let found = SpecDifference(
+            from: old, before, to: new.spec, new.configuration, hasStaleFiles: new.hasStaleFiles)
+        if !found.fixed.isEmpty {
+            self = .restart(found.fixed)
+        } else {
+            self = found.names.isEmpty ? .none : found.isLive ? .live(found.names) : .kept(found.names)
+        }
+    }
+
+    package var needsStart: Bool {
+        switch self {
+        case .new, .restart: true
+        case .none, .live, .kept: false
+        }
+    }
+
+    /// The wording of `mesh apply --diff`.
+    var plan: String {
+        switch self {
+        case .new: "would be started"
+        case .none: "nothing changes"
+        case .live(let keys), .kept(let keys): "would take over \(keys.joined(separator: ", ")) while it runs"
+        case .restart(let keys): "would be restarted, for \(keys.joined(separator: ", "))"
+        }
+    }
+
+    /// The reason for an order.
+    var cause: String {
+        switch self {
+        case .new: "new"
+        case .none: "start or refresh"
+        case .live(let keys), .kept(let keys), .restart(let keys): "changed: \(keys.joined(separator: ", "))"
+        }
+    }
+}

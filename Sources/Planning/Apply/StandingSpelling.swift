@@ -1,0 +1,56 @@
+// Another checkout of a project spells its paths differently. Where a path only names data or files that the domain has, the
+// standing order's spelling stays, so that the same files change nothing.
+
+import Applications
+import Workloads
+
+extension AppliedWorkload {
+    mutating func keepSpelling(of standing: WorkloadSpec, _ standingConfiguration: WorkloadConfiguration) {
+        let before: [(program: String, image: ImageSettings)] = standingConfiguration.programImages
+        let leader: String? = configuration.leader?.name
+        func former(_ program: String) -> [Volume] {
+            before.first { $0.program == program }?.image.volumes ?? []
+        }
+        configuration.image.volumes = configuration.image.volumes.map {
+            respelled($0, of: "", among: former(""), standing)
+        }
+        for (index, program) in configuration.programs.enumerated() {
+            let name: String = program.name == leader ? "" : program.name
+            configuration.programs[index].image.volumes = program.image.volumes.map {
+                respelled($0, of: name, among: former(name), standing)
+            }
+        }
+    }
+
+    private mutating func respelled(
+        _ volume: Volume, of program: String, among former: [Volume], _ standing: WorkloadSpec
+    ) -> Volume {
+        guard let old = former.first(where: { $0.target == volume.target }),
+            old.isReadOnly == volume.isReadOnly, old.source != volume.source
+        else { return volume }
+        switch (volume.source, old.source) {
+        case (.named(let name), .named(let oldName))
+        where [name, oldName].allSatisfy(GeneratedVolume.isNameOfFile):
+            guard let index = spec.files.firstIndex(where: { $0.name == name }),
+                let file = standing.files.first(where: { $0.name == oldName }),
+                file.content == spec.files[index].content, file.mode & 0o755 == spec.files[index].mode & 0o755
+            else { return volume }
+            spec.files[index] = file
+        case (.path(let path), .path(let oldPath)) where oldPath.hasPrefix("/"):
+            guard
+                let index = spec.mounts.firstIndex(where: {
+                    $0.program == program && $0.target == volume.target
+                })
+            else { return volume }
+            var mount: Mount = spec.mounts[index]
+            mount.source = .path(oldPath)
+            guard mount.isRedirected || mount.files != nil, mount == standing.mount(like: mount) else {
+                return volume
+            }
+            spec.mounts[index] = mount
+            if let place = spec.paths.firstIndex(of: path) { spec.paths[place] = oldPath }
+        default: return volume
+        }
+        return old
+    }
+}

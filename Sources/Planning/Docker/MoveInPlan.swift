@@ -1,0 +1,126 @@
+// Compares docker's project with the files in both directions. Everything that docker runs or stores needs a counterpart in mesh,
+// or the move is refused before anything stops.
+
+import Applications
+import Identity
+import Workloads
+
+package struct MoveInPlan {
+    /// The volume of docker's that each of mesh's is to get, by `NAMESPACE/NAME`.
+    package private(set) var volumes: [String: String] = [:]
+    package private(set) var notes: [String] = []
+    private let project: MovingProject
+    private var namespace: String { project.namespace }
+
+    /// - Parameter started: the workloads that this command starts.
+    init(_ project: MovingProject, started: Set<WorkloadName>, _ draft: PlanDraft) throws(PlanRefusal) {
+        self.project = project
+        volumes = project.namedVolumes
+        if draft.defect != .ignoresLeftoverContainers { try refuseLeftovers(started: started) }
+        let containers: [ComposeContainer] = project.containers.filter { !$0.isOneOff }
+        var matched: [String: String] = [:]
+        for container in containers {
+            let service: MovingProject.Service? = project.services.first { $0.name == container.service }
+            for theirs in container.mounts {
+                if let mount = service?.mounts.first(where: { $0.target == theirs.target }) {
+                    try match(theirs, of: container, with: mount, &matched, draft)
+                } else if !isCovered(theirs, by: service) {
+                    throw MoveInPlan.refusal(theirs, of: container, "nothing")
+                }
+            }
+        }
+        if let title = volumes.keys.sorted().first(where: project.protectedVolumes.contains) {
+            throw .invalid(
+                "mesh has a volume \(title), which may hold other data than docker's",
+                fix: "--replace keeps it aside, and copies docker's in its place")
+        }
+        let used = Set(volumes.values).union(containers.flatMap(\.mounts).map(\.source))
+        notes += project.labelledVolumes.filter { !used.contains($0) }.map {
+            "warning: docker's volume \($0) isn't in the file, and stays in docker"
+        }
+    }
+
+    /// Refuses to stop a service that mesh wouldn't start, and to copy data under a container that stays.
+    private func refuseLeftovers(started: Set<WorkloadName>) throws(PlanRefusal) {
+        let services = Set(project.services.filter { started.contains($0.workload) }.map(\.name))
+        let used = Set(project.containers.filter { !$0.isOneOff }.flatMap(\.mounts).map(\.source))
+        for container in project.containers where container.isRunning {
+            if container.isOneOff {
+                guard let shared = container.mounts.first(where: { $0.holdsData && used.contains($0.source) })
+                else { continue }
+                throw .invalid(
+                    "docker's container \(container.name) uses \(shared.source) too; nothing was changed",
+                    fix: "wait for its end, or stop it")
+            }
+            guard !services.contains(container.service) else { continue }
+            throw .invalid(
+                "docker runs the service \(container.service), which this command wouldn't start; nothing was changed",
+                fix:
+                    "move all services, with \(MoveInPlan.options(of: container)); or stop it first: docker stop \(container.name)"
+            )
+        }
+    }
+
+    /// For a mount without a role in mesh.
+    private func isCovered(_ theirs: ComposeContainer.Mount, by service: MovingProject.Service?) -> Bool {
+        guard let service else { return !theirs.isVolume || volumes.values.contains(theirs.source) }
+        let isMounted: Bool = service.targets.contains(theirs.target)
+        guard !theirs.isVolume else { return isMounted && isRedirected(theirs) }
+        return theirs.source.isEmpty || MountRoles.isOfHost(theirs.source, isReadOnly: !theirs.isWritable)
+            || isMounted && !theirs.isWritable
+    }
+
+    private func isRedirected(_ theirs: ComposeContainer.Mount) -> Bool {
+        project.redirectedVolumes.contains(theirs.source)
+    }
+
+    /// - Parameter matched: the volumes that containers have shown so far. Two sources for one volume can't both move.
+    private mutating func match(
+        _ theirs: ComposeContainer.Mount, of container: ComposeContainer, with mount: Mount,
+        _ matched: inout [String: String], _ draft: PlanDraft
+    ) throws(PlanRefusal) {
+        guard theirs.isVolume || theirs.holdsData else { return }
+        let name: String
+        switch mount.source {
+        case .named(let named) where theirs.isVolume: name = named
+        case .image where theirs.isVolume && mount.role == .data: name = mount.volume
+        case .image where theirs.isVolume:
+            let note =
+                "note: \(mount.target) of \(namespace)/\(container.service) is each instance's own, and stays in docker"
+            if !notes.contains(note) { notes.append(note) }
+            return
+        case .path(let path)
+        where theirs.isVolume
+            ? isRedirected(theirs) : draft.text(.realPath(path)) == draft.text(.realPath(theirs.source)):
+            return
+        default: throw MoveInPlan.refusal(theirs, of: container, mount.wording)
+        }
+        let title: String = "\(namespace)/\(name)"
+        if let other = matched.updateValue(theirs.source, forKey: title), other != theirs.source {
+            throw MoveInPlan.refusal(theirs, of: container, "\(title), which gets docker's \(other)")
+        }
+        volumes[title] = theirs.source
+    }
+
+    private static func refusal(
+        _ theirs: ComposeContainer.Mount, of container: ComposeContainer, _ own: String
+    )
+        -> PlanRefusal
+    {
+        .invalid(
+            "docker has \(theirs.source) at \(theirs.target) of \(container.service), where this file has \(own); nothing was changed",
+            fix: "type this on that machine, in the project's directory, with \(options(of: container))"
+                + (container.isRunning ? "" : "; or remove the container: docker rm \(container.name)"))
+    }
+
+    private static func options(of container: ComposeContainer) -> String {
+        "the files and profiles that docker compose has used"
+            + (container.fileOptions.isEmpty ? "" : " (\(container.fileOptions))")
+    }
+}
+
+extension ComposeContainer.Mount {
+    package var holdsData: Bool {
+        isWritable && (isVolume || !source.isEmpty && !MountRoles.isOfHost(source, isReadOnly: false))
+    }
+}

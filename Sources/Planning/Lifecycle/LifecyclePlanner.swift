@@ -1,0 +1,229 @@
+// Plans the commands that change existing orders: stop, start, restart, rm, rollback and down.
+
+import AgentLogic
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+struct LifecyclePlanner {
+    private let draft: PlanDraft
+    private var facts: DomainFacts { draft.facts }
+
+    init(_ draft: PlanDraft) { self.draft = draft }
+
+    func plan(_ change: LifecycleChange, _ selection: WorkloadSelection) throws(PlanRefusal) {
+        let groups: [[WorkloadName]] = try selection.groups + wholeWorkloads(for: change, selection)
+        let scopes: [OrderScope: [WorkloadName]] =
+            selection.scope.map { [$0: groups.flatMap { $0 }] } ?? divide(groups, for: change)
+        let grouped = Set(groups.filter { $0.count > 1 }.joined())
+        for scope in OrderScope.allCases {
+            guard let names = scopes[scope], !names.isEmpty else { continue }
+            if scope == .domain { try refuseForbidden(names) }
+            switch change {
+            case .stop: stop(names, in: scope)
+            case .remove: remove(names, in: scope)
+            case .restart: try restart(names, in: scope) { _ in true }
+            case .rollback: try RollbackPlanner(draft, scope).plan(names, grouped: grouped)
+            }
+        }
+    }
+
+    func start(_ names: [WorkloadName], named: Set<WorkloadName>) throws(PlanRefusal) {
+        let existing: [WorkloadName] = names.filter(exists)
+        guard !existing.isEmpty else {
+            throw .invalid("there is no service to start", fix: "mesh up -d makes them")
+        }
+        let scopes: [OrderScope: [WorkloadName]] = divide(existing.map { [$0] }, for: .restart)
+        for scope in OrderScope.allCases {
+            let due: [WorkloadName] = (scopes[scope] ?? []).filter { name in
+                guard case .run(let spec, let isStopped, _)? = draft.subject(of: name, in: scope) else {
+                    return false
+                }
+                return isStopped
+                    || facts[scope]?.hasEndedInstance(of: spec, includesJobs: named.contains(name)) == true
+            }
+            if scope == .domain { try refuseForbidden(due) }
+            // If its order is repeated, this host's own runner starts only the instances that have ended.
+            try restart(due, in: scope) { isStopped in isStopped || scope == .domain }
+        }
+    }
+
+    func down(_ names: [WorkloadName], volumes: [String]) throws(PlanRefusal) {
+        let own: [String] = volumes.filter { draft.flag(.hasVolume($0)) }
+        for host in facts.domain?.view.hosts.map(\.hostStatus) ?? [] {
+            guard let title = volumes.first(where: { !own.contains($0) && host.volumes.contains($0) }) else {
+                continue
+            }
+            throw .invalid(
+                "\(title) is on \(host.host), and nothing was changed",
+                fix: "type mesh down, and then on that host: mesh volume remove \(title)")
+        }
+        if draft.defect != .refusesLate { try refuseUsers(of: own, besides: Set(names)) }
+        try plan(.remove, WorkloadSelection(names.filter(exists)))
+        // An interrupted command may have left programs that are still ending.
+        for scope in OrderScope.allCases {
+            let ending: [WorkloadName] = names.filter { !exists($0) && facts[scope]?.assignments[$0] != nil }
+            if !ending.isEmpty { draft.add(.awaitEnd(ending, scope)) }
+        }
+        let unasked: [String] =
+            draft.defect == .removesDataUnasked
+            ? facts.specs.filter { names.contains($0.workload) }.flatMap(\.volumes) : []
+        guard !(own + unasked).isEmpty else { return }
+        draft.plan.mayRepeat = false
+        draft.add(.project(.removeData(own + unasked)))
+    }
+
+    // MARK: Names and scopes
+
+    private func exists(_ name: WorkloadName) -> Bool {
+        facts.own.orders[name] != nil || facts.domain?.orders[name] != nil
+    }
+
+    /// Only a restart can be for one instance. Naming an instance must not end its whole workload.
+    private func wholeWorkloads(for change: LifecycleChange, _ selection: WorkloadSelection)
+        throws(PlanRefusal) -> [[WorkloadName]]
+    {
+        let whole = Set(selection.groups.joined())
+        var seen: Set<Slot> = []
+        var groups: [[WorkloadName]] = []
+        for slot in selection.instances where !whole.contains(slot.workload) && seen.insert(slot).inserted {
+            switch change {
+            case .restart: draft.add(.restartInstance(slot))
+            case .rollback: groups.append([slot.workload])
+            case .stop, .remove:
+                throw .invalid(
+                    "\(slot.workload).\(slot.number + 1) is one instance, and another would take its place; nothing was changed",
+                    fix: "lower the number of instances in its file, or end all: mesh "
+                        + "\(change == .stop ? "stop" : "rm") \(slot.workload)")
+            }
+        }
+        return groups
+    }
+
+    /// Decides for each workload whose order changes: this host's own, or the domain's.
+    private func divide(_ groups: [[WorkloadName]], for change: LifecycleChange) -> [OrderScope:
+        [WorkloadName]]
+    {
+        func isOfDomain(_ name: WorkloadName) -> Bool {
+            facts.domain?.orders[name] != nil
+                || change == .remove && facts.domain?.orphans.contains(name) == true
+        }
+        let isEnd: Bool = change == .stop || change == .remove
+        var scopes: [OrderScope: [WorkloadName]] = [:]
+        var seen: Set<WorkloadName> = []
+        for group in groups {
+            let names: [WorkloadName] = group.filter { seen.insert($0).inserted }
+            // This host's own duplicate of a domain's workload is ended first, and never started again.
+            let here = Set(names.filter { facts.own.orders[$0] != nil && (isEnd || !isOfDomain($0)) })
+            let others: [WorkloadName] = names.filter { !here.contains($0) && isOfDomain($0) }
+            // A file or a pattern ends the workloads that this host may end.
+            let changesOthers: Bool = here.isEmpty || others.allSatisfy(facts.mayOperate)
+            scopes[.host, default: []] += names.filter(here.contains)
+            if changesOthers { scopes[.domain, default: []] += others }
+            for name in names where isOfDomain(name) && (here.contains(name) || !changesOthers) {
+                draft.plan.notes.append("note: \(name) goes on where the domain runs it")
+            }
+        }
+        return scopes
+    }
+
+    private func refuseForbidden(_ names: [WorkloadName]) throws(PlanRefusal) {
+        if let name = names.first(where: { !facts.mayOperate($0) }) {
+            throw .noOperatorKey(for: name.description)
+        }
+    }
+
+    /// A volume can't be removed while a service of another profile or file uses it.
+    private func refuseUsers(of volumes: [String], besides names: Set<WorkloadName>) throws(PlanRefusal) {
+        for scope in OrderScope.allCases.compactMap({ facts[$0] }) {
+            for work in scope.view.list.works where work.isWanted && !names.contains(work.workload) {
+                guard let title = work.volumes.first(where: volumes.contains),
+                    scope.assignments[work.workload]?.contains(where: { !$0.isOver }) == true
+                else { continue }
+                throw .invalid(
+                    "\(title) is in use by \(work.workload), and nothing was changed",
+                    fix: "mesh stop \(work.workload) first")
+            }
+        }
+    }
+
+    // MARK: Orders
+
+    private func levels(of names: [WorkloadName]) -> [[WorkloadName]] {
+        draft.defect == .stopsAtOnce ? [names] : Need.endLevels(of: names, among: facts.specs)
+    }
+
+    /// A workload's port relay stops and starts with it.
+    private func withRelays(_ names: [WorkloadName]) -> [WorkloadName] {
+        names.flatMap { [$0.portRelay, $0] }
+    }
+
+    private func end(_ names: [WorkloadName], in scope: OrderScope, because cause: String) {
+        let orders: [PlannedOrder] = withRelays(names).compactMap { name in
+            guard case .run(let spec, false, let turn)? = draft.subject(of: name, in: scope) else {
+                return nil
+            }
+            return PlannedOrder(name, .run(spec, isStopped: true, turn: turn), because: cause)
+        }
+        draft.place(orders, in: scope)
+        draft.add(.awaitEnd(withRelays(names), scope))
+    }
+
+    private func stop(_ names: [WorkloadName], in scope: OrderScope) {
+        for level in levels(of: names) { end(level, in: scope, because: "stop") }
+        for name in names { draft.add(.report(name, "has ended")) }
+    }
+
+    /// Dependents are only stopped at first, so that their names still exist if the command has to be repeated.
+    private func remove(_ names: [WorkloadName], in scope: OrderScope) {
+        let specs: [WorkloadSpec] = names.compactMap { draft.spec(of: $0, in: scope) }
+        for level in levels(of: names).dropLast() {
+            // The outline of a sealed order can be removed, but not changed.
+            let readable: [WorkloadName] = level.filter { draft.spec(of: $0, in: scope)?.isOutline == false }
+            end(readable, in: scope, because: "stop before its dependencies")
+        }
+        // This host has no order about an orphan of other hosts.
+        let orders: [PlannedOrder] = names.flatMap { name in
+            (draft.subject(of: name.portRelay, in: scope) == nil ? [name] : [name.portRelay, name])
+        }.map { PlannedOrder($0, .remove($0), because: "remove") }
+        draft.place(orders, in: scope, isAtomic: true)
+        draft.add(.awaitEnd(withRelays(names), scope))
+        draft.add(.removeFiles(specs))
+        for name in names { draft.add(.report(name, "is removed")) }
+    }
+
+    /// - Parameter startsNewTurn: by whether the workload is stopped, whether all its instances start again.
+    private func restart(_ names: [WorkloadName], in scope: OrderScope, startsNewTurn: (Bool) -> Bool)
+        throws(PlanRefusal)
+    {
+        let specs: [WorkloadSpec] = Need.sorted(names.compactMap { draft.spec(of: $0, in: scope) }) { $0 }
+        if scope == .domain { try UnusedDirectories(draft).deliverEdits(for: specs) }
+        var orders: [PlannedOrder] = []
+        for name in specs.map(\.workload) {
+            for part in [name.portRelay, name] {
+                guard case .run(var spec, let isStopped, let turn)? = draft.subject(of: part, in: scope),
+                    isStopped || part == name
+                else { continue }
+                if isStopped {
+                    spec.noteClaims(
+                        after: spec, wasStopped: true, at: UInt64(clamping: facts.now.milliseconds))
+                }
+                let next: UInt64 = part == name && startsNewTurn(isStopped) ? turn + 1 : turn
+                orders.append(PlannedOrder(part, .run(spec, isStopped: false, turn: next), because: "start"))
+            }
+        }
+        draft.place(orders, in: scope)
+        for spec in specs { draft.addWaits(for: spec, in: scope, .restarted) }
+    }
+}
+
+extension PlanDraft {
+    /// Waits for a workload, and for the port relay that opens its ports if no gateway does.
+    func addWaits(for spec: WorkloadSpec, in scope: OrderScope, _ reason: AwaitedState.Reason) {
+        add(.awaitState(AwaitedState(spec.workload, scope, reason)))
+        if spec.published.isEmpty, subject(of: spec.workload.portRelay, in: scope) != nil {
+            add(.awaitState(AwaitedState(spec.workload.portRelay, scope, .restarted)))
+        }
+    }
+}

@@ -1,0 +1,92 @@
+// The result that a command asks for, with its files read and its names resolved.
+
+import Applications
+import Identity
+import Workloads
+
+package enum Intent {
+    /// `mesh apply` and `mesh up`.
+    case apply(Project, ApplyOptions)
+    /// The current orders of these workloads get newer images.
+    case update([WorkloadSpec], OrderScope)
+    /// This host's own workloads become the domain's.
+    case share
+    /// A group of new workloads needs another home, because these hosts have refused it.
+    case rehome(WorkloadName, movable: Set<WorkloadName>, refused: Set<String>)
+    /// Starts the services that were stopped or have crashed. A job runs again only if it is among the `named` ones.
+    case start([WorkloadName], named: Set<WorkloadName>)
+    case change(LifecycleChange, WorkloadSelection)
+    /// Removes those of the services that exist, and then the volumes, which are given as `NAMESPACE/NAME`.
+    case down([WorkloadName], volumes: [String])
+    case run(RunIntent)
+}
+
+package enum LifecycleChange: String, Sendable, CaseIterable {
+    case stop, restart, remove, rollback
+}
+
+package struct WorkloadSelection {
+    /// The workloads of each argument. A file or a pattern may stand for several.
+    package var groups: [[WorkloadName]]
+    /// Arguments such as `shop/web.2`.
+    package var instances: [Slot] = []
+    /// If set, only the orders of this scope change.
+    package var scope: OrderScope?
+
+    package init(groups: [[WorkloadName]]) { self.groups = groups }
+
+    package init(_ names: [WorkloadName], in scope: OrderScope? = nil) {
+        groups = names.map { [$0] }
+        self.scope = scope
+    }
+}
+
+/// The workloads of one command's files, with their images and the roles of their mounts.
+package struct Project {
+    package var workloads: [AppliedWorkload]
+    /// The volumes of binds that a wider bind takes in, each with the wider path.
+    package var absorbed: [String: String] = [:]
+    /// Workloads of the same file that the file no longer names.
+    package var departed: [WorkloadName] = []
+    /// Workloads of other projects that share a network with this one.
+    package var neighbours: [WorkloadName] = []
+    /// The directories in the project that docker would create for each workload's binds.
+    package var bindDirectories: [WorkloadName: [String]] = [:]
+    package var hasAlerts: Bool = false
+    /// Whether the files were sent by ssh, and are not in their place yet.
+    package var isStaged: Bool = false
+
+    package init(_ workloads: [AppliedWorkload]) { self.workloads = workloads }
+}
+
+package struct ApplyOptions {
+    /// The workloads to apply; nil for all.
+    package var selection: Set<WorkloadName>?
+    /// Whether a program counts only once it is healthy. A domain waits for that in any case.
+    package var awaitsHealth: Bool = false
+    package var removesOrphans: Bool = false
+    /// The number of hosts to invite first.
+    package var invitations: Int = 0
+    /// The project in docker, if its data is to be moved here first.
+    package var docker: MovingProject?
+
+    package init() {}
+}
+
+package struct RunIntent {
+    /// The service as its file or its order has it.
+    package var workload: AppliedWorkload
+    /// The rest of the file; nil if no file has the service.
+    package var project: Project?
+    /// Whether a typed command replaces the service's.
+    package var hasCommand: Bool = false
+    /// The option `--host`.
+    package var host: String?
+    /// The option `--local`.
+    package var isLocal: Bool = false
+
+    package init(_ workload: AppliedWorkload, of project: Project?) {
+        self.workload = workload
+        self.project = project
+    }
+}

@@ -1,0 +1,151 @@
+// A plan under construction: its operations, the orders as they will be after those, and the open questions.
+
+import AgentLogic
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+final class PlanDraft {
+    /// The runner sends no heartbeats while it writes a batch to its disk, so independent orders go in batches of this size.
+    private static let batchSize: Int = 32
+
+    let facts: DomainFacts
+    let defect: PlannerDefect
+    var plan = ChangePlan()
+    private(set) var openQuestions: [PlanQuestion] = []
+    private var asked: Set<PlanQuestion> = []
+    private var planned: [OrderScope: [WorkloadName: PlacementOrder.Subject]] = [:]
+    private var newDirectories: Set<String> = []
+    private var derivedCount: UInt64 = 0
+
+    init(_ facts: DomainFacts, defect: PlannerDefect) {
+        self.facts = facts
+        self.defect = defect
+    }
+
+    func add(_ operation: PlannedOperation) { plan.operations.append(operation) }
+
+    /// Returns the operations that `body` adds, and leaves them out of the plan.
+    func collect(_ body: () throws(PlanRefusal) -> Void) throws(PlanRefusal) -> [PlannedOperation] {
+        let count: Int = plan.operations.count
+        try body()
+        defer { plan.operations.removeSubrange(count...) }
+        return Array(plan.operations[count...])
+    }
+
+    // MARK: Orders
+
+    /// The order that holds after the operations so far; nil if there is none, or the workload is removed.
+    func subject(of name: WorkloadName, in scope: OrderScope) -> PlacementOrder.Subject? {
+        let subject: PlacementOrder.Subject? = planned[scope]?[name] ?? facts[scope]?.orders[name]?.subject
+        return subject?.spec == nil ? nil : subject
+    }
+
+    func spec(of name: WorkloadName, in scope: OrderScope) -> WorkloadSpec? {
+        subject(of: name, in: scope)?.spec
+    }
+
+    /// The specs with volumes of the domain's orders, after the operations so far.
+    var domainSpecs: [WorkloadSpec] {
+        let names = Set((facts.domain?.orders ?? [:]).keys).union((planned[.domain] ?? [:]).keys)
+        return names.sorted().compactMap { spec(of: $0, in: .domain) }.filter { !$0.volumes.isEmpty }
+    }
+
+    /// The keys of `ProjectGroups` once these specs have replaced the domain's.
+    func groupKeys(with specs: [WorkloadSpec]) -> [WorkloadName: String] {
+        let names = Set(specs.map(\.workload))
+        let all: [WorkloadSpec] = domainSpecs.filter { !names.contains($0.workload) } + specs
+        return ProjectGroups(among: facts.domain?.view.hosts ?? []).keys(
+            of: all.filter { !$0.placement.home.isEmpty })
+    }
+
+    /// - Parameter isAtomic: whether all orders go in one batch, however many they are.
+    func place(_ orders: [PlannedOrder], in scope: OrderScope, isAtomic: Bool = false) {
+        let time = UInt64(clamping: facts.now.milliseconds)
+        let completed: [PlannedOrder] = orders.map { given in
+            var order: PlannedOrder = given
+            order.expected = subject(of: order.name, in: scope)
+            order.subject = order.subject.continuingLease(of: order.expected?.spec, at: time)
+            if case .fallback(let fallback) = order.former {
+                order.former = .fallback(fallback.continuingLease(of: order.subject.spec, at: time))
+            }
+            planned[scope, default: [:]][order.name] = order.subject
+            return order
+        }
+        let size: Int = isAtomic ? max(1, orders.count) : PlanDraft.batchSize
+        for start in stride(from: 0, to: completed.count, by: size) {
+            add(.place(Array(completed[start...].prefix(size)), scope))
+        }
+    }
+
+    func makesDirectory(_ path: String) -> Bool { newDirectories.contains(path) }
+
+    func makeDirectory(_ path: String) {
+        if newDirectories.insert(path).inserted { add(.makeDirectory(path)) }
+    }
+
+    // MARK: Salts and keys
+
+    /// Returns 32 bytes that tell nothing about the other derived ones.
+    func deriveBytes() -> [UInt8] {
+        derivedCount += 1
+        return SHA256.hash(CBOR.array([.bytes(facts.entropy), .unsigned(derivedCount)]).encoded())
+    }
+
+    /// mesh's own specs get no salt, since every host may read them.
+    func salted(_ given: WorkloadSpec) -> WorkloadSpec {
+        guard given.saltLine.isEmpty, !IdentityPattern.meshOwn.matches(given.workload) else { return given }
+        var spec: WorkloadSpec = given
+        spec.addSalt(Array(deriveBytes().prefix(16)))
+        return spec
+    }
+
+    // MARK: Questions
+
+    /// Nil if the question has no answer yet.
+    @discardableResult
+    func ask(_ question: PlanQuestion) -> PlanAnswer? {
+        if let answer = facts.answers[question] { return answer }
+        if asked.insert(question).inserted { openQuestions.append(question) }
+        return nil
+    }
+
+    func flag(_ question: PlanQuestion) -> Bool {
+        if case .flag(let value)? = ask(question) { value } else { false }
+    }
+
+    func text(_ question: PlanQuestion) -> String? {
+        if case .text(let value)? = ask(question) { value } else { nil }
+    }
+
+    func files(_ question: PlanQuestion) -> [CarriedFile] {
+        if case .files(let value)? = ask(question) { value } else { [] }
+    }
+
+    /// The state of a path after the operations so far.
+    func state(of path: String) -> PathState {
+        if newDirectories.contains(path) { return .emptyDirectory }
+        if case .path(let state)? = ask(.path(path)) { return state }
+        return .emptyDirectory
+    }
+
+    func exists(_ path: String) -> Bool { if case .missing = state(of: path) { false } else { true } }
+
+    func archive(of directory: String) -> DirectoryArchive? {
+        if case .archive(let archive)? = ask(.archive(of: directory)) { archive } else { nil }
+    }
+
+    func formerOrder(of name: WorkloadName, in scope: OrderScope) -> PlacementOrder? {
+        if case .order(let order)? = ask(.formerOrder(name, scope)) { order } else { nil }
+    }
+
+    func configuration(of spec: WorkloadSpec) -> WorkloadConfiguration? {
+        if let typed = spec.typed { return typed }
+        let answer: PlanAnswer? = ask(.configuration(text: spec.configuration, source: spec.source))
+        if case .configuration(let configuration)? = answer { return configuration }
+        return nil
+    }
+
+    var policy: CompiledPolicy? { if case .policy(let policy)? = ask(.policy) { policy } else { nil } }
+}

@@ -1,0 +1,21 @@
+import AgentLogic
+import Identity
+import Workloads
+
+/// The reason why a command changes nothing.
+package enum PlanRefusal: Error {
+    case invalid(String, fix: String, exitCode: Int32 = 1)
+    case noHome(HomeChoice.Refusal, WorkloadSpec)
+    /// This host has no operator's key for the subject, which is a workload or a description of the change.
+    case noOperatorKey(for: String)
+    case alertsNeedManager
+
+    /// Whether a status that is about to arrive may lift the refusal, as after a volume was restored or moved.
+    package var mayPassSoon: Bool {
+        guard case .noHome(let reason, _) = self else { return false }
+        switch reason {
+        case .barredData, .newestIsCopy, .noCommonHost(_, _, _?): return true
+        default: return false
+        }
+    }
+}

@@ -1,0 +1,64 @@
+// Turns a command's intent and the facts of its domain into operations, or into a refusal. Pure.
+//
+// Theory of operation
+//
+//   A fact that is costly to gather is a question. The planner notes each question that has no answer yet, and continues with a
+//   neutral value. If any question is open at the end, the result is discarded, and the caller plans again with the answers.
+//
+//   No plan is stored. Operations come in the order additions, orders, waits, deletions, and each prefix is a safe state. So the
+//   same command finishes an interrupted one.
+
+package enum Planned {
+    case operations(ChangePlan)
+    case refusal(PlanRefusal)
+    case needs([PlanQuestion])
+}
+
+/// The fixes that the tests revert, to show that their invariants notice. A release build can't select one.
+package enum PlannerDefect: CaseIterable, Sendable {
+    case none
+    case choosesHomesByMember
+    case ignoresSelection
+    case refusesLate
+    case restartsUnchanged
+    case previewsCrashedAsSame
+    case leavesCrashedInDomain
+    case skipsHealthWait
+    case stopsAtOnce
+    case runsAppliedVersion
+    case removesDataUnasked
+    case ignoresLeftoverContainers
+}
+
+package struct Planner {
+    #if DEBUG
+        package var defect: PlannerDefect = .none
+    #else
+        private let defect: PlannerDefect = .none
+    #endif
+
+    package init() {}
+
+    package func plan(_ intent: Intent, _ facts: DomainFacts) -> Planned {
+        let draft = PlanDraft(facts, defect: defect)
+        var refusal: PlanRefusal?
+        do throws(PlanRefusal) { try Planner.fill(draft, for: intent) } catch { refusal = error }
+        guard draft.openQuestions.isEmpty else { return .needs(draft.openQuestions) }
+        return refusal.map(Planned.refusal) ?? .operations(draft.plan)
+    }
+
+    private static func fill(_ draft: PlanDraft, for intent: Intent) throws(PlanRefusal) {
+        let lifecycle = LifecyclePlanner(draft)
+        switch intent {
+        case .apply(let project, let options): try ProjectPlanner(draft, project, options).plan()
+        case .update(let specs, let scope): Rollout.update(specs, in: scope, draft)
+        case .share: try WorkloadSharing(nil, draft).addOperations()
+        case .rehome(let name, let movable, let refused):
+            Rollout.rehome(name, movable: movable, refused: refused, draft)
+        case .start(let names, let named): try lifecycle.start(names, named: named)
+        case .change(let change, let selection): try lifecycle.plan(change, selection)
+        case .down(let names, let volumes): try lifecycle.down(names, volumes: volumes)
+        case .run(let run): try RunPlanner(draft, run).plan()
+        }
+    }
+}

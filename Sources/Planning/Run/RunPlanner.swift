@@ -1,0 +1,217 @@
+// Plans `mesh run`: chooses the host, and gives it the service as the file has it now.
+
+import AgentLogic
+import Applications
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+/// A single run of a service.
+package struct PlannedRun {
+    package let name: WorkloadName
+    /// Nil for this host.
+    package let host: String?
+    /// Nil if the other host is to run the service as it was applied.
+    package let spec: WorkloadSpec?
+
+    package init(name: WorkloadName, host: String?, spec: WorkloadSpec?) {
+        self.name = name
+        self.host = host
+        self.spec = spec
+    }
+}
+
+struct RunPlanner {
+    /// The exit code that no program's own failure is taken for.
+    private static let exitCode: Int32 = 125
+
+    private let draft: PlanDraft
+    private let intent: RunIntent
+    private var name: WorkloadName { intent.workload.spec.workload }
+    private var facts: DomainFacts { draft.facts }
+
+    init(_ draft: PlanDraft, _ intent: RunIntent) {
+        self.draft = draft
+        self.intent = intent
+    }
+
+    private func refusal(_ what: String, fix: String) -> PlanRefusal {
+        .invalid(what, fix: fix, exitCode: RunPlanner.exitCode)
+    }
+
+    func plan() throws(PlanRefusal) {
+        if intent.project?.isStaged == true {
+            draft.plan.operations += [.project(.installFiles), .planAgain]
+        }
+        if intent.project != nil {
+            try UnusedDirectories(draft).refuseMounts(of: [intent.workload], exitCode: RunPlanner.exitCode)
+        }
+        guard let host = try otherHost() else {
+            try refuseMissingData()
+            if let project = intent.project { draft.addFiles(of: [name], in: project) }
+            return draft.add(
+                .project(.runOnce(PlannedRun(name: name, host: nil, spec: spec(of: intent.workload)))))
+        }
+        var sent: WorkloadSpec?
+        if intent.project != nil, draft.defect != .runsAppliedVersion { sent = try spec(for: host) }
+        draft.add(.project(.runOnce(PlannedRun(name: name, host: host.host, spec: sent))))
+    }
+
+    private func spec(of workload: AppliedWorkload) -> WorkloadSpec {
+        var spec: WorkloadSpec = workload.spec
+        spec.compiled = workload.configuration.encoded()
+        spec.configuration = []
+        let current: WorkloadSpec? = facts.own.orders[name]?.spec ?? facts.domain?.orders[name]?.spec
+        // A service that an earlier release started keeps init.
+        if spec.hasInit == nil, let current { spec.hasInit = current.hasInit == nil }
+        return spec
+    }
+
+    // MARK: The host
+
+    /// Nil if this host may run the service, and has its data.
+    private func otherHost() throws(PlanRefusal) -> HostStatus? {
+        guard !intent.isLocal else { return nil }
+        let all: [ViewedHost] = facts.domain?.view.hosts ?? []
+        let wanted: String? = intent.host?.lowercased()
+        let here: String = facts.domain?.here ?? facts.own.here
+        let known: [ViewedHost] = all.filter { wanted == nil || $0.hostStatus.host == wanted }
+        if let wanted, wanted != here, known.isEmpty {
+            let names: String = all.map(\.hostStatus.host).sorted().joined(separator: ", ")
+            throw refusal(
+                "no host \"\(wanted)\" runs work of this domain",
+                fix: all.isEmpty ? "see mesh hosts" : "use one of: \(names)")
+        }
+        func rank(_ host: ViewedHost) -> (Int, Int, String) {
+            (
+                host.hostStatus.host == here ? 0 : host.isAlive ? 1 : 2, runs(host) ? 0 : 1,
+                host.hostStatus.host
+            )
+        }
+        guard let work = facts.domain?.view.list.works.first(where: { $0.workload == name }),
+            let host = known.filter({ mayRun(work, on: $0) }).min(by: { rank($0) < rank($1) }),
+            host.hostStatus.host != here
+        else {
+            guard let wanted, wanted != here else { return nil }
+            throw refusal("\(wanted) doesn't have \(name)", fix: "see mesh ps")
+        }
+        let status: HostStatus = host.hostStatus
+        let subject: String =
+            (work.home == status.host ? "the data of \(name) is on" : "\(name) has to run on")
+            + " \(status.host)"
+        guard host.isAlive else { throw refusal("\(subject), which doesn't answer", fix: "see mesh ps") }
+        guard status.details.instances != nil else {
+            throw refusal("\(subject), which runs an earlier release", fix: "do it on \(status.host)")
+        }
+        guard facts.mayOperate(name) else {
+            throw refusal(
+                "\(subject), and this host has no operator's key for it",
+                fix: "do it on \(status.host), or on a host that operates the domain (mesh hosts)")
+        }
+        return status
+    }
+
+    private func runs(_ host: ViewedHost) -> Bool {
+        host.hostStatus.assignments.contains { $0.key.workload == name && !$0.value.isOver }
+    }
+
+    private func mayRun(_ work: PlacedList.Work, on host: ViewedHost) -> Bool {
+        let status: HostStatus = host.hostStatus
+        guard work.home.isEmpty || work.volumes.isEmpty else { return status.host == work.home }
+        return intent.host != nil || runs(host)
+            || work.placement.conditions.allSatisfy(status.meets) && status.refusals[name]?.kind != .obstacle
+    }
+
+    private func refuseMissingData() throws(PlanRefusal) {
+        let configuration: WorkloadConfiguration = intent.workload.configuration
+        guard let domain = facts.domain, let spec = domain.orders[name]?.spec,
+            case let home = spec.placement.home, !home.isEmpty, home != domain.here,
+            configuration.namedVolumes().contains(where: spec.volumes.contains)
+                || !configuration.writtenVolumes.isEmpty && !spec.volumes.isEmpty,
+            facts.own.orders[name] == nil,
+            domain.view.status(of: domain.here)?.assignments.keys.contains(where: { $0.workload == name })
+                != true
+        else { return }
+        throw refusal(
+            "the data of \(name) is on \(home), and this host would begin with none", fix: "do it on \(home)")
+    }
+
+    // MARK: The spec for another host
+
+    /// Nil for a host of an earlier release, which can only run the applied version.
+    private func spec(for host: HostStatus) throws(PlanRefusal) -> WorkloadSpec? {
+        guard let applied = facts.domain?.orders[name]?.spec else { return nil }
+        var workload: AppliedWorkload = intent.workload
+        var directories = ProjectDirectories(draft)
+        directories.settle(&workload.spec, after: applied, in: .domain)
+        for (index, mount) in workload.spec.mounts.enumerated() where mount.isRedirected && mount.path != nil
+        {
+            guard let known = applied.mounts.first(where: { $0.isRedirected && $0.volume == mount.volume })
+            else {
+                throw refusal(
+                    "\(name) has to run on \(host.host), which doesn't have the new bind \(mount.wording)",
+                    fix: "apply the file first")
+            }
+            workload.spec.mounts[index].origin = known.origin
+        }
+        workload = TravellingFiles(draft).added(to: workload, in: .domain)
+        guard let before = draft.configuration(of: applied) else { return nil }
+        workload.keepSpelling(of: applied, before)
+        guard host.details.generation >= HostStatus.Details.currentGeneration else {
+            try refuseDifferences(of: workload, from: applied, before, on: host.host)
+            return nil
+        }
+        if !directories.new.isEmpty { draft.add(.offerFiles(directories.new, isForManagers: false)) }
+        return spec(of: withOwnFileNames(workload))
+    }
+
+    private func refuseDifferences(
+        of workload: AppliedWorkload, from applied: WorkloadSpec, _ before: WorkloadConfiguration,
+        on host: String
+    ) throws(PlanRefusal) {
+        var differences: [String] = workload.configuration.runDifferences(
+            from: before, hasCommand: intent.hasCommand)
+        if workload.spec.images.differs(from: applied.images) { differences.append("image") }
+        if Set(workload.spec.files) != Set(applied.files)
+            || workload.spec.projectDirectories.map(\.digest) != applied.projectDirectories.map(\.digest)
+        {
+            differences.append("files")
+        }
+        guard !differences.isEmpty else { return }
+        throw refusal(
+            "\(host) has an earlier release, which runs \(name) as it was last applied, and the file differs in its "
+                + Set(differences).sorted().joined(separator: " and "),
+            fix: "apply the file first, or see mesh upgrade")
+    }
+
+    /// The running service must keep the files of its own version, so the run's files get other names.
+    private func withOwnFileNames(_ given: AppliedWorkload) -> AppliedWorkload {
+        var workload: AppliedWorkload = given
+        for (index, file) in given.spec.files.enumerated() {
+            let own: String = GeneratedVolume.name(ofFile: draft.deriveBytes().hex)
+            workload.spec.files[index].name = own
+            for (number, volume) in given.configuration.image.volumes.enumerated()
+            where volume.source == .named(file.name) {
+                workload.configuration.image.volumes[number].source = .named(own)
+            }
+        }
+        return workload
+    }
+}
+
+extension WorkloadConfiguration {
+    /// The names of the settings by which a run of this config would execute something else than a run of the other one.
+    ///
+    /// - Parameter hasCommand: whether a typed command replaces the service's.
+    package func runDifferences(from other: WorkloadConfiguration, hasCommand: Bool) -> [String] {
+        let comparisons: [(name: String, isSame: Bool)] = [
+            ("image", image.name == other.image.name),
+            ("variables", image.environment.sorted() == other.image.environment.sorted()),
+            ("entrypoint", image.entrypoint == other.image.entrypoint), ("user", user == other.user),
+            ("working directory", image.directory == other.image.directory),
+            ("command", hasCommand || command == other.command),
+        ]
+        return comparisons.filter { !$0.isSame }.map(\.name)
+    }
+}

@@ -1,0 +1,111 @@
+// Takes the orders of one command together: all of them, or none.
+
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+extension Runner {
+    /// - Parameter staged: the `stage` and `stageFormer` requests since the connection's last commit.
+    func commit(_ staged: [RunnerRequest], to placing: Placing?) -> RunnerAnswer {
+        guard let placing else {
+            return .refused("this host decides for itself alone", fix: "invite another one first")
+        }
+        do throws(RunnerFailure) {
+            var admitted: [(order: PlacementOrder, bytes: [UInt8])] = []
+            for case .stage(let bytes, let expected) in staged {
+                guard let order = PlacementOrder(accepted: bytes) else {
+                    throw RunnerFailure("an order is damaged", fix: "install mesh and mesh-runner together")
+                }
+                guard order.mayReplace(placing.orders[order.key]?.order, expecting: expected) else {
+                    return .outdated(order.key)
+                }
+                admitted.append(try admit(bytes, to: placing, after: admitted.map(\.order)))
+            }
+            for case .stageFormer(let bytes) in staged { _ = try placing.readWhole(bytes) }
+            try placing.save(admitted, at: MonotonicTime.current())
+            for request in staged {
+                if case .stage(let bytes, _) = request { try follow(bytes, placing) }
+                if case .stageFormer(let bytes) = request {
+                    try placing.acceptFormer(bytes, at: MonotonicTime.current())
+                }
+            }
+            if !admitted.isEmpty { settle(after: admitted.map(\.order), placing) }
+            return .done
+        } catch { return .refused(error.what, fix: error.fix) }
+    }
+
+    /// Takes a single order.
+    func accept(_ bytes: [UInt8], _ placing: Placing) throws(RunnerFailure) {
+        let order: PlacementOrder = try admit(bytes, to: placing, after: []).order
+        try follow(bytes, placing)
+        settle(after: [order], placing)
+    }
+
+    /// Checks an order without following it.
+    ///
+    /// - Parameter earlier: the orders of the same batch.
+    private func admit(_ bytes: [UInt8], to placing: Placing, after earlier: [PlacementOrder])
+        throws(RunnerFailure) -> (order: PlacementOrder, bytes: [UInt8])
+    {
+        if placing.scope == .host,
+            case .run(let spec, let isStopped, _)? = PlacementOrder(accepted: bytes)?.subject
+        {
+            try refuseExcess(earlier.compactMap(\.spec) + [spec])
+            if !isStopped { try refuseIfDismissed() }
+        }
+        do throws(RunnerFailure) { return try placing.admit(bytes) } catch {
+            recordRefusal(of: bytes, error)
+            throw error
+        }
+    }
+
+    private func follow(_ bytes: [UInt8], _ placing: Placing) throws(RunnerFailure) {
+        let isFirst: Bool =
+            PlacementOrder(accepted: bytes)?.spec.map { placing.works[$0.workload] == nil } == true
+        let order: PlacementOrder = try acceptRecording(bytes, placing)
+        if placing.scope == .domain, isFirst, let spec = order.spec { handOver(spec) }
+    }
+
+    private func settle(after orders: [PlacementOrder], _ placing: Placing) {
+        settle()
+        guard placing.scope == .host else { return }
+        // If its order is repeated, a program that has ended is started at once.
+        for case .run(let spec, false, _) in orders.map(\.subject) where !spec.schedule.isSet {
+            for entry in supervisor.instances(of: spec.workload)
+            where entry.isWanted && entry.phase.process == nil && entry.placement.scope == .host
+                && entry.placement.version == own.works[spec.workload]?.version
+            {
+                carryOut(supervisor.restart(entry.slot, at: MonotonicTime.current()))
+            }
+        }
+    }
+
+    private func refuseExcess(_ specs: [WorkloadSpec]) throws(RunnerFailure) {
+        let names = Set(specs.map(\.workload))
+        var count: Int = supervisor.kept.keys.count { !names.contains($0.workload) }
+        for spec in specs {
+            if case .number(let number) = spec.placement.count {
+                count += Int(min(number, 1 << 20))
+            } else {
+                count += 1
+            }
+        }
+        guard count > Limits.managedWorkloadsMaximum else { return }
+        throw RunnerFailure(
+            "\(Limits.managedWorkloadsMaximum) workloads are managed already", fix: "remove some by mesh rm")
+    }
+
+    /// An operator of this host has made one of its own workloads the domain's. The instances keep running.
+    private func handOver(_ spec: WorkloadSpec) {
+        guard own.order(of: spec.workload)?.spec?.launchVersion == spec.launchVersion else { return }
+        for entry in supervisor.instances(of: spec.workload) where entry.placement.scope == .host {
+            var placement: InstanceSupervisor.Placement = entry.placement
+            placement.scope = .domain
+            try? files.at(entry.slot.number).save(entry.spec, isWanted: entry.isWanted, by: placement)
+            carryOut(
+                supervisor.update(entry.slot, to: entry.spec, by: placement, at: MonotonicTime.current()))
+        }
+        own.release(spec.workload)
+    }
+}

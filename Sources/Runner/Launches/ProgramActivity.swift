@@ -1,0 +1,56 @@
+// Tells whether a program that was just started has had the chance to fail. On a busy host it may wait for a processor for seconds.
+
+import Glibc
+import SystemIO
+
+struct ProgramActivity {
+    /// A program that has used this much processor time hasn't ended at once. The unit is the kernel's tick of 10 ms.
+    private static let provingTicks: UInt64 = 10
+    /// The kernel's flag PF_EXITING.
+    private static let exitingFlag: UInt64 = 0x4
+    private static let processesMaximum: Int = 256
+
+    private var isRunnable: Bool = false
+    private var isEnding: Bool = false
+    private var ticks: UInt64 = 0
+    private var count: Int = 0
+
+    /// Whether the program is ending, or has done little so far and is waiting for a processor or a disk.
+    var isUndecided: Bool { isEnding || isRunnable && ticks < ProgramActivity.provingTicks }
+
+    init(below launcher: pid_t) {
+        for (child, name) in PreparationRun.children(of: launcher)
+        where name == "mesh-launch" || name == "init" {
+            addPrograms(below: child)
+        }
+    }
+
+    private mutating func addPrograms(below initial: pid_t) {
+        for (child, name) in PreparationRun.children(of: initial) {
+            if name == "mesh-launch" || name == "init" && !PreparationRun.hasExecuted(child) {
+                // A fork of init that has no children is a program that hasn't been executed yet, or a helper.
+                addPrograms(below: child)
+            } else {
+                add(child, isProgram: true)
+            }
+        }
+    }
+
+    private mutating func add(_ process: pid_t, isProgram: Bool) {
+        count += 1
+        // After the name come the state, five numbers, the flags, four counts of faults, and four times.
+        guard count <= ProgramActivity.processesMaximum,
+            let bytes = FileBytes.read("/proc/\(process)/stat", limit: 4_096),
+            let end = bytes.lastIndex(of: UInt8(ascii: ")")),
+            case let fields = String(decoding: bytes[(end + 1)...], as: UTF8.self).split(separator: " "),
+            fields.count > 17
+        else { return }
+        isRunnable = isRunnable || fields[0] == "R" || fields[0] == "D"
+        ticks += fields[11...14].reduce(0) { $0 + (UInt64($1) ?? 0) }
+        // A main thread may exit while the program's other threads keep running.
+        if isProgram, fields[17] == "1", (UInt64(fields[6]) ?? 0) & ProgramActivity.exitingFlag != 0 {
+            isEnding = true
+        }
+        for (child, _) in PreparationRun.children(of: process) { add(child, isProgram: false) }
+    }
+}

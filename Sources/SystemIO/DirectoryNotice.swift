@@ -1,0 +1,47 @@
+// Sends this process a signal when entries of directories change, by F_NOTIFY of fcntl(2).
+//
+// `ChangeSignal` does the same by inotify, but a user has only 128 inotify instances by default. So processes that exist once
+// for each workload use this type.
+
+import CLinuxShims
+import Glibc
+
+package struct DirectoryNotice {
+    package struct Events: OptionSet, Sendable {
+        package let rawValue: Int32
+
+        package init(rawValue: Int32) { self.rawValue = rawValue }
+
+        package static let modified = Events(rawValue: Int32(MESH_ENTRY_MODIFIED))
+        package static let created = Events(rawValue: Int32(MESH_ENTRY_CREATED))
+        package static let deleted = Events(rawValue: Int32(MESH_ENTRY_DELETED))
+        /// Without this option each directory reports only its first change.
+        package static let repeatedly = Events(rawValue: Int32(MESH_ENTRY_REPEATEDLY))
+    }
+
+    /// The process must block this signal, and read it from a descriptor.
+    package let signal: Int32
+    /// False once the kernel has turned out to have no F_NOTIFY.
+    package private(set) var isSupported: Bool = true
+    private var directories: [Int32] = []
+
+    package init(signal: Int32) { self.signal = signal }
+
+    /// Whether the kernel sent this signal for a directory, and no process sent it by kill(2).
+    package func matches(_ received: mesh_signal) -> Bool { received.number == signal && received.code > 0 }
+
+    /// Adds a directory, unless it is missing or can't be read. Call this before looking at the directory's entries.
+    package mutating func watch(_ path: String, for events: Events) {
+        let directory: Int32 = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        guard directory >= 0 else { return }
+        directories.append(directory)
+        if mesh_notify_of_entries(directory, events.rawValue, signal) < 0, errno == EINVAL {
+            isSupported = false
+        }
+    }
+
+    package mutating func removeAll() {
+        for directory in directories { close(directory) }
+        directories = []
+    }
+}

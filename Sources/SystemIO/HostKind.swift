@@ -1,0 +1,59 @@
+// The kind of system that mesh runs on, as far as it changes the advice for a missing kernel feature.
+
+package enum HostKind: Equatable, Sendable {
+    case machine
+    case raspberryPi
+    /// A system container of LXC, Incus or Proxmox.
+    case lxc
+
+    package static var current: HostKind {
+        HostKind(
+            container: FileBytes.text("/run/systemd/container") ?? "",
+            firstEnvironment: FileBytes.read("/proc/1/environ") ?? [],
+            model: FileBytes.text("/sys/firmware/devicetree/base/model") ?? "")
+    }
+
+    /// - Parameters:
+    ///   - container: the name that systemd has recorded.
+    ///   - firstEnvironment: the variables of process 1, which only root can read.
+    ///   - model: the board's name in the device tree.
+    package init(container: String, firstEnvironment: [UInt8], model: String) {
+        let variables: [ArraySlice<UInt8>] = firstEnvironment.split(separator: 0)
+        if container.hasPrefix("lxc") || variables.contains(where: { $0.starts(with: "container=lxc".utf8) })
+        {
+            self = .lxc
+        } else {
+            self = model.hasPrefix("Raspberry Pi") ? .raspberryPi : .machine
+        }
+    }
+
+    /// For a /proc that can't be mounted.
+    package var adviceForProcesses: String {
+        self == .lxc
+            ? "on the container's host, allow nesting (Proxmox: pct set ID --features nesting=1; Incus: security.nesting=true)"
+            : "in a container, let its own /proc be unmasked (docker: --security-opt systempaths=unconfined, "
+                + "podman: --security-opt unmask=ALL)"
+    }
+
+    /// For a missing /dev/net/tun.
+    package var adviceForTUN: String {
+        self == .lxc
+            ? "on the container's host, pass the device in (Proxmox: pct set ID --dev0 /dev/net/tun,mode=0666; "
+                + "LXC: lxc.mount.entry = /dev/net/tun dev/net/tun none bind,create=file)"
+            : "as root: mkdir -p /dev/net && mknod -m 0666 /dev/net/tun c 10 200 (after modprobe tun)"
+    }
+
+    package func advice(forModule name: String) -> String {
+        "as root\(self == .lxc ? " on the container's host" : ""): modprobe \(name)"
+    }
+
+    /// For a controller of control groups that not even root has.
+    package func advice(forController name: String) -> String {
+        switch self {
+        case .lxc: "enable it on the container's host, or limit the whole container"
+        case .raspberryPi: "add cgroup_enable=\(name) to the line in /boot/firmware/cmdline.txt, and reboot"
+        case .machine:
+            "remove cgroup_disable=\(name) from the kernel's command line, or use a kernel that has it"
+        }
+    }
+}

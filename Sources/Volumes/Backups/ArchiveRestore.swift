@@ -1,0 +1,72 @@
+// A volume filled with what somebody has packed, who may be an outsider.
+//
+// Theory of operation
+//
+//   The archive is unpacked beside the volume, in a directory that nobody else may enter, by a program that can write nowhere
+//   else and makes no devices (`UserNamespaceRun.unpack`). Only a single directory or file is taken, never a link. It takes the
+//   volume's place once it is on the disk, and the former volume is set aside.
+
+import Glibc
+import HostSupport
+import Images
+import SystemIO
+import Workloads
+
+enum ArchiveRestore {
+    /// The archive's top is the volume. Only a single entry without `./` stands for it, as in mesh's own archives, whatever its name.
+    private static let script = """
+        set -e
+        umask 022
+        trap 'rm -rf -- "$2"' EXIT
+        trap 'exit 1' HUP INT TERM
+        rm -rf -- "$2" "$3"
+        mkdir -- "$2"
+        tar --extract --numeric-owner --preserve-permissions --acls --xattrs --xattrs-include='user.*' \
+            --xattrs-include=security.capability --xattrs-exclude=user.mesh.volume --force-local --file "$1" --directory "$2"
+        name=$(ls -A -- "$2")
+        [ -n "$name" ] || { echo "it is empty" >&2; exit 1; }
+        first=$(tar --list --force-local --file "$1" | head -n 1)
+        if [ "$first" = ./ ] || [ "$(ls -Aq -- "$2" | wc -l)" != 1 ]; then
+            mv -T -- "$2" "$3"
+            exec sync -f "$3"
+        fi
+        if [ -L "$2/$name" ]; then echo "it holds a link in place of a directory" >&2; exit 1; fi
+        if ! [ -d "$2/$name" ] && ! [ -f "$2/$name" ]; then echo "it holds no directory" >&2; exit 1; fi
+        mv -T -- "$2/$name" "$3"
+        sync -f "$3"
+        """
+
+    static func restore(_ volume: ManagedVolume, from file: String, _ paths: MeshPaths) throws {
+        guard FileStatus(file) != nil else {
+            throw CommandError("\(file) can't be read: \(errorText(errno))", fix: "check its name")
+        }
+        try VolumeRecovery.refuseRunning(volume.title, paths)
+        try volume.refuseMounted()
+        if volume.linkTarget != nil, !volume.isUsersDirectory {
+            throw CommandError(
+                "\(volume.directory) is a link, and what it leads to stays as it is",
+                fix: "remove the link first, or unpack \(file) there")
+        }
+        let home = FilePath.directory(of: volume.directory)
+        try PrivateDirectory.make(home, in: paths)
+        let lock = open(home, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        defer { if lock >= 0 { close(lock) } }
+        guard lock >= 0, flock(lock, LOCK_EX | LOCK_NB) == 0 else {
+            throw CommandError(
+                "another volume of \(volume.namespace) is being restored", fix: "wait for that")
+        }
+        // No volume's name begins so.
+        let draft = "\(home)/.\(volume.name).coming"
+        let whole = "\(home)/.\(volume.name).whole"
+        let run = try UserNamespaceRun.unpack(
+            script, [file, draft, whole], into: home,
+            eachSecond: RestoreProgress(into: home).report)
+        guard run.hasSucceeded else {
+            if UserNamespaceRun.lacksRoom(for: [file], at: home) { throw WriteFailure.full(volume.title) }
+            throw CommandError(
+                "\(file) can't be restored: \(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "name a file of mesh volume backup")
+        }
+        try volume.restore(by: whole, paths)
+    }
+}

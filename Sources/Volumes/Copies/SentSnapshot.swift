@@ -1,0 +1,32 @@
+// The last snapshot that a holder has confirmed. By it a former home can tell which of its volumes have no later writes.
+
+import Identity
+import Placement
+import Primitives
+import SystemIO
+
+struct SentSnapshot {
+    let digest: [UInt8]
+    let lineages: [String: Lineage]
+
+    private static func file(for host: String, in directory: String) -> String { "\(directory)/sent-\(host)" }
+
+    /// A lost or outdated file only means that more volumes are set aside.
+    func store(for host: String, in store: SnapshotStore) {
+        try? FileBytes.replace(
+            SentSnapshot.file(for: host, in: store.directory),
+            with: CBOR.array([.bytes(digest), lineages.item]).encoded(), isDurable: false)
+    }
+}
+
+extension SentSnapshot {
+    /// Nil unless the snapshot in the directory is the one that the host has confirmed.
+    init?(to host: String, in directory: String) {
+        guard let bytes = FileBytes.read(SentSnapshot.file(for: host, in: directory)),
+            let fields = try? CBORFields(array: CBOR(canonical: bytes)), let digest = try? fields.bytes(0),
+            let lineages = try? [String: Lineage](fields, 1),
+            FileBytes.read(directory + "/index", limit: 256 << 20).map({ BLAKE2b.hash($0) }) == digest
+        else { return nil }
+        self.init(digest: digest, lineages: lineages)
+    }
+}

@@ -1,0 +1,79 @@
+// The user's changes to a bind's directory, as they travel to the volume's home, and the rule for conflicts. Pure.
+
+import Primitives
+
+struct FileEdits: Equatable {
+    struct Edit: Equatable {
+        let path: String
+        /// Nil for a new file, and if `isKnown` is false.
+        let before: FileState?
+        /// Nil for a file that was removed.
+        let after: FileState?
+        /// Whether the state at the data's departure is known.
+        var isKnown: Bool = true
+        var content: [UInt8] = []
+    }
+
+    /// More removals than these are a cleanup of the unused directory, and don't reach the data.
+    private static let removalsMaximum: Int = 20
+
+    /// The removals come first, and each directory before its new files.
+    var edits: [Edit] = []
+    /// See `FileListing.usedAt`.
+    var usedAt: Int = 0
+    /// Whether the home only looks for conflicts.
+    var isTrial: Bool = true
+    private(set) var isCleared: Bool = false
+
+    init(from listing: FileListing, to current: [String: FileState]) {
+        let former: [String: FileState] = listing.entries ?? [:]
+        usedAt = listing.usedAt
+        let removed: [String] = former.keys.filter { current[$0] == nil }.sorted(by: >)
+        let hasFiles: Bool = current.contains { $0.value.kind != .directory && !$0.key.hasPrefix(".") }
+        isCleared =
+            !removed.isEmpty && !hasFiles
+            || removed.count { former[$0]?.kind != .directory } > FileEdits.removalsMaximum
+        if !isCleared { edits = removed.map { Edit(path: $0, before: former[$0], after: nil) } }
+        for (path, state) in current.sorted(by: { $0.key < $1.key }) {
+            if listing.edited.contains(path) {
+                edits.append(Edit(path: path, before: nil, after: state, isKnown: false))
+            } else if former[path].map({ $0.hasContent(of: state) && $0.permissions == state.permissions })
+                != true
+            {
+                edits.append(Edit(path: path, before: former[path], after: state))
+            }
+        }
+    }
+
+    /// Whether the service has changed the file too, and in another way.
+    func isConflict(_ edit: Edit, with current: FileState?) -> Bool {
+        guard let current else { return edit.before != nil && edit.after != nil }
+        if [edit.before, edit.after].contains(where: { $0?.hasContent(of: current) == true }) {
+            return false
+        }
+        return edit.isKnown || current.modified > usedAt
+    }
+
+    func encoded() -> [UInt8] {
+        let items: [CBOR] = edits.map {
+            .array([
+                .text($0.path), $0.before?.item ?? .null, $0.after?.item ?? .null, .bool($0.isKnown),
+                .bytes($0.content),
+            ])
+        }
+        return CBOR.array([.array(items), .unsigned(UInt64(clamping: usedAt)), .bool(isTrial)]).encoded()
+    }
+
+    init(canonical bytes: [UInt8]) throws(CBORError) {
+        let fields = try CBORFields(array: CBOR(canonical: bytes), of: "edits", atLeast: 3)
+        for item in try fields.array(0) {
+            let edit = try CBORFields(array: item, of: "edit", atLeast: 5)
+            try edits.append(
+                Edit(
+                    path: edit.text(0), before: edit.unlessNull(1, as: FileState.init),
+                    after: edit.unlessNull(2, as: FileState.init), isKnown: edit.bool(3),
+                    content: edit.bytes(4)))
+        }
+        (usedAt, isTrial) = try (Int(clamping: fields.unsigned(1)), fields.bool(2))
+    }
+}

@@ -1,0 +1,166 @@
+// The files of a bind's directory at the time when its data left. Any later difference is an edit of the user's.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+struct FileListing: Equatable {
+    private static let fileBytesMaximum: Int = 64 << 20
+
+    var directory: String
+    /// The marker ID that identifies the directory after a rename, or nil if the directory has no marker.
+    var markerID: UInt64?
+    /// No later than the time when a program last used the directory, in nanoseconds since 1970.
+    var usedAt: Int
+    /// By their relative paths. Nil for a directory with too many files to be compared.
+    var entries: [String: FileState]?
+    /// Files that were edited before the listing was made, and whose earlier state is unknown.
+    var edited: Set<String> = []
+
+    private static func file(for volume: String, _ paths: MeshPaths) -> String {
+        "\(paths.originsDirectory)/\(volume)"
+    }
+
+    static func stored(for volume: String, _ paths: MeshPaths) -> FileListing? {
+        FileBytes.read(file(for: volume, paths), limit: fileBytesMaximum).flatMap {
+            try? FileListing(canonical: $0)
+        }
+    }
+
+    /// The listings of all volumes, by their names.
+    static func all(_ paths: MeshPaths) -> [(volume: String, listing: FileListing)] {
+        FileBytes.names(in: paths.originsDirectory).flatMap { namespace in
+            FileBytes.names(in: file(for: namespace, paths)).filter { !$0.hasPrefix(".") }.map {
+                "\(namespace)/\($0)"
+            }
+        }.compactMap { volume in stored(for: volume, paths).map { (volume, $0) } }
+    }
+
+    static func remove(for volume: String, _ paths: MeshPaths) {
+        if unlink(file(for: volume, paths)) == 0 { _ = Durable.syncName(file(for: volume, paths)) }
+    }
+
+    /// On a full disk the listing is made again when it is needed.
+    func keep(for volume: String, _ paths: MeshPaths) {
+        let parent: String = FilePath.directory(of: FileListing.file(for: volume, paths))
+        try? PrivateDirectory.make(parent, in: paths)
+        try? FileBytes.replace(
+            FileListing.file(for: volume, paths), with: encoded(), draft: "\(parent)/.\(getpid())")
+    }
+
+    func encoded() -> [UInt8] {
+        CBOR.array([
+            .text(directory), markerID.map { .unsigned($0) } ?? .null, .unsigned(UInt64(clamping: usedAt)),
+            .texts(edited.sorted()), entries.map { .members($0) { $0.item } } ?? .null,
+        ]).encoded()
+    }
+}
+
+extension FileListing {
+    init(canonical bytes: [UInt8]) throws(CBORError) {
+        let fields = try CBORFields(array: CBOR(canonical: bytes), of: "file listing", atLeast: 5)
+        try self.init(
+            directory: fields.text(0), markerID: try? fields.unsigned(1),
+            usedAt: Int(clamping: fields.unsigned(2)))
+        edited = Set(try fields.texts(3))
+        entries = try? fields.members(4, "files") { try? FileState($0) }
+    }
+
+    /// The stored listing, or one that is made now. Nil if the directory isn't known to have held the volume.
+    init?(of bind: MovedBind, _ paths: MeshPaths) {
+        let id: UInt64? = MarkerAttribute.marker(of: bind.directory)?.id
+        if let stored = FileListing.stored(for: bind.volume, paths) {
+            guard stored.directory == bind.directory || id != nil && id == stored.markerID else { return nil }
+            self = stored
+            directory = bind.directory
+            return
+        }
+        guard let (usedAt, leftAt) = FileListing.lastUse(of: bind, paths) else { return nil }
+        self.init(
+            directory: bind.directory, markerID: id, usedAt: usedAt,
+            entries: FileState.all(in: bind.directory, known: [:]))
+        edited = Set(
+            (entries ?? [:]).filter { $0.value.kind != .directory && $0.value.modified > leftAt }.keys)
+    }
+
+    /// The bounds of the time when a program last wrote to the directory. Taking such a write for an edit would damage the data.
+    private static func lastUse(of bind: MovedBind, _ paths: MeshPaths) -> (earliest: Int, latest: Int)? {
+        let second: Int = 1_000_000_000
+        func nanoseconds(_ path: String) -> Int? {
+            var status = stat()
+            return lstat(path, &status) == 0 ? status.st_ctim.tv_sec * second + status.st_ctim.tv_nsec : nil
+        }
+        guard ManagedVolume(bind.volume, in: paths).linkTarget == bind.directory else {
+            // Earlier releases have only set the link aside.
+            let links: [ManagedVolume] = ManagedVolume.all(in: paths).filter {
+                $0.title.hasPrefix(bind.volume + "@") && $0.linkTarget == bind.directory
+            }
+            return links.compactMap { nanoseconds($0.directory) }.max().map { ($0, $0) }
+        }
+        guard VolumeWriters(of: [bind.volume], in: paths).launches.isEmpty,
+            let hosts = DomainHosts.ofVolumes(paths), let view = try? hosts.volumeView(),
+            let own = view.status(of: view.list.host), let noted = own.details.volumeTimes[bind.volume]
+        else { return nil }
+        let used: Int = Int(clamping: noted) * second
+        // A program that ended with its host has no recorded end, but it ended before the runner started again.
+        return (used, max(used + second, Int(clamping: own.begun) * 1_000_000))
+    }
+}
+
+extension MovedBind {
+    /// Lists the user's directories that hold a group's data, once its programs have ended for a move.
+    package static func noteDeparture(of group: VolumeGroup, _ paths: MeshPaths) {
+        for bind in all(of: group, paths)
+        where ManagedVolume(bind.volume, in: paths).linkTarget == bind.directory {
+            FileListing.remove(for: bind.volume, paths)
+            FileListing(
+                directory: bind.directory, markerID: MarkerAttribute.marker(of: bind.directory)?.id,
+                usedAt: 0,
+                entries: FileState.all(in: bind.directory, known: [:])
+            ).keep(for: bind.volume, paths)
+        }
+    }
+
+    /// The group's binds that began on this host.
+    static func all(of group: VolumeGroup, _ paths: MeshPaths) -> [MovedBind] {
+        let own: String? = ImageHost.ownName(paths)
+        var binds: [String: MovedBind] = [:]
+        for spec in group.members.map(\.spec) {
+            for mount in spec.mounts where mount.role == .data && mount.origin?.host == own {
+                let volume: String = spec.title(ofVolume: mount.volume)
+                binds[volume] = mount.origin.map {
+                    MovedBind(volume: volume, directory: $0.path, home: group.home, workload: spec.workload)
+                }
+            }
+        }
+        return binds.values.sorted { $0.volume < $1.volume }
+    }
+}
+
+extension DirectoryMark {
+    /// The marks of a path and of the directories above it.
+    package static func all(of path: String, _ paths: MeshPaths) -> [DirectoryMark] {
+        var marks: [DirectoryMark] = []
+        var directory: String = FilePath.resolved(path)
+        var listings: [(volume: String, listing: FileListing)]?
+        while directory.count > 1 {
+            defer { directory = FilePath.directory(of: directory) }
+            let marker: VolumeMarker? = MarkerAttribute.marker(of: directory)
+            // A single file has no marker, so only its path tells.
+            guard marker != nil || FileStatus(directory)?.isDirectory == false else { continue }
+            listings = listings ?? FileListing.all(paths)
+            let former: String? = listings?.first { _, listing in
+                marker == nil
+                    ? FilePath.resolved(listing.directory) == directory : listing.markerID == marker?.id
+            }?.volume
+            marks.append(DirectoryMark(directory: directory, marker: marker, formerVolume: former))
+        }
+        return marks
+    }
+}

@@ -1,0 +1,139 @@
+// A file as far as it is needed to tell whether somebody has changed it.
+
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+
+struct FileState: Equatable {
+    enum Kind: UInt64 { case file, link, directory }
+
+    /// Larger files are compared by their sizes and times.
+    private static let hashedBytesMaximum: Int = 1 << 20
+
+    let kind: Kind
+    let permissions: UInt32
+    let size: Int
+    /// In nanoseconds since 1970.
+    let modified: Int
+    /// Empty for a large or unreadable file.
+    var hash: [UInt8] = []
+
+    func hasContent(of other: FileState) -> Bool {
+        guard kind == other.kind, kind != .directory else { return kind == other.kind }
+        return hash.isEmpty || other.hash.isEmpty
+            ? size == other.size && modified == other.modified : hash == other.hash
+    }
+
+    var item: CBOR {
+        .array([
+            .unsigned(kind.rawValue), .unsigned(UInt64(permissions)), .unsigned(UInt64(size)),
+            .unsigned(UInt64(truncatingIfNeeded: modified)), .bytes(hash),
+        ])
+    }
+}
+
+extension FileState {
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "file state", atLeast: 5)
+        try self.init(
+            kind: fields.choice(0), permissions: UInt32(fields.unsigned(1, below: 0o1000)),
+            size: Int(fields.unsigned(2, below: 1 << 62)),
+            modified: Int(truncatingIfNeeded: fields.unsigned(3)),
+            hash: fields.bytes(4))
+    }
+
+    /// Nil for a missing entry, and for sockets, pipes and devices.
+    ///
+    /// - Parameter known: an earlier state, whose hash holds if the size and the time are the same.
+    init?(_ name: String, in parent: CopiedFile, known: FileState? = nil, hashes: Bool = true) {
+        var status = stat()
+        let kinds: [mode_t: Kind] = [S_IFREG: .file, S_IFLNK: .link, S_IFDIR: .directory]
+        guard fstatat(parent.descriptor, name, &status, AT_SYMLINK_NOFOLLOW) == 0,
+            let kind = kinds[status.st_mode & S_IFMT]
+        else { return nil }
+        self.init(
+            kind: kind, permissions: status.st_mode & 0o777, size: status.st_size,
+            modified: status.st_mtim.tv_sec &* 1_000_000_000 &+ status.st_mtim.tv_nsec)
+        if let known, hasContent(of: known) {
+            hash = known.hash
+        } else if hashes, kind != .directory, size <= FileState.hashedBytesMaximum {
+            hash = content(name, in: parent).map { BLAKE2b.hash($0, count: 16) } ?? []
+        }
+    }
+
+    /// The bytes of a file, or the target of a link.
+    func content(_ name: String, in parent: CopiedFile) -> [UInt8]? {
+        guard kind == .link else {
+            return kind == .directory ? [] : try? parent.child(name)?.read(size, at: 0)
+        }
+        var target = [CChar](repeating: 0, count: Int(PATH_MAX))
+        let count: Int = readlinkat(parent.descriptor, name, &target, target.count)
+        return count < 0 ? nil : target[..<count].map { UInt8(truncatingIfNeeded: $0) }
+    }
+
+    /// All entries by their relative paths; a single file has the empty path. Nil if there are too many.
+    static func all(in path: String, known: [String: FileState]) -> [String: FileState]? {
+        guard let place = FilePlace(root: path),
+            let top = FileState(place.name, in: place.parent, known: known[""])
+        else {
+            return [:]
+        }
+        guard top.kind == .directory else { return ["": top] }
+        var (entries, hashed): ([String: FileState], Int) = ([:], 0)
+        func visit(_ directory: CopiedFile?, _ prefix: String) {
+            // The files in a directory that the user can't read aren't the user's edits.
+            guard let directory, let names = try? SnapshotScan.names(in: directory.descriptor) else {
+                return entries.merge(known.filter { $0.key.hasPrefix(prefix) }) { $1 }
+            }
+            for case let name? in names.lazy.map({ String(validating: $0, as: UTF8.self) })
+            where entries.count <= Limits.editedDirectoryFilesMaximum {
+                let hashes: Bool = hashed < Limits.editedBytesMaximum
+                guard let state = FileState(name, in: directory, known: known[prefix + name], hashes: hashes)
+                else { continue }
+                entries[prefix + name] = state
+                hashed += state.hash.isEmpty ? 0 : state.size
+                if state.kind == .directory { visit(directory.child(name), prefix + name + "/") }
+            }
+        }
+        visit(place.parent.child(place.name), "")
+        return entries.count > Limits.editedDirectoryFilesMaximum ? nil : entries
+    }
+}
+
+/// A name in an open directory. No link below the root is followed, since a workload can make links there.
+struct FilePlace {
+    let parent: CopiedFile
+    let name: String
+
+    init?(root: String) {
+        let real: String = FilePath.resolved(root)
+        guard let parent = try? CopiedFile(FilePath.directory(of: real), O_RDONLY | O_DIRECTORY) else {
+            return nil
+        }
+        (self.parent, name) = (parent, String(real.split(separator: "/").last ?? "."))
+    }
+
+    private init(parent: CopiedFile, name: String) { (self.parent, self.name) = (parent, name) }
+
+    /// Nil if a directory on the way is missing, or the path could leave the root.
+    func below(_ path: String) -> FilePlace? {
+        var place: FilePlace = self
+        for name in path.split(separator: "/") {
+            guard name != "..", name != ".", !name.utf8.contains(0),
+                let directory = place.parent.child(place.name),
+                FileState(place.name, in: place.parent, hashes: false)?.kind == .directory
+            else { return nil }
+            place = FilePlace(parent: directory, name: String(name))
+        }
+        return place
+    }
+}
+
+extension Limits {
+    /// Edits are looked for in directories with at most so many files.
+    static let editedDirectoryFilesMaximum: Int = 10_000
+    /// The edits of one bind that one command delivers.
+    static let editedBytesMaximum: Int = 64 << 20
+}

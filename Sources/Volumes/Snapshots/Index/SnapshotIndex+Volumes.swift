@@ -1,0 +1,22 @@
+extension SnapshotIndex {
+    /// The index of one volume, which is given without its namespace.
+    func only(volume name: [UInt8]) -> SnapshotIndex {
+        var part = SnapshotIndex()
+        var positions: [Int: Int] = [:]
+        for (position, entry) in entries.enumerated()
+        where entry.parent.map({ positions[$0] != nil }) ?? (entry.name == name) {
+            positions[position] = part.entries.count
+            part.entries.append(
+                Entry(parent: entry.parent.flatMap { positions[$0] }, name: entry.name, node: entry.node))
+            part.nodes[entry.node] = nodes[entry.node]
+        }
+        return part
+    }
+
+    /// The name of the volume that an entry lies in.
+    func volume(ofEntry position: Int) -> [UInt8] {
+        var entry: Entry = entries[position]
+        while let parent = entry.parent { entry = entries[parent] }
+        return entry.name
+    }
+}

@@ -1,0 +1,149 @@
+"""The places at which a sequence runs: docker compose, or mesh on a lone host, on three hosts or over ssh.
+
+A mesh stage is built inside namespaces that have no way out, and that end with the process that built it.
+"""
+
+import io
+import os
+import shutil
+import subprocess
+import tarfile
+import time
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+CHECKOUT = HERE.parents[2]
+COMMAND_TIMEOUT = 120
+ROUTES = ("lone", "three", "ssh")
+ISOLATED = ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--uts", "--pid", "--mount-proc", "--kill-child"]
+SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
+
+
+class StageError(Exception):
+    """The stage couldn't be built."""
+
+
+def execute(words: list[str], directory: Path | None = None) -> str:
+    done = subprocess.run(words, cwd=directory, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False,
+                          timeout=COMMAND_TIMEOUT)
+    if done.returncode != 0:
+        raise StageError(f"exit code {done.returncode} of {' '.join(words)}: {done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def write_tree(path: Path, version: int) -> None:
+    """Writes the files of an image as a tar archive."""
+    files = {"bin/busybox": Path("/bin/busybox").read_bytes(), "program": (HERE / "program.sh").read_bytes(),
+             "version": str(version).encode()}
+    with tarfile.open(path, "w:gz", compresslevel=1) as archive:
+        directory = tarfile.TarInfo("bin")
+        directory.type, directory.mode = tarfile.DIRTYPE, 0o755
+        archive.addfile(directory)
+        for name, content in files.items():
+            entry = tarfile.TarInfo(name)
+            entry.size, entry.mode = len(content), 0o755
+            archive.addfile(entry, io.BytesIO(content))
+        for name in ("sh", "cat", "sleep", "rm", "test", "kill"):
+            link = tarfile.TarInfo(f"bin/{name}")
+            link.type, link.linkname = tarfile.SYMTYPE, "busybox"
+            archive.addfile(link)
+
+
+class Stage:
+    """`program` are the words before a verb."""
+
+    program: list[str]
+    is_mesh = True
+    is_domain = False
+
+    def close(self) -> None:
+        pass
+
+
+class DockerStage(Stage):
+    is_mesh = False
+
+    def __init__(self, directory: Path) -> None:
+        compose = os.environ.get("MESH_TEST_COMPOSE", f"{CHECKOUT}/.build/docker-compose-5.5.1/bin/docker-compose")
+        if not Path(compose).exists():
+            raise StageError(f"{compose} is missing; Tests/Conformance/ComposeFiles/judge installs it")
+        engine = directory / "engine"
+        engine.mkdir()
+        with (engine / "log").open("w") as log:
+            self.engine = subprocess.Popen([f"{CHECKOUT}/Tests/EndToEnd/Docker/engine", engine], stdout=log, stderr=log)
+        start = ["env", "-i", f"PATH={SYSTEM_PATH}", f"HOME={directory}", f"DOCKER_HOST=unix://{engine}/docker.sock"]
+        self.program = [*start, compose]
+        while subprocess.run([*start, f"{engine}/docker", "info"], capture_output=True, check=False).returncode != 0:
+            if self.engine.poll() is not None:
+                raise StageError(f"the docker engine has ended: {(engine / 'log').read_text()[-500:]}")
+            time.sleep(0.3)
+        for version in (1, 2):
+            write_tree(directory / "tree.tar.gz", version)
+            execute([*start, f"{engine}/docker", "import", f"{directory}/tree.tar.gz", f"verbs:{version}"])
+
+    def close(self) -> None:
+        self.engine.terminate()
+        self.engine.wait()
+
+
+class MeshStage(Stage):
+    def __init__(self, directory: Path, route: str) -> None:
+        self.directory = directory
+        self.executables = Path(os.environ.get("MESH_TEST_BIN", f"{CHECKOUT}/.build/debug")).resolve()
+        self.is_domain = route == "three"
+        execute(["sh", "-ec", "ip link set lo up; ip link add bridge type bridge; ip link set bridge up; "
+                 "ip address add 10.99.0.1/24 dev bridge"])
+        self.program = self.mesh("a")
+        for version in (1, 2):
+            write_tree(directory / "tree.tar.gz", version)
+            execute(["skopeo", "--insecure-policy", "copy", "tarball:tree.tar.gz", f"oci:image{version}:1"], directory)
+            execute([*self.program, "image", "import", f"{directory}/image{version}", f"verbs:{version}"])
+        if self.is_domain:
+            self.join_hosts()
+        if route == "ssh":
+            self.serve_ssh()
+
+    def variables(self, host: str) -> list[str]:
+        home = self.directory / host
+        home.mkdir(exist_ok=True)
+        directories = [f"MESH_{kind}_DIR={home}/{kind.lower()}" for kind in ("RUNTIME", "STATE", "CONFIG", "CACHE")]
+        return [*directories, f"HOME={home}", f"PATH={home}/bin:{self.executables}:{SYSTEM_PATH}"]
+
+    def mesh(self, host: str) -> list[str]:
+        return ["env", "-i", *self.variables(host), "mesh"]
+
+    def join_hosts(self) -> None:
+        execute(["hostname", "a"])
+        token = execute([*self.program, "invite", "--managers", "--hosts", "2"]).split()[-1]
+        for number, host in enumerate("bc", start=2):
+            network = self.directory / f"{host}.net"
+            network.touch()
+            execute(["unshare", f"--net={network}", "true"])
+            execute(["sh", "-ec", f"ip link add to-{host} type veth peer name e0 netns {network}; "
+                     f"ip link set to-{host} master bridge up"])
+            enter = ["nsenter", f"--net={network}"]
+            execute([*enter, "sh", "-ec", f"ip link set lo up; ip address add 10.99.0.{number}/24 dev e0; "
+                     "ip link set e0 up"])
+            execute([*enter, *self.mesh(host), "join", "--host", host, token])
+
+    def serve_ssh(self) -> None:
+        """Starts Debian's sshd for the host `a`, and makes a laptop the place at which commands are typed."""
+        if not Path("/usr/sbin/sshd").exists():
+            raise StageError("sshd is missing; as root: apt install openssh-server")
+        keys = self.directory / "ssh"
+        keys.mkdir()
+        for name in ("host", "user"):
+            execute(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", f"{keys}/{name}"])
+        (keys / "server").write_text(
+            f"ListenAddress 127.0.0.1\nHostKey {keys}/host\nAuthorizedKeysFile {keys}/user.pub\nStrictModes no\n"
+            f"PidFile none\nMaxStartups 100\nSetEnv {' '.join(self.variables('a'))}\n")
+        (keys / "client").write_text(
+            f"IdentityFile {keys}/user\nUserKnownHostsFile {keys}/known\nKexAlgorithms curve25519-sha256\n")
+        (keys / "known").write_text("127.0.0.1 " + (keys / "host.pub").read_text())
+        execute(["sh", "-ec", "mount -t tmpfs -o mode=755 run /run; mkdir /run/sshd"])
+        execute(["/usr/sbin/sshd", "-f", f"{keys}/server", "-E", f"{keys}/log"])
+        self.program = ["env", "-i", *self.variables("laptop"), "MESH_HOST=ssh://127.0.0.1", "mesh"]
+        wrapper = self.directory / "laptop/bin/ssh"
+        wrapper.parent.mkdir()
+        wrapper.write_text(f'#!/bin/sh\nexec {shutil.which("ssh")} -F {keys}/client "$@"\n')
+        wrapper.chmod(0o755)

@@ -1,0 +1,87 @@
+// The truth that no host of a DomainWorld knows: which writes were acknowledged, and which were given up on purpose.
+
+struct DomainLedger {
+    typealias Instance = (log: WriteLog, host: DomainMachine, hasLineage: Bool, isCommitted: Bool)
+
+    struct Write {
+        /// The epoch in which its program ran.
+        let epoch: UInt64
+        /// In seconds since 1970.
+        let time: Int
+        /// The write of another service that this one refers to.
+        let named: (volume: String, write: Int)?
+        var isAcknowledged: Bool = false
+    }
+
+    /// The command or job that has caused a change.
+    struct Origin {
+        enum Kind {
+            /// These give up the writes that no copy on an answering host has.
+            case takeover, restoration
+            /// A person was shown some data, and gives up all other writes.
+            case lostHome, acceptance, ownCopy, backup
+            /// The examination after a program's start or end.
+            case recording
+            case apply, move, repair, command, other
+        }
+
+        let kind: Kind
+        let time: Int
+
+        init(_ kind: Kind, at time: Int) { (self.kind, self.time) = (kind, time) }
+
+        var choosesNewestCopy: Bool { kind == .takeover || kind == .restoration }
+        var choosesData: Bool {
+            choosesNewestCopy || [.lostHome, .acceptance, .ownCopy, .backup, .apply].contains(kind)
+        }
+        var isTyped: Bool { ![.takeover, .repair, .recording, .other].contains(kind) }
+    }
+
+    /// The writes of earlier epochs that aren't in `kept` were given up.
+    struct Decision {
+        let volume: String
+        let epoch: UInt64
+        var kept: [WriteLog]
+    }
+
+    /// By their numbers, which rise with time.
+    var writes: [Write] = []
+    var decisions: [Decision] = []
+    /// The instances of all volumes at the last check, each with its host.
+    var instances: [Instance] = []
+    /// The hosts that a person has declared off.
+    var declaredOff: Set<String> = []
+    /// When a fault last changed each host's disks.
+    var damagedAt: [String: Int] = [:]
+    /// For each host whose whole state was set back or lost, the hosts that it has yet to hear again.
+    var unheard: [Int: Set<Int>] = [:]
+    /// Whether a fault or a person has changed one volume without the others, or mesh has said that they may differ in time.
+    var mayDifferInTime: Bool = false
+    /// The writes that each host's programs hadn't synced when its image was taken.
+    var pendingAtImage: [Int: [Int]] = [:]
+    /// The volumes that wait, each as `HOST VOLUME`.
+    var held: Set<String> = []
+
+    mutating func noteAmnesia(of host: Int, among count: Int) {
+        unheard[host] = Set(0..<count).subtracting([host])
+    }
+
+    /// The last acknowledged write of `content`, if none of `others` has it.
+    func missing(of content: WriteLog, in others: [WriteLog]) -> Int? {
+        guard let index = content.lastIndex(where: { $0 >= 0 && writes[$0].isAcknowledged }) else {
+            return nil
+        }
+        return others.contains { $0.has(index, of: content) } ? nil : content[index]
+    }
+
+    /// An acknowledged write of `other` that is later than all of `own`, and that nobody has given up.
+    func newerWrite(in other: WriteLog, than own: WriteLog?, of volume: String) -> Int? {
+        other.last { write in
+            write > own?.last ?? -1 && writes[write].isAcknowledged
+                && !decisions.contains { decision in
+                    decision.volume == volume && writes[write].epoch < decision.epoch
+                        && !decision.kept.contains { $0.contains(write) }
+                }
+        }
+    }
+}

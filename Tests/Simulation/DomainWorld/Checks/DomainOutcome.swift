@@ -1,0 +1,62 @@
+// The result of one history of a DomainWorld.
+
+struct DomainOutcome {
+    enum Invariant: CaseIterable {
+        /// No two hosts write to a volume at once.
+        case oneWriter
+        /// No apply gives a volume a second home.
+        case oneHome
+        /// Neither mesh nor a loss of power destroys the last instance of an acknowledged write.
+        case keepsWrites
+        /// No program starts on empty or older data while a host that answers has newer, unless a person chose it.
+        case startsOnNewest
+        /// A volume that waits is released only by the examination before a start or a snapshot, or by a person.
+        case keepsHolds
+        /// A move loses nothing.
+        case movesAll
+        /// After a loss or a restore, no write survives without the other service's write that it names.
+        case onePointInTime
+        /// After the faults each service runs with its copies, at the latest after the command that mesh prints.
+        case recovers
+        /// From a settled state, a host's loss has the forecast's kind of outcome, and at most its age.
+        case forecastHolds
+    }
+
+    struct Violation {
+        let invariant: Invariant
+        let text: String
+    }
+
+    enum Event: CaseIterable {
+        case copy, setAside, deletion, hold, takeover, repair, move, lostHome, restoration, otherHome
+        case acceptance, backup, backupRestored
+        case crashBetweenSteps, lostMessage, rejoining, forecast
+        /// Two hosts write, after a person has declared a running host off.
+        case twoWritersAfterOff
+        /// Two hosts write, while a host whose whole state was set back or lost has yet to hear the others.
+        case twoWritersAfterAmnesia
+        /// A copy that 0.2.0 has stored is replaced by data that lacks its writes.
+        case lossWithoutLineage
+        /// A service lacks a copy until a person removes one of a later epoch, as its holder advises.
+        case newerCopyRemoved
+
+        /// The change of a home that this origin makes.
+        init(_ origin: DomainLedger.Origin.Kind) {
+            self =
+                switch origin {
+                case .takeover: .takeover
+                case .repair: .repair
+                case .move: .move
+                case .lostHome: .lostHome
+                case .restoration: .restoration
+                default: .otherHome
+                }
+        }
+    }
+
+    var violation: Violation?
+    var counts: [Event: Int] = [:]
+    var ticks: Int = 0
+    /// A line for each event; empty unless the run was asked for it.
+    var trace: [String] = []
+}

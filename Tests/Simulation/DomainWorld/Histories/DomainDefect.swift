@@ -1,0 +1,43 @@
+/// A deliberate bug around the product's steps, which an invariant has to notice.
+enum DomainDefect: String, CaseIterable {
+    /// Programs start and go on without their lease.
+    case ignoresLease
+    /// Programs start on whatever directory is there.
+    case skipsGate
+    /// No job runs a second time.
+    case neverRetries
+    /// An agent drops the job of a takeover.
+    case neverTakesOver
+    /// The disks report a sync without making it.
+    case ignoresSyncs
+    /// A rename to a name with `@` removes the directory.
+    case deletesInPlaceOfSettingAside
+    /// A scan doesn't see the last writes to a file.
+    case missesLastWrite
+    /// The runner drops the group from each order, so that each service has its own snapshots.
+    case dropsGroups
+
+    /// The first seed that is known to show the defect.
+    var firstSeed: UInt64 {
+        switch self {
+        case .skipsGate, .deletesInPlaceOfSettingAside: 1
+        case .neverRetries, .neverTakesOver: 2
+        case .missesLastWrite: 4
+        case .dropsGroups: 14
+        case .ignoresLease: 157
+        case .ignoresSyncs: 175
+        }
+    }
+
+    var brokenInvariant: DomainOutcome.Invariant {
+        switch self {
+        case .ignoresLease: .oneWriter
+        case .skipsGate: .startsOnNewest
+        case .neverRetries: .recovers
+        case .neverTakesOver: .forecastHolds
+        case .ignoresSyncs, .deletesInPlaceOfSettingAside: .keepsWrites
+        case .missesLastWrite: .movesAll
+        case .dropsGroups: .onePointInTime
+        }
+    }
+}

@@ -1,0 +1,160 @@
+// A history of a DomainWorld, drawn from a seed: its hosts, its project, and a list of faults and commands.
+
+import Applications
+import Identity
+import Primitives
+import Simulator
+import Workloads
+
+struct DomainStep: CustomStringConvertible {
+    enum Kind: CaseIterable {
+        case idle, takeImages, kill, killBetweenSteps, cut, loseAnswers, fillDisk
+        case unmount, emptyDisk, emptyDirectory, setDataBack, setHostBack, replaceMachine
+        case bootAhead
+        case move, drain, drainOff, uncordon, stop, restart, remove, apply, accept, restore
+        case removeHost, backUp, restoreBackup
+
+        /// A quarter of the seeds have these.
+        fileprivate static let returns: [Kind] = [.bootAhead, .removeHost, .removeHost]
+        /// Only projects with `backup` have these.
+        fileprivate static let backups: [Kind] = [.backUp, .restoreBackup, .restoreBackup]
+
+        var isCommand: Bool { Kind.allCases.drop { $0 != .move }.contains(self) }
+
+        fileprivate var weight: Int {
+            switch self {
+            case .idle, .cut, .move: 4
+            case .kill, .killBetweenSteps, .drainOff, .restart, .apply: 2
+            default: 1
+            }
+        }
+    }
+
+    /// A host, by its part at the moment of the step.
+    enum Target {
+        case home, holder
+        case host(Int)
+    }
+
+    let kind: Kind
+    /// The host that a fault strikes, or where a command is typed.
+    let host: Target
+    /// The host that a command names, or that shares the side of a cut.
+    let other: Target
+    /// The duration of a fault.
+    let seconds: Int
+    /// Chooses among the forms of the step.
+    let variant: Int
+    /// The seconds until the next step.
+    let pause: Int
+
+    var description: String { "\(kind)(\(host), \(other), for \(seconds) s, form \(variant)), \(pause) s" }
+}
+
+struct DomainScenario: CustomStringConvertible {
+    static let repository: String = "/backups/shop"
+
+    let seed: UInt64
+    let hosts: Int
+    /// Whether the last host runs 0.2.0.
+    let hasEarlierHost: Bool
+    /// The services, as their file has them.
+    let workloads: [AppliedWorkload]
+    let names: [WorkloadName]
+    let volumes: [String]
+    private(set) var steps: [DomainStep] = []
+
+    init(seed: UInt64) {
+        var random = SeededRandom(seed: ~seed)
+        func pick<Value>(_ values: [Value]) -> Value { values[Int(random.next() % UInt64(values.count))] }
+        let count: Int = pick([3, 3, 3, 4, 5])
+        (self.seed, hosts, hasEarlierHost) = (seed, count, pick(Array(0..<6)) == 0)
+        var data = DataSettings()
+        (data.copies, data.takesOver) = pick([
+            (1, false), (2, false), (2, false), (3, false), (2, true), (3, true),
+        ])
+        var services: [[String]] = pick([
+            [["data"]], [["data"]], [["data", "logs"]], [["data", "logs"], ["data"]],
+        ])
+        // These choices draw no number, so that the other seeds keep the steps that have shown faults.
+        if seed % 3 == 2, data.isProtected { services = [["data"], ["files"]] }
+        if seed % 7 < 2 { data.backup = DomainScenario.backup }
+        // The second service may not run on the host that the first one would choose.
+        let isBarred: Bool = count > 3 && [3, 5, 7].contains(seed % 10)
+        workloads = zip(["db", "web"], services).map {
+            DomainScenario.workload($0, $1, data, barredFrom: $0 == "web" && isBarred ? ["h0"] : [])
+        }
+        names = workloads.map(\.spec.workload)
+        volumes = Set(workloads.flatMap(\.spec.volumes)).sorted()
+        // Each seed leaves half of the kinds out, so that the others meet more often.
+        let kinds: [DomainStep.Kind] =
+            DomainStep.Kind.allCases.filter {
+                !(DomainStep.Kind.returns + DomainStep.Kind.backups).contains($0)
+            }
+            .filter { $0 == .idle || pick([true, false]) }.flatMap { Array(repeating: $0, count: $0.weight) }
+            + (seed % 4 == 0 ? DomainStep.Kind.returns + [.kill, .cut] : [])
+            + (data.backup == nil ? [] : DomainStep.Kind.backups)
+        let targets: [DomainStep.Target] =
+            [.home, .home, .home, .holder, .holder] + (0..<count).map { .host($0) }
+        steps = (0..<12).map { _ in
+            DomainStep(
+                kind: pick(kinds), host: pick(targets), other: pick(targets),
+                seconds: pick([1, 3, 12, 25, 60]),
+                variant: pick(Array(0..<12)), pause: pick([0, 1, 1, 2, 3, 5, 8, 14]))
+        }
+    }
+
+    private static var backup: BackupSettings {
+        var settings = BackupSettings()
+        (settings.repository, settings.password, settings.keep) = (repository, "secret", 2)
+        return settings
+    }
+
+    private static func workload(
+        _ name: String, _ volumes: [String], _ data: DataSettings, barredFrom hosts: [String]
+    )
+        -> AppliedWorkload
+    {
+        var configuration = WorkloadConfiguration(workload: try! WorkloadName(namespace: "shop", name: name))
+        configuration.image.name = "app"
+        configuration.image.volumes = volumes.map { Volume(.named($0), at: "/" + $0, isReadOnly: false) }
+        configuration.placement.data = data
+        configuration.placement.conditions = hosts.map { .init(label: "host", value: $0, isWanted: false) }
+        var workload = AppliedWorkload(configuration, source: "/shop/compose.yaml", directory: "/shop")
+        workload.spec.volumes = workload.volumes
+        return workload
+    }
+
+    func run(_ defect: DomainDefect? = nil, isTraced: Bool = false) -> DomainOutcome {
+        let world = DomainWorld(self, defect, isTraced: isTraced)
+        defer { world.end() }
+        world.begin()
+        for step in steps where world.outcome.violation == nil {
+            world.take(step)
+            world.run(seconds: step.pause)
+        }
+        if world.outcome.violation == nil { world.heal() }
+        if world.outcome.violation == nil { world.tryForecast() }
+        return world.outcome
+    }
+
+    /// The scenario with only the steps that its violation needs.
+    func shrunk(_ defect: DomainDefect? = nil) -> DomainScenario {
+        guard let invariant = run(defect).violation?.invariant else { return self }
+        var small: DomainScenario = self
+        small.steps = Shrinker.minimal(steps, runsMaximum: 40) { steps in
+            var trial: DomainScenario = self
+            trial.steps = steps
+            return trial.run(defect).violation?.invariant == invariant
+        }
+        return small
+    }
+
+    var description: String {
+        let data: DataSettings = workloads[0].spec.placement.data
+        return
+            "\(hosts) hosts\(hasEarlierHost ? ", the last of 0.2.0" : ""), volumes \(workloads.map(\.spec.volumes)), "
+            + "\(data.copies) copies\(data.takesOver ? ", takeover" : "")\(data.backup == nil ? "" : ", backup"): "
+            + steps.map { "\($0.kind)" }.joined(separator: ", ")
+    }
+}

@@ -1,0 +1,179 @@
+// A person's commands. Each is a process that calls the functions behind the command of that name.
+
+import AgentLogic
+import Applications
+import Deployments
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Planning
+import Primitives
+import Volumes
+import Workloads
+
+extension DomainWorld {
+    /// A person interrupts a command that takes longer.
+    private static let commandSeconds: Int = 45
+
+    @discardableResult
+    func type(
+        _ title: String, as kind: DomainLedger.Origin.Kind = .command, on host: DomainMachine,
+        _ command: @escaping (DomainHosts) throws -> Void
+    ) -> SimulatedProcess {
+        trace(host, "TYPES mesh \(title)")
+        return start("mesh " + title, on: host, origin: .init(kind, at: time)) {
+            DomainWorld.exitCode { try command(try DomainHosts.needed(MeshDirectories())) }
+        }
+    }
+
+    func interruptCommands() {
+        for process in processes where process.origin.isTyped && process.title.hasPrefix("mesh ") {
+            if time - process.origin.time > DomainWorld.commandSeconds { process.kill() }
+        }
+    }
+
+    /// Lets time pass until the command has ended, for at most so many seconds.
+    ///
+    /// - Returns: whether it has succeeded.
+    @discardableResult
+    func finish(_ command: SimulatedProcess, within seconds: Int = commandSeconds) -> Bool {
+        runProcesses()
+        for _ in 0..<seconds where command.exitCode == nil { run(seconds: 1) }
+        return command.exitCode == 0
+    }
+
+    // MARK: The planner's commands
+
+    @discardableResult
+    func plan(
+        _ title: String, _ intent: Intent, as kind: DomainLedger.Origin.Kind = .command,
+        on host: DomainMachine
+    )
+        -> SimulatedProcess
+    {
+        type(title, as: kind, on: host) { _ in
+            var executor = PlanExecutor(MeshDirectories())
+            try executor.run(intent)
+            Notices.send(executor.answer(json: false).warning)
+        }
+    }
+
+    @discardableResult
+    func apply(on host: DomainMachine) -> SimulatedProcess {
+        plan("apply", .apply(Project(scenario.workloads), ApplyOptions()), as: .apply, on: host)
+    }
+
+    /// `mesh stop` and `mesh restart` of 0.2.0, which signs an order without the keys that it doesn't know.
+    func changeAsEarlierRelease(_ names: [WorkloadName], isStopped: Bool, on host: DomainMachine) {
+        type(isStopped ? "stop" : "restart", on: host) { hosts in
+            for name in names {
+                guard case .run(var spec, _, let turn)? = try hosts.order(of: name)?.subject else { continue }
+                (spec.placement.data.homeMachine, spec.placement.data.group) = (0, "")
+                try hosts.send(.run(spec, isStopped: isStopped, turn: isStopped ? turn : turn + 1))
+            }
+        }
+    }
+
+    // MARK: Hosts
+
+    @discardableResult
+    func set(_ name: String, to duty: HostStatus.Duty, on host: DomainMachine) -> SimulatedProcess {
+        type("hosts \(duty.rawValue) \(name)", as: duty == .drained ? .move : .command, on: host) { hosts in
+            try hosts.send(.host(name, duty: duty.rawValue, labels: [:]))
+            guard duty == .drained else { return }
+            sleep(1)
+            if try HostDuty.isAlive(name, hosts) { _ = try ExclusiveHome.empty(name, hosts) }
+        }
+    }
+
+    /// - Parameter insists: whether the person adds `--accept-age` or `--empty`, as mesh suggests.
+    @discardableResult
+    func declareOff(_ name: String, insists: Bool = false, confirms: Bool, on host: DomainMachine)
+        -> SimulatedProcess
+    {
+        let waiting: [VolumeGroup] = insists ? host.memory.groups.filter { $0.home == name } : []
+        let view: VolumeView = view(of: host)
+        let copies: [VolumeCopies] = waiting.map { view.copies(of: $0.volumes, home: name) }
+        let ages: [String?] = copies.map { all in all.living(but: name).map(all.typedAge) }
+        let pairs: [(String?, String)] = Array(zip(ages, waiting.map { $0.workloads[0] }))
+        if !view.isAlive(name) { ledger.declaredOff.insert(name) }
+        return type("hosts drain \(name) --off", as: .lostHome, on: host) { hosts in
+            let lost = try LostHome(
+                name, empty: pairs.filter { $0.0 == nil }.map(\.1),
+                accepted: pairs.compactMap { age, workload in age.map { ($0, workload) } }, hosts)
+            Notices.send(try lost.giveUp(isConfirmed: confirms, hosts).failures)
+        }
+    }
+
+    /// `mesh hosts remove`. Managers that remove each other make two domains, which this world doesn't have.
+    func remove(_ other: DomainMachine, offFor seconds: Int, on host: DomainMachine) {
+        guard other !== host, !other.isEarlier, !hosts.contains(where: \.isRemoved) else { return }
+        // Few histories would name a host that is silent already.
+        if areLinked(host, other) {
+            kill(other, seconds: 5 + seconds)
+            run(seconds: 5)
+        }
+        guard isHeard(host), finish(declareOff(other.name, confirms: false, on: host), within: 0) else {
+            return
+        }
+        other.isRemoved = true
+    }
+
+    // MARK: Volumes
+
+    func move(_ volume: String, to target: String, on host: DomainMachine) {
+        type("volume move \(volume) \(target)", as: .move, on: host) { hosts in
+            let group: VolumeGroup = try hosts.group(withVolume: volume)
+            guard group.candidates(among: try hosts.all()).contains(target) else { return }
+            Notices.send(try GroupMove(group, to: target, hosts).carryOut())
+        }
+    }
+
+    @discardableResult
+    func accept(_ volume: String, on host: DomainMachine) -> SimulatedProcess {
+        type("volume accept \(volume)", as: .acceptance, on: host) { [unowned self] hosts in
+            let group: VolumeGroup = try hosts.group(withVolume: volume)
+            guard try HeldVolume(among: group.volumes, home: group.home, hosts) != nil else { return }
+            try VolumeRecovery.accept(group, hosts)
+            count(.acceptance)
+        }
+    }
+
+    @discardableResult
+    func restore(_ volume: String, on host: DomainMachine) -> SimulatedProcess {
+        let home: String? = host.memory.groups.first { $0.volumes.contains(volume) }?.home
+        let isLiving: Bool = home.map(view(of: host).isAlive) == true
+        return type("volume restore \(volume)", as: isLiving ? .restoration : .ownCopy, on: host) { _ in
+            _ = try VolumeRestoration(of: volume, from: .copy, MeshDirectories())
+        }
+    }
+
+    func backUp(on host: DomainMachine) {
+        type("volume backup", on: host) { hosts in
+            for group in try hosts.groups() where group.home == host.name {
+                try ScheduledBackup(group, DomainWorld.paths)?.run(isForced: true)
+            }
+        }
+    }
+
+    /// Stops the project, restores its newest backup on this host, and starts it again.
+    func restoreBackup(of volume: String, on host: DomainMachine) {
+        // On a host that the file excludes mesh only warns, and the person would have to remove the restored data again.
+        guard
+            !scenario.workloads.flatMap(\.spec.placement.conditions).contains(where: { $0.value == host.name }
+            )
+        else { return }
+        finish(plan("stop", .change(.stop, WorkloadSelection(scenario.names)), on: host), within: 8)
+        let command: SimulatedProcess = type("volume restore --backup \(volume)", as: .backup, on: host) {
+            _ in
+            _ = try VolumeRestoration(of: volume, from: .backup(place: nil), MeshDirectories())
+        }
+        guard finish(command, within: 8) else { return }
+        count(.backupRestored)
+        // Two people who restore on two hosts within one second, with a partition between them, get two homes.
+        run(seconds: 2)
+        plan("restart", .change(.restart, WorkloadSelection(scenario.names)), on: host)
+    }
+}

@@ -1,0 +1,185 @@
+// The steps of a scenario: faults with their durations, and commands on the hosts where they are typed.
+
+import Identity
+import Placement
+import Planning
+import Primitives
+import Workloads
+
+extension DomainWorld {
+    func take(_ step: DomainStep) {
+        let host: DomainMachine = find(step.host)
+        trace(host, "STEP \(step), other \(find(step.other).name)")
+        if !step.kind.isCommand {
+            strike(step, host)
+        } else if isHeard(host), !host.isEarlier || step.kind == .stop || step.kind == .restart {
+            enter(step, on: host)
+        }
+        runProcesses()
+    }
+
+    private func find(_ target: DomainStep.Target) -> DomainMachine {
+        let orders: [PlacementOrder] = hosts.compactMap { $0.order(of: scenario.names[0]) }
+        let last: PlacementOrder? = orders.max { $0.issuedAt < $1.issuedAt }
+        let home: DomainMachine = last?.spec.flatMap { host($0.placement.home) } ?? hosts[0]
+        switch target {
+        case .home: return home
+        case .holder:
+            return hosts.first { $0 !== home && !$0.memory.facts.details.copies(of: volumes).isEmpty }
+                ?? hosts[(home.index + 1) % hosts.count]
+        case .host(let index): return hosts[index]
+        }
+    }
+
+    private func enter(_ step: DomainStep, on host: DomainMachine) {
+        let other: String = find(step.other).name
+        let all: [WorkloadName] = scenario.names
+        let named: [WorkloadName] = step.variant % 4 == 0 ? [all[step.variant / 4 % all.count]] : all
+        switch step.kind {
+        case .move: move(volumes[0], to: other, on: host)
+        case .drain: set(other, to: .drained, on: host)
+        case .drainOff:
+            declareOff(other, insists: step.variant % 2 == 0, confirms: step.variant % 2 == 0, on: host)
+        case .removeHost: remove(find(step.other), offFor: step.seconds, on: host)
+        case .uncordon: set(other, to: .open, on: host)
+        case .stop where host.isEarlier, .restart where host.isEarlier:
+            changeAsEarlierRelease(named, isStopped: step.kind == .stop, on: host)
+        case .stop: plan("stop", .change(.stop, WorkloadSelection(named)), on: host)
+        case .restart: plan("restart", .change(.restart, WorkloadSelection(named)), on: host)
+        case .remove: plan("rm", .change(.remove, WorkloadSelection(all)), on: host)
+        case .apply: apply(on: host)
+        case .accept: accept(volumes[0], on: host)
+        case .backUp: backUp(on: host)
+        case .restoreBackup: restoreBackup(of: volumes[step.variant % volumes.count], on: host)
+        default: restore(volumes[0], on: host)
+        }
+    }
+
+    private func strike(_ step: DomainStep, _ host: DomainMachine) {
+        switch step.kind {
+        case .idle: skip(seconds: step.variant % 3 == 0 ? 660 : 60)
+        case .kill: kill(host, seconds: step.seconds)
+        case .killBetweenSteps: host.fuse = (step.variant * 3 + number(below: 3), step.seconds)
+        case .cut:
+            for member in step.variant % 2 == 0 ? [host] : [host, find(step.other)] {
+                (member.side, member.cutUntil, member.steadySince) = (time, time + step.seconds, time)
+            }
+            breakLinks()
+        case .loseAnswers: lossyUntil = time + step.seconds
+        case .fillDisk: host.fullUntil = time + step.seconds
+        case .takeImages: takeImages()
+        case .bootAhead:
+            kill(host, seconds: step.seconds)
+            host.clockLead = 60 * 86_400_000
+        default:
+            kill(host, seconds: step.seconds)
+            checkWrites()
+            damageDisks(of: host, by: step)
+            noteInstances()
+        }
+    }
+
+    private func damageDisks(of host: DomainMachine, by step: DomainStep) {
+        // A snapshot may have read a write before its sync. An image from between the two has that snapshot's point without it.
+        if step.kind == .setDataBack || step.kind == .setHostBack {
+            for write in ledger.pendingAtImage[host.index] ?? [] {
+                ledger.writes[write].isAcknowledged = false
+            }
+        }
+        mount(host)
+        ledger.damagedAt[host.name] = time
+        ledger.held = ledger.held.filter { !$0.hasPrefix(host.name) }
+        switch step.kind {
+        case .unmount: host.unmountedUntil = time + step.seconds + 4 * step.variant
+        case .emptyDisk: host.disks.data = makeDisk()
+        case .emptyDirectory:
+            guard let directory = host.directory(of: volumes[step.variant % volumes.count]) else { return }
+            host.disks.data.apply([(directory, WriteLog.fileName, nil)], at: readWallClock())
+            host.disks.data.syncAll()
+            ledger.mayDifferInTime = true
+        case .setDataBack: host.disks.data = host.image.data.image()
+        case .setHostBack:
+            host.disks = host.image.image()
+            ledger.noteAmnesia(of: host.index, among: hosts.count)
+        default:
+            host.disks = installHost(host.index, machine: random.next() | 1)
+            host.image = host.disks.image()
+            ledger.noteAmnesia(of: host.index, among: hosts.count)
+        }
+    }
+
+    func takeImages() {
+        for host in hosts {
+            host.image = host.disks.image()
+            ledger.pendingAtImage[host.index] = host.memory.instances.values.flatMap(\.pending)
+        }
+    }
+
+    // MARK: Power
+
+    func kill(_ host: DomainMachine, seconds: Int) {
+        if host.isUp {
+            trace(host, "loses power")
+            for process in processes where process.host === host { process.kill() }
+            for disk in [host.disks.system, host.disks.data] {
+                disk.losePower(keeping: [0, 0, number(below: 100), 100][number(below: 4)])
+            }
+            host.memory.instances = [:]
+        }
+        (host.isUp, host.fuse, host.bootsAt) = (false, nil, time + seconds)
+    }
+
+    /// Is called before each durable step of the host.
+    func burnFuse(of host: DomainMachine) {
+        guard let fuse = host.fuse else { return }
+        host.fuse?.steps -= 1
+        guard fuse.steps == 0 else { return }
+        count(.crashBetweenSteps)
+        kill(host, seconds: fuse.seconds)
+    }
+
+    /// Ends the faults whose time is over.
+    func endFaults(of host: DomainMachine) {
+        if host.side != 0, host.cutUntil <= time {
+            (host.side, host.steadySince) = (0, time)
+            trace(host, "is connected again")
+        }
+        if let until = host.unmountedUntil, until <= time {
+            // Nobody mounts a disk over files that are in use.
+            if host.isUp, host.isInUse(volumes) { kill(host, seconds: 1) }
+            if !processes.contains(where: { $0.host === host && !$0.isKilled }) || time > until + 3 {
+                mount(host)
+            }
+        }
+        if host.isRemoved, host.isUp,
+            hosts.contains(where: { $0.isUp && !$0.isRemoved && $0.side == host.side })
+        {
+            rejoin(host)
+        }
+        guard !host.isUp, host.bootsAt <= time else { return }
+        trace(host, "boots")
+        let begun: UInt64 = UInt64(readWallClock() / 1_000_000) + host.clockLead
+        host.memory = DomainMachine.Memory(
+            placer: HostPlacer(host: host.name, begun: begun), run: random.next(), heardAt: time + 1)
+        (host.isUp, host.steadySince, host.clockLead, host.runtime) = (true, time, 0, makeDisk())
+        merge(host.disks.store, into: host)
+        forgetLineages(on: host)
+    }
+
+    /// As `Runner.standDown` at the first contact, and `mesh join --leave` some seconds later. Volumes, copies and their records stay.
+    private func rejoin(_ host: DomainMachine) {
+        trace(host, "hears of its removal")
+        kill(host, seconds: 1 + number(below: 12))
+        (host.isRemoved, host.joinedAt) = (false, Int64(readWallClock() / 1_000_000) + 10)
+        host.disks.store = StoreReplica()
+        ledger.noteAmnesia(of: host.index, among: hosts.count)
+        count(.rejoining)
+    }
+
+    private func mount(_ host: DomainMachine) {
+        guard host.unmountedUntil != nil else { return }
+        trace(host, "has its data disk again")
+        (host.unmountedUntil, host.memory.surveysAt) = (nil, 0)
+        (host.steadySince, ledger.damagedAt[host.name]) = (time, time)
+    }
+}

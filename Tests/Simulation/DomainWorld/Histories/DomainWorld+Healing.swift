@@ -1,0 +1,159 @@
+// The end of each history: all faults end, and a person types only what mesh prints, until every service runs with its copies.
+
+import AgentLogic
+import HostClient
+import Identity
+import Placement
+import Volumes
+import Workloads
+
+extension DomainWorld {
+    private static let roundSeconds: Int = 4
+    private static let roundsMaximum: Int = 24
+    /// A person waits for so many rounds before deciding about a hold, since a takeover or a repair may end it.
+    private static let heldRounds: Int = 6
+
+    /// Boots the hosts, applies the file, and waits for the first copies.
+    func begin() {
+        enterJobs()
+        run(seconds: 3)
+        apply(on: hosts[0])
+        run(seconds: 8)
+        for host in hosts { for disk in [host.disks.system, host.disks.data] { disk.syncAll() } }
+        takeImages()
+        // The forecast warns of a project that starts in several parts.
+        ledger.mayDifferInTime =
+            hosts[0].memory.groups.count > 1 && defect != .dropsGroups || scenario.hasEarlierHost
+    }
+
+    func heal() {
+        trace(nil, "HEALING")
+        lossyUntil = 0
+        for host in hosts {
+            (host.bootsAt, host.cutUntil, host.fullUntil, host.fuse) = (0, 0, 0, nil)
+            host.unmountedUntil = host.unmountedUntil.map { min($0, time) }
+        }
+        run(seconds: 3)
+        let first: Int = ledger.writes.count
+        var (held, decisions): (Int, Int) = (0, 0)
+        for round in 1...DomainWorld.roundsMaximum where outcome.violation == nil {
+            let host: DomainMachine = hosts[number(below: hosts.count - 1)]
+            startServices(from: host)
+            skip(seconds: 60)
+            run(seconds: DomainWorld.roundSeconds)
+            if isWhole(since: first) { return }
+            if round == DomainWorld.roundsMaximum - DomainWorld.heldRounds {
+                removeNewerCopies(seenFrom: host)
+            }
+            let waiting: [(VolumeGroup, String)] = heldVolumes(seenFrom: host)
+            held = waiting.isEmpty ? 0 : held + 1
+            guard held >= DomainWorld.heldRounds else { continue }
+            guard decisions == 0 else { return fail(.recovers, "the printed command has left a hold") }
+            (held, decisions) = (0, 1)
+            for (group, volume) in waiting { decide(about: volume, of: group, on: host) }
+        }
+        fail(.recovers, "the services don't run with their copies: \(summary)")
+    }
+
+    /// Takes back the person's own orders.
+    private func startServices(from host: DomainMachine) {
+        guard isHeard(host) else { return }
+        for other in hosts {
+            let order: PlacementOrder? = host.memory.store.orders[PlacementOrder.key(ofHost: other.name)]?
+                .order
+            if case .host(_, let duty, _)? = order?.subject, duty != HostStatus.Duty.open.rawValue {
+                set(other.name, to: .open, on: host)
+            }
+        }
+        guard host.memory.works.count(where: \.isWanted) < scenario.names.count,
+            !finish(apply(on: host), within: 5), host.memory.works.count < scenario.names.count
+        else { return }
+        // The refusal names this command.
+        for volume in volumes {
+            guard let newest = view(of: host).copies(of: [volume], home: "").all.first, newest.held != nil,
+                let holder = self.host(newest.host)
+            else { continue }
+            upgrade(holder)
+            finish(restore(volume, on: holder))
+            return
+        }
+    }
+
+    /// The first volume of each group that `mesh ps` shows as waiting.
+    private func heldVolumes(seenFrom host: DomainMachine) -> [(VolumeGroup, String)] {
+        host.memory.groups.compactMap { group in
+            let records: [String: LineageRecord]? = view(of: host).status(of: group.home)?.details.lineages
+            return group.volumes.first { records?[$0]?.hold != nil }.map { (group, $0) }
+        }
+    }
+
+    /// Types one of the commands of `HeldVolume.advice`.
+    private func decide(about volume: String, of group: VolumeGroup, on host: DomainMachine) {
+        let hasCopy: Bool = view(of: host).copies(of: [volume], home: group.home).all.contains {
+            $0.held != nil
+        }
+        let command: SimulatedProcess =
+            hasCopy && number(below: 2) == 0 ? restore(volume, on: host) : accept(volume, on: host)
+        if !finish(command) { fail(.recovers, "the printed command fails") }
+    }
+
+    /// A holder with a copy of a later epoch refuses a running home's offers, and names `mesh volume remove`.
+    private func removeNewerCopies(seenFrom host: DomainMachine) {
+        for group in host.memory.groups where self.host(group.home)?.isInUse(group.volumes) == true {
+            for holder in hosts {
+                for record in holder.memory.facts.details.copies(of: group.volumes)
+                where record.epoch > group.epoch {
+                    checkWrites()
+                    type("volume remove", on: holder) { _ in
+                        try HeldCopy(of: record.volumes, DomainWorld.paths).remove(record)
+                    }
+                    ledger.instances = []
+                    runProcesses()
+                    count(.newerCopyRemoved)
+                }
+            }
+        }
+    }
+
+    /// Whether all services run on their homes, and enough other hosts have copies with writes from `first` on.
+    private func isWhole(since first: Int) -> Bool {
+        let groups: [VolumeGroup] = hosts[0].memory.groups
+        guard groups.flatMap(\.volumes).sorted() == volumes,
+            groups.flatMap(\.members).count == scenario.names.count
+        else { return false }
+        return groups.allSatisfy { group in
+            guard let home = host(group.home),
+                group.members.allSatisfy({
+                    home.memory.instances[$0.spec.workload]?.launch.standing == .ready
+                })
+            else { return false }
+            return group.volumes.allSatisfy { volume in
+                guard let live = WriteLog(in: home.directory(of: volume)), live.last ?? -1 >= first else {
+                    return false
+                }
+                let holders: Int = hosts.count { other in
+                    other !== home
+                        && copies(of: volume, on: other).contains {
+                            $0.last ?? -1 >= first && live.starts(with: $0)
+                        }
+                }
+                return holders + 1 >= group.copies
+            }
+        }
+    }
+
+    private var summary: String {
+        hosts.map { host in
+            let instances: [String] = host.memory.instances.map { "\($0.key) \($0.value.launch.standing)" }
+            let copies: [String] = host.memory.facts.details.copies(of: volumes).map {
+                "a copy of epoch \($0.epoch)"
+            }
+            let view: VolumeView = view(of: host)
+            let leases: [String] = host.memory.works.filter { $0.home == host.name }.compactMap { work in
+                view.list.lease(of: work.workload, view.hosts).map { "a lease that is \($0.verdict)" }
+            }
+            return
+                "\(host.name) has \(instances.sorted() + host.memory.facts.volumes.sorted() + copies + leases)"
+        }.joined(separator: "; ")
+    }
+}

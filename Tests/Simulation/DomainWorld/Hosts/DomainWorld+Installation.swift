@@ -1,0 +1,84 @@
+// The files of a new host: its programs, and its keys in the domain.
+
+import Glibc
+import Identity
+import Primitives
+import Workloads
+
+/// The trust domain of every history. Each host is a manager.
+enum DomainKeys {
+    private static let start = WallTime(seconds: Int64(DomainWorld.firstSecond - 3_600))
+    private static let rootKey = SigningKeyPair(seed: [UInt8](repeating: 1, count: 32))
+    private static let operatorSeed: [UInt8] = [UInt8](repeating: 2, count: 32)
+    static let operatorKey = SigningKeyPair(seed: operatorSeed)
+    static let bundle: TrustBundle = try! TrustBundle(
+        firstOf: "world", roots: [certificate(.root, nil, rootKey, names: [])])
+    static let operatorCertificate: Certificate = try! CertificateContents(
+        operating: .placement, in: "world", key: operatorKey.publicKey, names: [.everything], on: nil,
+        at: start,
+        for: .seconds(30 * 86_400), serial: 2
+    ).signed(by: rootKey)
+
+    /// The files of each host, by their paths.
+    static let files: [[String: [UInt8]]] = (0..<5).map { index in
+        let paths: MeshPaths = DomainWorld.paths
+        let seed: [UInt8] = [UInt8](repeating: UInt8(10 + index), count: 32)
+        let issuer: Certificate = certificate(
+            .issuer, .host("h\(index)"), SigningKeyPair(seed: seed), names: [.everything])
+        return [
+            paths.trustBundleFile: bundle.encoded, paths.issuerKeyFile: seed,
+            paths.issuerCertificateFile: issuer.encoded, paths.placementKeyFile: operatorSeed,
+            paths.placementCertificateFile: operatorCertificate.encoded,
+            "/usr/local/bin/mesh": [], "/usr/local/bin/mesh-launch": [], "/usr/bin/restic": [],
+            "\(paths.managedDirectory)/mesh/images-h\(index)/output": [],
+        ]
+    }
+
+    private static func certificate(
+        _ kind: CertificateContents.Kind, _ subject: SPIFFEIdentity.Subject?, _ key: SigningKeyPair,
+        names: [IdentityPattern]
+    ) -> Certificate {
+        var contents = CertificateContents(
+            kind: kind, trustDomain: "world", subject: subject, signingKey: key.publicKey,
+            notBefore: start - .seconds(86_400), notAfter: start + .seconds(60 * 86_400), serial: 1)
+        contents.names = names
+        return try! contents.signed(by: rootKey)
+    }
+}
+
+extension DomainWorld {
+    func makeInode(_ mode: mode_t) -> Inode {
+        Inode(number: UInt64(nextNumber()), mode: mode, at: readWallClock())
+    }
+
+    func makeDisk() -> SimulatedDisk { SimulatedDisk(root: makeInode(S_IFDIR | 0o700)) }
+
+    func installHost(_ index: Int, machine: UInt64) -> MachineDisks {
+        let system: SimulatedDisk = makeDisk()
+        let root = DiskPlace(disk: system, inode: system.root)
+        for (path, bytes) in DomainKeys.files[index].sorted(by: { $0.key < $1.key }) {
+            put(bytes, at: path, in: root)
+        }
+        put(Array("\(machine)".utf8), at: DomainWorld.paths.machineFile, in: root)
+        for path in [DomainWorld.paths.volumesDirectory, DomainWorld.paths.runtime, "/backups"] {
+            put(nil, at: path, in: root)
+        }
+        return MachineDisks(system: system, data: makeDisk(), machine: machine)
+    }
+
+    /// Writes and syncs a file, or makes a directory for nil.
+    @discardableResult
+    func put(_ bytes: [UInt8]?, at path: String, in top: DiskPlace) -> DiskPlace {
+        var inode: Inode = top.inode
+        let names: [String] = path.split(separator: "/").map(String.init)
+        for (index, name) in names.enumerated() {
+            let isFile: Bool = bytes != nil && index == names.count - 1
+            let next: Inode = inode[name] ?? makeInode(isFile ? S_IFREG | 0o600 : S_IFDIR | 0o700)
+            if inode[name] == nil { top.disk.apply([(inode, name, next)], at: readWallClock()) }
+            inode = next
+        }
+        if let bytes { inode.current.content = bytes }
+        top.disk.sync(inode)
+        return DiskPlace(disk: top.disk, inode: inode)
+    }
+}

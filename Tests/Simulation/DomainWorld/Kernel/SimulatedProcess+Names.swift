@@ -1,0 +1,156 @@
+// System calls that take a path. The simulated disks have directories and regular files, but no links.
+
+import Glibc
+import InterceptedCalls
+
+extension SimulatedProcess {
+    func answerAboutNames(_ call: InterceptedCall, _ given: CallArguments) throws(Failure) -> Int? {
+        switch call {
+        case .open: return add(try open(given.text(0), at: AT_FDCWD, flags: given.int(1), mode: given.int(2)))
+        case .openat:
+            return add(try open(given.text(1), at: given.int(0), flags: given.int(2), mode: given.int(3)))
+        case .opendir:
+            return try stream(of: try open(given.text(0), at: AT_FDCWD, flags: O_DIRECTORY, mode: 0))
+        // `ProgramPause` tests whether the kernel lists the children of processes.
+        case .stat where given.text(0).hasPrefix("/proc/self/task/"): return 0
+        case .stat, .lstat: given.pointer(1)?.pointee = status(of: try find(given.text(0)))
+        case .fstatat: given.pointer(2)?.pointee = status(of: try find(given.text(1), at: given.int(0)))
+        case .access, .lchown: _ = try find(given.text(0))
+        case .readlink:
+            _ = try find(given.text(0))
+            throw Failure(EINVAL)
+        case .realpath:
+            _ = try find(given.text(0))
+            return Int(bitPattern: strdup(given.text(0)))
+        case .statvfs:
+            var room = statvfs()
+            (room.f_frsize, room.f_blocks) = (4_096, 1 << 24)
+            room.f_bavail = hasRoom(on: try find(given.text(0)).disk) ? 1 << 23 : 0
+            given.pointer(1)?.pointee = room
+        case .mkdir: _ = try create(try name(given.text(0)), mode: S_IFDIR | mode_t(given.int(1)))
+        case .unlink: try remove(try name(given.text(0)), isDirectory: false)
+        case .rmdir: try remove(try name(given.text(0)), isDirectory: true)
+        case .unlinkat:
+            try remove(
+                try name(given.text(1), at: given.int(0)), isDirectory: given.int(2) & AT_REMOVEDIR != 0)
+        case .rename: try rename(given.text(0), to: given.text(1))
+        case .link:
+            let (source, target): (DiskPlace, Name) = (try find(given.text(0)), try name(given.text(1)))
+            try insert(source.inode, as: target)
+        case .chmod:
+            let inode: Inode = try find(given.text(0)).inode
+            inode.mode = inode.mode & S_IFMT | mode_t(given.int(1))
+        case .utimes: try find(given.text(0)).inode.touch(at: world.readWallClock())
+        case .utimensat:
+            guard let time = given.pointer(2, to: timespec.self)?[1] else { throw Failure(EINVAL) }
+            try find(given.text(1)).inode.current.modified = time.tv_sec * 1_000_000_000 + time.tv_nsec
+        case .lsetxattr:
+            let place: DiskPlace = try find(given.text(0))
+            place.disk.setAttribute(
+                given.text(1), of: place.inode, to: Array(given.buffer(2, count: given[3])),
+                at: world.readWallClock())
+        default: return nil
+        }
+        return 0
+    }
+
+    /// A name in a directory, which needn't exist.
+    private struct Name {
+        let directory: DiskPlace
+        let text: String
+
+        var inode: Inode? { directory.inode[text] }
+    }
+
+    private func find(_ path: String, at descriptor: Int32 = AT_FDCWD) throws(Failure) -> DiskPlace {
+        try walk(
+            path.utf8.split(separator: UInt8(ascii: "/")), from: path.hasPrefix("/") ? AT_FDCWD : descriptor)
+    }
+
+    private func name(_ path: String, at descriptor: Int32 = AT_FDCWD) throws(Failure) -> Name {
+        var parts: [Substring.UTF8View] = path.utf8.split(separator: UInt8(ascii: "/"))
+        guard let last = parts.popLast() else { throw Failure(EEXIST) }
+        let directory: DiskPlace = try walk(parts, from: path.hasPrefix("/") ? AT_FDCWD : descriptor)
+        guard directory.inode.isDirectory else { throw Failure(ENOTDIR) }
+        return Name(directory: directory, text: String(Substring(last)))
+    }
+
+    private func walk(_ parts: [Substring.UTF8View], from descriptor: Int32) throws(Failure) -> DiskPlace {
+        guard var place = descriptor == AT_FDCWD ? host.root : try file(descriptor).place else {
+            throw Failure(ENOTDIR)
+        }
+        for part in parts {
+            guard place.inode.isDirectory else { throw Failure(ENOTDIR) }
+            let text = String(Substring(part))
+            guard let next = text == "." ? place.inode : text == ".." ? place.inode.parent : place.inode[text]
+            else { throw Failure(ENOENT) }
+            place = host.mounted(on: next) ?? DiskPlace(disk: place.disk, inode: next)
+        }
+        return place
+    }
+
+    private func open(_ path: String, at descriptor: Int32, flags: Int32, mode: Int32) throws(Failure)
+        -> OpenFile
+    {
+        if flags & O_CREAT != 0, case let name = try name(path, at: descriptor),
+            name.inode == nil || flags & O_EXCL != 0
+        {
+            return OpenFile(try create(name, mode: S_IFREG | mode_t(mode)))
+        }
+        let place: DiskPlace = try find(path, at: descriptor)
+        guard place.inode.isDirectory || flags & O_DIRECTORY == 0 else { throw Failure(ENOTDIR) }
+        if flags & O_TRUNC != 0 { resize(place, to: 0) }
+        return OpenFile(place)
+    }
+
+    private func create(_ name: Name, mode: mode_t) throws(Failure) -> DiskPlace {
+        let inode: Inode = world.makeInode(mode)
+        try insert(inode, as: name)
+        return DiskPlace(disk: name.directory.disk, inode: inode)
+    }
+
+    private func insert(_ inode: Inode, as name: Name) throws(Failure) {
+        guard name.inode == nil else { throw Failure(EEXIST) }
+        guard hasRoom(on: name.directory.disk) else { throw Failure(ENOSPC) }
+        name.directory.disk.apply([(name.directory.inode, name.text, inode)], at: world.readWallClock())
+    }
+
+    private func remove(_ name: Name, isDirectory: Bool) throws(Failure) {
+        guard let inode = name.inode else { throw Failure(ENOENT) }
+        guard inode.isDirectory == isDirectory else { throw Failure(isDirectory ? ENOTDIR : EISDIR) }
+        guard inode.current.entries.isEmpty else { throw Failure(ENOTEMPTY) }
+        name.directory.disk.apply([(name.directory.inode, name.text, nil)], at: world.readWallClock())
+    }
+
+    private func rename(_ path: String, to other: String) throws(Failure) {
+        try takeDurableStep()
+        let (source, target): (Name, Name) = (try name(path), try name(other))
+        guard let inode = source.inode else { throw Failure(ENOENT) }
+        guard source.directory.disk === target.directory.disk else { throw Failure(EXDEV) }
+        guard target.inode?.current.entries.isEmpty != false else { throw Failure(ENOTEMPTY) }
+        let isDropped: Bool = world.defect == .deletesInPlaceOfSettingAside && target.text.contains("@")
+        source.directory.disk.apply(
+            [
+                (source.directory.inode, source.text, nil),
+                (target.directory.inode, target.text, isDropped ? nil : inode),
+            ],
+            at: world.readWallClock())
+        world.noteRename(to: other, of: inode, by: self)
+    }
+
+    func hasRoom(on disk: SimulatedDisk) -> Bool { !world.isFull(host) || !host.isLocal(disk) }
+
+    func status(of place: DiskPlace) -> stat {
+        var status = stat()
+        let state: Inode.State = place.inode.current
+        (status.st_dev, status.st_ino) = (dev_t(place.disk.root.number), ino_t(place.inode.number))
+        (status.st_mode, status.st_nlink, status.st_size) = (place.inode.mode, 1, state.content.count)
+        status.st_blocks = (state.content.count + 4_095) / 4_096 * 8
+        status.st_mtim = timespec(nanoseconds: state.modified)
+        status.st_ctim = timespec(nanoseconds: state.changed)
+        if world.defect == .missesLastWrite, place.inode.parent?[WriteLog.fileName] === place.inode {
+            status.st_size = max(4, status.st_size - 8)
+        }
+        return status
+    }
+}

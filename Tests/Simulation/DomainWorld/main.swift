@@ -1,0 +1,78 @@
+// Runs histories of `DomainWorld`. It is a program of its own, since it replaces functions of libc.
+//
+//   DomainWorld FIRST LAST [--brief]    runs these seeds, and prints the shortest history of each failure
+//   DomainWorld --trace SEED            prints one history, event by event
+//   DomainWorld --self-test             plants each defect, and checks that a seed always goes the same way
+
+import Glibc
+import Workloads
+
+/// Starts this program again with the same order of dictionaries in each run, and with the simulated hosts' directories.
+func restartWithOwnEnvironment() {
+    guard getenv("SWIFT_DETERMINISTIC_HASHING") == nil else { return }
+    let variables: [String] = [
+        "SWIFT_DETERMINISTIC_HASHING=1", "HOME=/", "PATH=/usr/bin", "TZ=UTC",
+        "MESH_STATE_DIR=" + DomainWorld.paths.state, "MESH_RUNTIME_DIR=" + DomainWorld.paths.runtime,
+    ]
+    execve("/proc/self/exe", CommandLine.unsafeArgv, variables.map { strdup($0) } + [nil])
+    preconditionFailure("the program can't be started again")
+}
+
+func run(_ seeds: ClosedRange<UInt64>, isBrief: Bool) -> Bool {
+    var counts: [DomainOutcome.Event: Int] = [:]
+    var failures: Int = 0
+    for seed in seeds {
+        let scenario = DomainScenario(seed: seed)
+        let outcome: DomainOutcome = scenario.run()
+        counts.merge(outcome.counts, uniquingKeysWith: +)
+        guard let violation = outcome.violation else { continue }
+        failures += 1
+        print("seed \(seed) breaks \(violation.invariant): \(violation.text)")
+        fflush(nil)
+        guard !isBrief else { continue }
+        let small: DomainScenario = scenario.shrunk()
+        print(([small.description] + small.run(isTraced: true).trace).joined(separator: "\n"))
+        if failures == 3 { return false }
+    }
+    let tally: [String] = DomainOutcome.Event.allCases.map { "\($0) \(counts[$0] ?? 0)" }
+    print("\(seeds.count - failures) of \(seeds.count) seeds passed: \(tally.joined(separator: ", "))")
+    let usual: [DomainOutcome.Event] = [
+        .copy, .setAside, .deletion, .hold, .takeover, .move, .backup, .forecast,
+    ]
+    let unseen: [DomainOutcome.Event] = seeds.count < 40 ? [] : usual.filter { counts[$0] == nil }
+    if !unseen.isEmpty { print("no seed had these events: \(unseen)") }
+    return failures == 0 && unseen.isEmpty
+}
+
+func testItself() -> Bool {
+    let traces: [[String]] = [1, 2, 1].map { DomainScenario(seed: $0).run(isTraced: true).trace }
+    var isSound: Bool = traces[0] == traces[2] && traces[0] != traces[1]
+    if !isSound { print("a seed doesn't determine its history") }
+    for defect in DomainDefect.allCases {
+        // A change of the product may send a seed another way, so later ones count too.
+        let found: UInt64? = (defect.firstSeed..<defect.firstSeed + 300).first {
+            DomainScenario(seed: $0).run(defect).violation?.invariant == defect.brokenInvariant
+        }
+        print("\(defect): \(found.map { "seed \($0) breaks" } ?? "NO SEED BREAKS") \(defect.brokenInvariant)")
+        fflush(nil)
+        isSound = isSound && found != nil
+    }
+    return isSound
+}
+
+restartWithOwnEnvironment()
+SimulatedProcess.install()
+let words: [String] = Array(CommandLine.arguments.dropFirst())
+let numbers: [UInt64] = words.compactMap { UInt64($0) }
+if words == ["--self-test"] { exit(testItself() ? 0 : 1) }
+if words.first == "--trace", numbers.count == 1 {
+    let scenario = DomainScenario(seed: numbers[0])
+    let outcome: DomainOutcome = scenario.run(isTraced: true)
+    print(([scenario.description] + outcome.trace).joined(separator: "\n"))
+    exit(outcome.violation == nil ? 0 : 1)
+}
+guard numbers.count == 2, numbers[0] <= numbers[1] else {
+    print("usage: DomainWorld FIRST LAST [--brief] | --trace SEED | --self-test")
+    exit(64)
+}
+exit(run(numbers[0]...numbers[1], isBrief: words.contains("--brief")) ? 0 : 1)

@@ -1,0 +1,81 @@
+import AgentLogic
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Testing
+import Workloads
+
+@Suite("The services that share their snapshots")
+struct ProjectGroupsTests {
+    private let hosts: [ViewedHost] = ["a", "b", "c"].map { name in
+        var status = HostStatus(host: name, begun: 1)
+        status.details.generation = HostStatus.Details.currentGeneration
+        return ViewedHost(hostStatus: status, isAlive: true)
+    }
+
+    private func spec(_ name: String, _ change: (inout PlacementSettings) -> Void = { _ in }) throws
+        -> WorkloadSpec
+    {
+        var spec = WorkloadSpec(
+            workload: try WorkloadName(namespace: "shop", name: name), configuration: [],
+            source: "/compose.yaml",
+            directory: "/")
+        (spec.volumes, spec.placement.home, spec.placement.data.copies) = (["shop/\(name)"], "a", 2)
+        change(&spec.placement)
+        return spec
+    }
+
+    private func joined(_ specs: [WorkloadSpec], among hosts: [ViewedHost]? = nil) -> [[String]] {
+        ProjectGroups(among: hosts ?? self.hosts).joinable(specs).map { $0.members.map(\.workload.name) }
+    }
+
+    @Test("a service stays apart if its settings say so, or if joining would cost a copy")
+    func exceptions() throws {
+        let base = [
+            try spec("db") { $0.conditions = [.init(label: "host", value: "b", isWanted: false)] },
+            try spec("web"),
+        ]
+        let changes: [(inout PlacementSettings) -> Void] = [
+            { $0.data.isIndependent = true }, { $0.data.copies = 1 }, { $0.data.takesOver = true },
+            { $0.home = "c" },
+            { $0.conditions = [.init(label: "host", value: "c", isWanted: false)] }, { $0.data.copies = 3 },
+        ]
+        #expect(joined(base + [try spec("x")]) == [["db", "web", "x"]])
+        for change in changes { #expect(joined(base + [try spec("x", change)]) == [["db", "web"]]) }
+    }
+
+    @Test(
+        "the members of a StatefulSet, and a domain with a host of an earlier release, have no shared snapshots"
+    )
+    func none() throws {
+        #expect(joined([try spec("db-0"), try spec("db-1")]).isEmpty)
+        let earlier = ViewedHost(hostStatus: HostStatus(host: "d", begun: 1), isAlive: false)
+        #expect(joined([try spec("db"), try spec("web")], among: hosts + [earlier]).isEmpty)
+    }
+
+    @Test(
+        "a cheap copy is renewed after 9 s, and a costly one after a minute",
+        arguments: [(0, 9), (1, 20), (10, 58)] as [(UInt64, UInt64)])
+    func interval(_ duration: UInt64, _ next: UInt64) {
+        var schedule = JobSchedule<Int>()
+        let first = MonotonicTime.current()
+        #expect({ schedule.begin(1, retry: .seconds(15), interval: .seconds(9), at: first) }())
+        schedule.end(1, hasSucceeded: true, at: first + .seconds(duration))
+        #expect(schedule.next(after: first) == first + .seconds(next))
+    }
+
+    @Test("databases, uploads and large files look like data, and caches, logs and packages don't")
+    func ownFiles() {
+        let files: [(path: String, bytes: Int)] = [
+            ("/var/lib/grafana/grafana.db", 9), ("/var/lib/grafana/png/a", 1), ("/app/state.sqlite3", 1),
+            ("/var/www/html/uploads/2026/a.jpg", 5), ("/srv/u/film", 2 << 20), ("/srv/u/notes/small", 1),
+            ("/opt/small", 5), ("/tmp/a.db", 5), ("/var/cache/a", 9 << 20), ("/usr/bin/tool", 9 << 20),
+            ("/var/lib/dpkg/status", 9), ("/srv/app.log", 9 << 20), ("/etc/aliases.db", 9),
+        ]
+        #expect(
+            DataGuess.directories(of: files).map { "\($0.directory) \($0.bytes)" } == [
+                "/app 1", "/srv/u 2097153", "/var/lib/grafana 10", "/var/www/html/uploads 5",
+            ])
+    }
+}
