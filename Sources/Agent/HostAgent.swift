@@ -207,7 +207,7 @@ package enum AgentProcesses {
         case HostSocket.subcommand: HostSocket.run(isCaller: words.count > 1)
         case SnapshotWorker.subcommand: SnapshotWorker.run(Array(words.dropFirst()))
         case VolumeExamination.subcommand: VolumeExaminer.run(Array(words.dropFirst()))
-        case MeshPaths.ownFilesSubcommand: OwnFiles.markForReboot()
+        case MeshPaths.ownFilesSubcommand: OwnFiles.markForReboot(Set(words.dropFirst()))
         case VolumeRecord.lastCopiesSubcommand: LastCopies.run()
         case MarkerAttribute.subcommand: MarkerAttribute.run(Array(words.dropFirst()))
         default: return

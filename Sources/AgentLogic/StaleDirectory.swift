@@ -72,6 +72,11 @@ package struct MovedBind: Hashable, Sendable {
         package var obstacle: String = ""
         /// Whether so many files were removed that this counts as a cleanup of the unused directory.
         package var isCleared: Bool = false
+        /// Whether the directory has more than `filesMaximum` files, so that its edits are unknown.
+        package var isTooLarge: Bool = false
+
+        /// Edits are looked for in directories with at most so many files.
+        package static let filesMaximum: Int = 100_000
 
         package init() {}
     }

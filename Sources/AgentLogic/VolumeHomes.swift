@@ -42,7 +42,18 @@ package struct VolumeHomes {
         var specs: [WorkloadSpec] =
             applied.values
             + current.filter { applied[$0.workload] == nil && namespaces.contains($0.workload.namespace) }
-        for index in specs.indices { specs[index].placement.home = "" }
+        var keys: [[String]: String] = [:]
+        for spec in specs + current {
+            guard let backup = spec.placement.data.backup, !backup.usedKeyID.isEmpty else { continue }
+            keys[[spec.workload.namespace, backup.repository]] = backup.usedKeyID
+        }
+        for index in specs.indices {
+            specs[index].placement.home = ""
+            // A backup without a password gets the key of its destination, but only later in the plan.
+            guard let backup = specs[index].placement.data.backup, backup.usedKeyID.isEmpty else { continue }
+            let key: String = keys[[specs[index].workload.namespace, backup.repository]] ?? ""
+            specs[index].placement.data.backup?.keyID = key
+        }
         for (_, members) in ProjectGroups(among: hosts).joinable(specs) {
             let project = HomeGroup(members)
             for spec in members { projects[spec.workload] = project }

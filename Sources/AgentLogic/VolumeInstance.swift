@@ -30,9 +30,10 @@ package struct VolumeInstance: Hashable, Sendable {
         }
         let directories: [VolumeInstance] = hosts.compactMap { status in
             let record: LineageRecord? = status.details.lineages?[volume]
+            // A former home keeps its hold after a late mount. The volume's other record lies on that disk, and returns with it.
+            let hasDisk: Bool = status.details.record(of: volume) != nil
             guard status.host != own, status.volumes.contains(volume),
-                record.map({ $0.isMade && $0.hold?.reason != .missing })
-                    ?? (status.details.record(of: volume) != nil)
+                record.map({ $0.isMade && ($0.hold?.reason != .missing || hasDisk) }) ?? hasDisk
             else { return nil }
             return VolumeInstance(
                 host: status.host, lineage: record?.lineage, copy: nil, isChosen: record?.chosenOver != nil)

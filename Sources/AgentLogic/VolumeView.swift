@@ -94,20 +94,27 @@ package struct VolumeView {
         guard group.fixedMount == nil,
             let copy = copies(of: group.volumes, home: group.home).successor(of: group.home, isCopied: true),
             let status = status(of: copy.host), status.duty == .open, group.fits(status),
-            group.obstacle(on: status) == nil, !isOnOtherBranch(copy, of: group)
+            group.obstacle(on: status) == nil, !isOnOtherBranch(copy, of: group.volumes, home: group.home)
         else { return nil }
         return copy
     }
 
-    /// Whether the copy lacks writes for which the home waits. A home whose disk was set back may have sent it, before it met the
-    /// host that has those writes.
-    private func isOnOtherBranch(_ copy: VolumeCopies.Copy, of group: VolumeGroup) -> Bool {
-        group.volumes.contains { volume in
-            guard let hold = status(of: group.home)?.details.lineages?[volume]?.hold, hold.reason == .behind,
+    /// The copy that `mesh volume restore` uses: the newest one that has the writes for which the home waits.
+    package func restorableCopy(of volumes: [String], home: String) -> VolumeCopies.Copy? {
+        let held: [VolumeCopies.Copy] = copies(of: volumes, home: home).all.filter { $0.held != nil }
+        return held.first { !isOnOtherBranch($0, of: volumes, home: home) } ?? held.first
+    }
+
+    /// Whether the copy lacks writes for which the home waits. A home whose disk was set back or lost may have sent it, before it
+    /// met the host that has those writes.
+    private func isOnOtherBranch(_ copy: VolumeCopies.Copy, of volumes: [String], home: String) -> Bool {
+        volumes.contains { volume in
+            guard let hold = status(of: home)?.details.lineages?[volume]?.hold,
+                hold.reason == .behind || hold.reason == .foreign,
                 let ahead = status(of: hold.host)?.details.copies(of: [volume]).first?.lineages[volume],
                 let own = copy.held?.lineages[volume]
             else { return false }
-            return !own.descends(from: ahead)
+            return hold.reason == .behind ? !own.descends(from: ahead) : own.id != ahead.id
         }
     }
 

@@ -15,6 +15,7 @@ package struct HeldVolume {
     /// Empty for a host that is alone.
     private let home: String
     private let copies: VolumeCopies
+    private let copy: VolumeCopies.Copy?
 
     /// The first of these volumes that waits on their home.
     package init?(among volumes: [String], home: String, _ hosts: DomainHosts) throws(CommandError) {
@@ -35,10 +36,10 @@ package struct HeldVolume {
         self.home = home
         location = record.location
         disks = record.disks
-        copies = try hosts.volumeView().copies(of: [volume], home: home)
+        let view: VolumeView = try hosts.volumeView()
+        copies = view.copies(of: [volume], home: home)
+        copy = view.restorableCopy(of: [volume], home: home)
     }
-
-    private var copy: VolumeCopies.Copy? { copies.all.first { $0.held != nil } }
 
     /// Whether no host has anything that the directory could be compared with.
     package var isOnlyInstance: Bool { hold.host.isEmpty && hold.reason != .unreadable && copy == nil }

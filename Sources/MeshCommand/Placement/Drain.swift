@@ -65,7 +65,7 @@ struct Drain: Command {
         let before = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
         for (_, files) in OwnFiles.all(on: host, options.directories.paths) {
             let line: String =
-                "warning: \(files.workload) leaves without its own files in \(files.directory), which are set aside on \(host) "
+                "warning: \(files.workload) can't take its own files in \(files.directory) along; if it leaves, they are set aside on \(host) "
                 + "(mesh volume list); to keep them with the service, add to its volumes: - NAME:\(files.directory)"
             Notices.send(Table.visible(line) + "\n")
         }

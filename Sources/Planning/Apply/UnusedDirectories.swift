@@ -59,6 +59,12 @@ struct UnusedDirectories {
                     + " for a fresh start: mesh down, then on \(bind.home): mesh volume remove \(bind.volume)"
             )
         }
+        if edits.isTooLarge {
+            draft.plan.notes.append(
+                "warning: edits of \(bind.directory) don't reach \(bind.workload) on \(bind.home), because it has more than"
+                    + " \(MovedBind.Edits.filesMaximum) files; copy them with mesh cp FILE \(bind.workload):\(target)"
+            )
+        }
         guard !edits.files.isEmpty else { return }
         guard edits.obstacle.isEmpty else {
             throw .invalid(

@@ -113,10 +113,8 @@ extension Runner {
         _ request: VolumeExamination, _ occasion: VolumeExamination.Occasion, at now: MonotonicTime
     ) {
         let name: WorkloadName = request.workload
-        let variables: [String] = [
-            "MESH_RUNTIME_DIR=\(files.paths.runtime)", "MESH_STATE_DIR=\(files.paths.state)",
-            "PATH=/usr/local/bin:/usr/bin:/bin", "\(VolumeExamination.variableName)=\(request.encoded().hex)",
-        ]
+        let variables: [String] =
+            commandVariables + ["\(VolumeExamination.variableName)=\(request.encoded().hex)"]
         admissions[name, default: VolumeAdmission()].retryAt = now + Limits.examinationInterval
         let words: [String] = [VolumeExamination.subcommand, occasion.rawValue]
         guard let process = launch.run(mesh: words, with: variables, parentDeathSignal: SIGKILL) else {

@@ -22,8 +22,10 @@ enum ShutdownStep: Equatable {
 extension Runner {
     func beginHandOver(at now: MonotonicTime) {
         handsOverUntil = now + Limits.handOverDuration
-        guard !movableContainers.isEmpty,
-            let process = launch.runGroup(mesh: [MeshPaths.ownFilesSubcommand], with: commandVariables)
+        let names: [String] = movableContainers.map(\.description)
+        guard !names.isEmpty,
+            let process = launch.runGroup(
+                mesh: [MeshPaths.ownFilesSubcommand] + names, with: commandVariables)
         else {
             placing?.isShuttingDown = true
             return
@@ -40,7 +42,7 @@ extension Runner {
         }.map(\.slot.workload)
     }
 
-    private var commandVariables: [String] {
+    var commandVariables: [String] {
         [
             "MESH_RUNTIME_DIR=\(files.paths.runtime)", "MESH_STATE_DIR=\(files.paths.state)",
             "PATH=/usr/local/bin:/usr/bin:/bin",

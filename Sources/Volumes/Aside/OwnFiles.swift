@@ -35,15 +35,17 @@ package struct OwnFiles: Equatable {
 
     /// Those of this host's managed workloads.
     package static func here(_ paths: MeshPaths) -> [OwnFiles] {
-        StoredOrders.specs(in: paths).keys.sorted().flatMap { name -> [OwnFiles] in
-            let changes: String = paths.managedChangesDirectory(name)
-            let found: [(directory: String, bytes: Int)] = FileBytes.names(in: changes).sorted().flatMap {
-                number in
-                layers(in: "\(changes)/\(number)").flatMap { data(in: $0.directory) }
-            }
-            return Dictionary(found, uniquingKeysWith: +).sorted { $0.key < $1.key }.map {
-                OwnFiles(workload: name.description, directory: $0.key, bytes: $0.value)
-            }
+        StoredOrders.specs(in: paths).keys.sorted().flatMap { all(of: $0, paths) }
+    }
+
+    private static func all(of name: WorkloadName, _ paths: MeshPaths) -> [OwnFiles] {
+        let changes: String = paths.managedChangesDirectory(name)
+        let found: [(directory: String, bytes: Int)] = FileBytes.names(in: changes).sorted().flatMap {
+            number in
+            layers(in: "\(changes)/\(number)").flatMap { data(in: $0.directory) }
+        }
+        return Dictionary(found, uniquingKeysWith: +).sorted { $0.key < $1.key }.map {
+            OwnFiles(workload: name.description, directory: $0.key, bytes: $0.value)
         }
     }
 
@@ -83,11 +85,12 @@ package struct OwnFiles: Equatable {
     }
 
     /// The hidden subcommand `MeshPaths.ownFilesSubcommand`.
-    package static func markForReboot() -> Never {
+    ///
+    /// - Parameter movable: the workloads that could be handed over.
+    package static func markForReboot(_ movable: Set<String>) -> Never {
         let paths: MeshPaths = .current()
-        let names = Set(here(paths).map(\.workload))
         for name in StoredOrders.specs(in: paths).keys {
-            if names.contains(name.description) {
+            if movable.contains(name.description), !all(of: name, paths).isEmpty {
                 try? FileBytes.replace(paths.ownFilesMark(of: name), with: [])
             } else {
                 unlink(paths.ownFilesMark(of: name))

@@ -196,15 +196,17 @@ package struct HeldCopy {
         try SnapshotStore(.taken, of: volumes, in: paths).remove()
     }
 
-    /// The directories of first copies and moves that broke off, and that nobody has gone on with for an hour.
+    /// The directories of first copies, moves and adoptions that broke off, and that nobody has gone on with for an hour.
     package static func abandoned(
         besides copies: [VolumeRecord], _ paths: MeshPaths, at now: Int = WallClock.now()
     )
         -> [String]
     {
-        let known = copies.map { SnapshotStore.directory(.copy, of: $0.volumes, in: paths) }
+        let known: [String] = copies.flatMap { copy in
+            [.copy, .taken].map { SnapshotStore.directory($0, of: copy.volumes, in: paths) }
+        }
         return FileBytes.names(in: paths.snapshotsDirectory).filter {
-            $0.hasPrefix("copy-") && !$0.hasSuffix(".lock")
+            ($0.hasPrefix("copy-") || $0.hasPrefix("taken-")) && !$0.hasSuffix(".lock")
         }
         .map { "\(paths.snapshotsDirectory)/\($0)" }
         .filter { !known.contains($0) && FileStatus($0).map { $0.modified < now - 3_600 } == true }

@@ -13,19 +13,23 @@ package struct BindEdits {
     private let paths: MeshPaths
     private var listing: FileListing?
     private var current: [String: FileState] = [:]
+    private var isTooLarge: Bool = false
 
     package init(_ bind: MovedBind, _ paths: MeshPaths) {
         self.bind = bind
         self.paths = paths
-        guard let found = FileListing(of: bind, paths), let known = found.entries,
-            let entries = FileState.all(in: bind.directory, known: known)
-        else { return }
+        guard let found = FileListing(of: bind, paths) else { return }
+        guard let known = found.entries, let entries = FileState.all(in: bind.directory, known: known) else {
+            isTooLarge = true
+            return
+        }
         (listing, current) = (found, entries)
     }
 
     /// Changes nothing, here or on the home.
     package func preview() -> MovedBind.Edits {
         var result = MovedBind.Edits()
+        result.isTooLarge = isTooLarge
         guard let listing else { return result }
         let edits = FileEdits(from: listing, to: current)
         (result.files, result.isCleared) = (edits.edits.map(\.path), edits.isCleared)

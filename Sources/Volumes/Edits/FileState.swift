@@ -1,5 +1,6 @@
 // A file as far as it is needed to tell whether somebody has changed it.
 
+import AgentLogic
 import Glibc
 import HostSupport
 import Identity
@@ -88,7 +89,7 @@ extension FileState {
                 return entries.merge(known.filter { $0.key.hasPrefix(prefix) }) { $1 }
             }
             for case let name? in names.lazy.map({ String(validating: $0, as: UTF8.self) })
-            where entries.count <= Limits.editedDirectoryFilesMaximum {
+            where entries.count <= MovedBind.Edits.filesMaximum {
                 let hashes: Bool = hashed < Limits.editedBytesMaximum
                 guard let state = FileState(name, in: directory, known: known[prefix + name], hashes: hashes)
                 else { continue }
@@ -98,7 +99,7 @@ extension FileState {
             }
         }
         visit(place.parent.child(place.name), "")
-        return entries.count > Limits.editedDirectoryFilesMaximum ? nil : entries
+        return entries.count > MovedBind.Edits.filesMaximum ? nil : entries
     }
 }
 
@@ -132,8 +133,6 @@ struct FilePlace {
 }
 
 extension Limits {
-    /// Edits are looked for in directories with at most so many files.
-    static let editedDirectoryFilesMaximum: Int = 10_000
     /// The edits of one bind that one command delivers.
     static let editedBytesMaximum: Int = 64 << 20
 }

@@ -66,10 +66,7 @@ package enum VolumeRecovery {
                 fix: OperatingHosts.advice(hosts.runner.paths, or: "mesh trust operator-key"))
         }
         let view: VolumeView = try hosts.volumeView()
-        guard
-            let copy = view.copies(of: group.volumes, home: group.home).all.first(where: { $0.held != nil }),
-            let held = copy.held
-        else {
+        guard let copy = view.restorableCopy(of: group.volumes, home: group.home), let held = copy.held else {
             throw CommandError(
                 "no host has a copy of \(group.volumes[0])",
                 fix: "name a file of mesh volume backup, or add --backup", exitCode: 64)

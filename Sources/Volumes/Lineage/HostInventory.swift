@@ -70,11 +70,11 @@ package enum HostInventory {
         return status
     }
 
-    /// Replaces the statuses of the hosts that answer in time.
+    /// The inventories of the hosts that answer in time, by their names.
     ///
     /// - Parameter holders: the hosts that are waited for. Others are asked once.
-    static func refreshing(_ statuses: [HostStatus], holders: Set<String>, own: String, _ paths: MeshPaths)
-        -> [HostStatus]
+    static func answers(of statuses: [HostStatus], holders: Set<String>, own: String, _ paths: MeshPaths)
+        -> [String: HostStatus]
     {
         let directory: String = paths.runtime + "/inventories"
         mkdir(directory, 0o700)
@@ -103,11 +103,13 @@ package enum HostInventory {
         for child in children { ChildProcess.killAndReap(child) }
         // The silence of a host counts from now.
         for host in stale { utimes("\(directory)/\(host)", nil) }
-        return statuses.map { status in
-            FileBytes.read("\(directory)/\(status.host)", limit: 16 << 20).flatMap {
+        var answers: [String: HostStatus] = [:]
+        for host in hosts {
+            answers[host] = FileBytes.read("\(directory)/\(host)", limit: 16 << 20).flatMap {
                 try? HostStatus(canonical: $0)
-            } ?? status
+            }
         }
+        return answers
     }
 
     private static func store(_ host: String, in directory: String, until deadline: Int, _ paths: MeshPaths)

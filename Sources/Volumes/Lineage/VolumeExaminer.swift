@@ -75,7 +75,10 @@ package struct VolumeExaminer {
         let holders = Set(settled.flatMap(\.history.keys))
         // This host's statuses of the others may be as old as its disk.
         if isFirst, !isAlone, !settled.isEmpty, requests[0].isCopied || !holders.isEmpty {
-            hosts = HostInventory.refreshing(hosts, holders: holders, own: own, paths)
+            let answers: [String: HostStatus] = HostInventory.answers(
+                of: hosts, holders: holders, own: own, paths)
+            // Newer statuses may have arrived during that wait.
+            hosts = (statuses() ?? hosts).map { answers[$0.host] ?? $0 }
         }
         guard examine(among: hosts, epoch: epoch, prepares: true).isEmpty else { return false }
         // Each service of a group has its own order, and a stale one must not start beside those that have moved.

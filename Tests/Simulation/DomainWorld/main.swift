@@ -13,6 +13,7 @@ func restartWithOwnEnvironment() {
     let variables: [String] = [
         "SWIFT_DETERMINISTIC_HASHING=1", "HOME=/", "PATH=/usr/bin", "TZ=UTC",
         "MESH_STATE_DIR=" + DomainWorld.paths.state, "MESH_RUNTIME_DIR=" + DomainWorld.paths.runtime,
+        "LD_PRELOAD=" + (getenv("LD_PRELOAD").map { String(cString: $0) } ?? ""),
     ]
     execve("/proc/self/exe", CommandLine.unsafeArgv, variables.map { strdup($0) } + [nil])
     preconditionFailure("the program can't be started again")

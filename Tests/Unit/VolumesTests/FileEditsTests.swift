@@ -84,6 +84,17 @@ final class FileEditsTests {
         #expect(edits.isCleared && edits.edits.isEmpty)
     }
 
+    @Test("an edit is found among 20,000 files")
+    func manyFiles() throws {
+        try shell("mkdir -p user/modules; cd user/modules; seq 20000 | xargs touch")
+        let listing = FileListing(
+            directory: "", usedAt: 0, entries: FileState.all(in: top + "/user", known: [:]))
+        try shell("echo 2 >user/modules/77")
+        let current = try #require(FileState.all(in: top + "/user", known: listing.entries ?? [:]))
+        let stored = try FileListing(canonical: listing.encoded())
+        #expect(FileEdits(from: stored, to: current).edits.map(\.path) == ["modules/77"])
+    }
+
     @Test("no damage to edits or a listing ends their readers")
     func mutations() throws {
         let property: Mutations.Property = (

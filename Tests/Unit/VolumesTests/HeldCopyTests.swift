@@ -69,6 +69,11 @@ struct HeldCopyTests {
         #expect(HeldCopy.abandoned(besides: [], scene.paths).isEmpty)
         #expect(HeldCopy.abandoned(besides: [record], scene.paths, at: later).isEmpty)
         #expect(HeldCopy.abandoned(besides: [], scene.paths, at: later) == [scene.copy])
+
+        let taken = SnapshotStore.directory(.taken, of: record.volumes, in: scene.paths)
+        try #require(Durable.rename(scene.copy, to: taken))
+        #expect(HeldCopy.abandoned(besides: [record], scene.paths, at: later).isEmpty)
+        #expect(HeldCopy.abandoned(besides: [], scene.paths, at: later) == [taken])
     }
 
     @Test("an update that is on the disk is finished after a crash")

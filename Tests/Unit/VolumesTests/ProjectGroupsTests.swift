@@ -45,6 +45,17 @@ struct ProjectGroupsTests {
         for change in changes { #expect(joined(base + [try spec("x", change)]) == [["db", "web"]]) }
     }
 
+    @Test("a service that is added by itself joins its project before its backup has a key")
+    func laterService() throws {
+        var backup = BackupSettings()
+        backup.repository = "/backups"
+        let added = try spec("web") { ($0.home, $0.data.backup) = ("", backup) }
+        backup.keyID = "1234"
+        var homes = VolumeHomes(standing: [], applied: [added])
+        homes.findProjects(besides: [try spec("db") { $0.data.backup = backup }], among: hosts)
+        #expect(homes.project(of: added.workload)?.volumes.sorted() == ["shop/db", "shop/web"])
+    }
+
     @Test(
         "the members of a StatefulSet, and a domain with a host of an earlier release, have no shared snapshots"
     )

@@ -124,8 +124,15 @@ extension DomainWorld {
         for volume: String, on target: DomainMachine, over epoch: UInt64, by viewer: DomainMachine? = nil
     ) {
         var kept: [WriteLog] = [WriteLog(in: target.directory(of: volume))].compactMap { $0 }
+        // If the home waits for another host's writes, all copies of its own branch are given up.
+        let isBranched: Bool = hosts.contains {
+            [.behind, .foreign].contains(lineageRecord(of: volume, on: $0)?.hold?.reason)
+        }
+        let chosen: [WriteLog] = copies(of: volume, on: target) + kept
         for host in hosts where viewer.map({ hasLongAnswered(host, $0) }) == true {
-            kept += copies(of: volume, on: host)
+            kept += copies(of: volume, on: host).filter { copy in
+                !isBranched || chosen.first.map { ledger.missing(of: $0, in: [copy]) == nil } != false
+            }
         }
         ledger.decisions.append(DomainLedger.Decision(volume: volume, epoch: epoch, kept: kept))
     }

@@ -99,7 +99,10 @@ extension Inode {
     /// Whether a store of this directory of volumes has outlasted its adoption, whose last step is its removal.
     fileprivate func isLeftOver(_ store: Inode) -> Bool {
         let name: String = self[".snapshots"]?.current.entries.first { $0.value === store }?.key ?? ""
-        return name.hasPrefix("taken-") && self[".records"]?["copy-" + name.dropFirst("taken-".count)] == nil
+        let copy: String = "copy-" + name.dropFirst("taken-".count)
+        // A record beside a copy's store belongs to a later copy.
+        return name.hasPrefix("taken-")
+            && (self[".records"]?[copy] == nil || self[".snapshots"]?[copy]?["index"] != nil)
     }
 
     /// The copies of other hosts' volumes, in a directory of volumes.

@@ -10,7 +10,7 @@ struct DomainStep: CustomStringConvertible {
     enum Kind: CaseIterable {
         case idle, takeImages, kill, killBetweenSteps, cut, loseAnswers, fillDisk
         case unmount, emptyDisk, emptyDirectory, setDataBack, setHostBack, replaceMachine
-        case bootAhead
+        case bootAhead, crash
         case move, drain, drainOff, uncordon, stop, restart, remove, apply, accept, restore
         case removeHost, backUp, restoreBackup
 
@@ -89,19 +89,20 @@ struct DomainScenario: CustomStringConvertible {
         // Each seed leaves half of the kinds out, so that the others meet more often.
         let kinds: [DomainStep.Kind] =
             DomainStep.Kind.allCases.filter {
-                !(DomainStep.Kind.returns + DomainStep.Kind.backups).contains($0)
+                !(DomainStep.Kind.returns + DomainStep.Kind.backups + [.crash]).contains($0)
             }
             .filter { $0 == .idle || pick([true, false]) }.flatMap { Array(repeating: $0, count: $0.weight) }
             + (seed % 4 == 0 ? DomainStep.Kind.returns + [.kill, .cut] : [])
             + (data.backup == nil ? [] : DomainStep.Kind.backups)
         let targets: [DomainStep.Target] =
             [.home, .home, .home, .holder, .holder] + (0..<count).map { .host($0) }
-        steps = (0..<12).map { _ in
+        func step(_ kind: DomainStep.Kind, on hosts: [DomainStep.Target]) -> DomainStep {
             DomainStep(
-                kind: pick(kinds), host: pick(targets), other: pick(targets),
-                seconds: pick([1, 3, 12, 25, 60]),
+                kind: kind, host: pick(hosts), other: pick(targets), seconds: pick([1, 3, 12, 25, 60]),
                 variant: pick(Array(0..<12)), pause: pick([0, 1, 1, 2, 3, 5, 8, 14]))
         }
+        steps = (0..<12).map { _ in step(pick(kinds), on: targets) }
+        if seed % 5 == 1 { steps.insert(step(.crash, on: [.home]), at: pick(Array(0..<12))) }
     }
 
     private static var backup: BackupSettings {

@@ -71,6 +71,11 @@ extension DomainWorld {
         case .bootAhead:
             kill(host, seconds: step.seconds)
             host.clockLead = 60 * 86_400_000
+        case .crash:
+            for name in scenario.names { endProgram(name, on: host) }
+            if step.variant % 3 != 0 {
+                host.memory.cleanup = (volumes[step.variant % volumes.count], time + 5)
+            }
         default:
             kill(host, seconds: step.seconds)
             checkWrites()
@@ -92,11 +97,7 @@ extension DomainWorld {
         switch step.kind {
         case .unmount: host.unmountedUntil = time + step.seconds + 4 * step.variant
         case .emptyDisk: host.disks.data = makeDisk()
-        case .emptyDirectory:
-            guard let directory = host.directory(of: volumes[step.variant % volumes.count]) else { return }
-            host.disks.data.apply([(directory, WriteLog.fileName, nil)], at: readWallClock())
-            host.disks.data.syncAll()
-            ledger.mayDifferInTime = true
+        case .emptyDirectory: empty(volumes[step.variant % volumes.count], on: host)
         case .setDataBack: host.disks.data = host.image.data.image()
         case .setHostBack:
             host.disks = host.image.image()
@@ -106,6 +107,28 @@ extension DomainWorld {
             host.image = host.disks.image()
             ledger.noteAmnesia(of: host.index, among: hosts.count)
         }
+    }
+
+    private func empty(_ volume: String, on host: DomainMachine) {
+        guard let directory = host.directory(of: volume) else { return }
+        host.volumes.disk.apply([(directory, WriteLog.fileName, nil)], at: readWallClock())
+        host.volumes.disk.syncAll()
+        ledger.mayDifferInTime = true
+    }
+
+    /// Empties a directory between a crash and the restart, while the end of another program may still await its examination.
+    ///
+    /// If that examination came first, mesh would have to assume that the program has emptied the directory itself.
+    func cleanUp(before request: VolumeExamination, on host: DomainMachine) {
+        guard let (volume, until) = host.memory.cleanup, time < until, request.volumes.contains(volume),
+            !host.isInUse([volume]),
+            host.memory.examinations.values.allSatisfy({ $0.isIdle(at: time) })
+        else { return }
+        trace(host, "has \(volume) emptied")
+        checkWrites()
+        empty(volume, on: host)
+        (host.memory.cleanup, ledger.damagedAt[host.name]) = (nil, time)
+        noteInstances()
     }
 
     func takeImages() {

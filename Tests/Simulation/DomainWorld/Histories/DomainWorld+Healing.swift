@@ -31,6 +31,7 @@ extension DomainWorld {
         lossyUntil = 0
         for host in hosts {
             (host.bootsAt, host.cutUntil, host.fullUntil, host.fuse) = (0, 0, 0, nil)
+            host.memory.cleanup = nil
             host.unmountedUntil = host.unmountedUntil.map { min($0, time) }
         }
         run(seconds: 3)

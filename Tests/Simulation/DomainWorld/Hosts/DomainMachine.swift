@@ -62,6 +62,12 @@ final class DomainMachine {
         var hasPassed: Bool = false
 
         var isRecording: Bool { queued != nil || running?.occasion == .use }
+
+        /// Whether no program may start, and no examination looks at the volumes, in this second.
+        func isIdle(at time: Int) -> Bool {
+            passed?.until ?? 0 <= time && queued == nil
+                && running.map { $0.occasion == .use && !$0.process.isRunnable } != false
+        }
     }
 
     /// Everything that a boot starts again.
@@ -83,6 +89,8 @@ final class DomainMachine {
         var groups: [VolumeGroup] = []
         var instances: [WorkloadName: Instance] = [:]
         var examinations: [WorkloadName: Examinations] = [:]
+        /// The volume that a person empties if its program restarts before that time.
+        var cleanup: (volume: String, until: Int)?
         var leases: [WorkloadName: Lease] = [:]
         var neededLeases: [WorkloadName: Set<WorkloadName>] = [:]
         var leaseFacts: [WorkloadName: Lease.Facts] = [:]

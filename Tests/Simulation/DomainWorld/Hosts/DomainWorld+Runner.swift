@@ -198,7 +198,7 @@ extension DomainWorld {
         noteUse(by: instance.spec, on: host)
     }
 
-    private func endProgram(_ name: WorkloadName, on host: DomainMachine) {
+    func endProgram(_ name: WorkloadName, on host: DomainMachine) {
         guard let instance = host.memory.instances[name], instance.isRunning else { return }
         trace(host, "ends \(name)")
         var launch: HostPlacer.Launch = instance.launch
@@ -221,6 +221,7 @@ extension DomainWorld {
         let state: DomainMachine.Examinations = host.memory.examinations[name] ?? .init()
         guard let passed = state.passed, passed.request == request, time < passed.until else {
             guard state.running == nil, state.queued == nil, state.retriesAt <= time else { return }
+            if state.hasPassed { cleanUp(before: request, on: host) }
             return examine(request, on: state.hasPassed ? .start : .firstStart, host)
         }
         var deadline: MonotonicTime?

@@ -86,6 +86,32 @@ struct VolumeGateTests {
         for gate in [known, copied, other] { #expect(hold(gate, nil)?.reason == .missing) }
     }
 
+    @Test("no new volume starts beside a former home whose disk was mounted after its last examination")
+    func lateMount() {
+        var former: HostStatus = home(lineage)
+        former.details.lineages?["shop/data"]?.hold = LineageRecord.Hold(.missing)
+        var fresh = VolumeGate(sighting: nil)
+        fresh.others = gate(nil, beside: [former]).others
+        #expect(hold(fresh, nil) == nil)
+        former.details.volumeRecords = [VolumeRecord(volumes: ["shop/data"], epoch: 1)]
+        fresh.others = gate(nil, beside: [former]).others
+        #expect(hold(fresh, nil) == LineageRecord.Hold(.missing, host: "c"))
+    }
+
+    @Test(
+        "a restore uses the copy for which the home waits, although the home has sent a later one",
+        arguments: [LineageRecord.Hold.Reason.behind, .foreign, .emptied])
+    func restoredCopy(_ reason: LineageRecord.Hold.Reason) {
+        let own: Lineage = reason == .foreign ? Lineage(id: 8, point: lineage.point) : Lineage.begun()
+        var (waiting, later) = (home(own), HostStatus(host: "d", begun: 1))
+        waiting.details.lineages?["shop/data"]?.hold = LineageRecord.Hold(reason, host: "b")
+        later.details.volumeRecords = [.copy(own, epoch: own.point.epoch)]
+        later.details.volumeRecords[0].time += 60_000
+        let hosts = [waiting, holder(lineage), later].map { ViewedHost(hostStatus: $0, isAlive: true) }
+        let view = VolumeView(PlacedList(), hosts: hosts, seen: [:], now: 1_000)
+        #expect(view.restorableCopy(of: ["shop/data"], home: "c")?.host == (reason == .emptied ? "d" : "b"))
+    }
+
     @Test("a volume of an earlier release is adopted in place, unless it is empty beside a filled copy")
     func earlierRelease() {
         let record: LineageRecord = gate(nil, beside: [holder(nil)]).examine(nil, nonce: 99)

@@ -17,31 +17,29 @@ struct InstanceTests {
             caller.close()
         """
 
-    /// Calls until a file says stop, and tells how many calls failed and whether one took 2 s.
+    /// Calls until a file says stop, and reports how many calls failed.
     private static let call = """
         import os, socket, sys, time
-        count = failed = slowest = 0
+        count = failed = 0
         while not os.path.exists(sys.argv[1] + "stop"):
             if os.path.exists(sys.argv[1] + "pause"):
                 print("paused")
                 while os.path.exists(sys.argv[1] + "pause"): time.sleep(0.01)
-            start = time.monotonic()
             try:
                 with socket.create_connection(("web.mesh", 7000), 40) as peer:
                     failed += peer.recv(9) != b"hello"
             except OSError as error:
                 failed += 1
                 print(repr(error))
-            slowest = max(slowest, time.monotonic() - start)
             count += 1
             print("call", count, "done")
             time.sleep(0.02)
-        print("failed", failed, "slow", slowest >= 2, slowest)
+        print("failed", failed)
         """
 
+    /// The simulations check how long a caller waits, since a busy machine can delay any call here.
     @Test(
-        "while a tool joins and an instance hangs or ends, every call is answered in two seconds",
-        arguments: Setting.pairs)
+        "while a tool joins and an instance hangs or ends, every call is answered", arguments: Setting.pairs)
     func everyCall(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let command = try mesh.python("serve", Self.serve)
@@ -56,26 +54,29 @@ struct InstanceTests {
                 "web", serves: ["7000"], accepts: ["client"], options: ["--join"], command: ["sleep", "600"])
             try await tool.isReady()
             try await client.says("call 50 done")
-            for server in servers {
-                let sidecar = pid_t(try #require(try await server.status()["sidecar_pid"].number))
-                // Not amid a call: one that the program has taken stays where it is.
-                let pauses = client.output.split(separator: "\n").count { $0 == "paused" }
+
+            // A call that a program has accepted hangs or fails with that program, as it does without mesh.
+            func betweenCalls(_ fault: () async throws -> Void) async throws {
+                let pauses = client.pauses
                 let pause = try mesh.write("", to: "pause")
-                try await eventually("a pause") {
-                    client.output.split(separator: "\n").count { $0 == "paused" } > pauses
-                }
+                try await eventually("a pause") { client.pauses > pauses }
                 let next = client.calls + 60
-                kill(sidecar, SIGSTOP)
+                try await fault()
                 unlink(pause)
-                defer { kill(sidecar, SIGCONT) }
                 try await client.says("call \(next) done")
             }
-            let next = client.calls + 60
-            try await servers[0].end()
-            try await client.says("call \(next) done")
+            for server in servers {
+                let sidecar = pid_t(try #require(try await server.status()["sidecar_pid"].number))
+                defer { kill(sidecar, SIGCONT) }
+                try await betweenCalls { kill(sidecar, SIGSTOP) }
+            }
+            try await betweenCalls { try await servers[0].end() }
             try mesh.write("", to: "stop")
             let outcome = try await client.outcome()
-            #expect(outcome.output.contains("failed 0 slow False"), "\(outcome)")
+            let others = outcome.output.split(separator: "\n").filter {
+                !$0.hasSuffix(" done") && $0 != "paused"
+            }
+            #expect(others == ["failed 0"], "\(outcome.error)")
         }
     }
 
@@ -106,4 +107,5 @@ struct InstanceTests {
 extension Running {
     /// The number of calls that the client has made.
     fileprivate var calls: Int { output.split(separator: "\n").count { $0.hasSuffix(" done") } }
+    fileprivate var pauses: Int { output.split(separator: "\n").count { $0 == "paused" } }
 }
