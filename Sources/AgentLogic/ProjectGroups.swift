@@ -29,6 +29,14 @@ package struct ProjectGroups {
         return keys
     }
 
+    /// The workloads whose key is also in an order for another home. Each service has its own order, so a change of the home has
+    /// reached only some of them. An agent then completes that change, or removes the key.
+    package static func changingHome(among specs: [WorkloadSpec]) -> [WorkloadSpec] {
+        let keyed: [WorkloadSpec] = specs.filter { !$0.placement.data.group.isEmpty }
+        return Dictionary(grouping: keyed) { [$0.workload.namespace, $0.placement.data.group] }.values
+            .filter { Set($0.map(\.placement.home)).count > 1 }.joined().sorted { $0.workload < $1.workload }
+    }
+
     /// The largest sets of services with the same home that can be joined without losing a host for their copies.
     package func joinable(_ specs: [WorkloadSpec]) -> [(key: String, members: [WorkloadSpec])] {
         guard specs.contains(where: \.placement.data.isProtected),
@@ -122,12 +130,19 @@ extension WorkloadSpec {
 }
 
 extension VolumeView {
-    /// The groups that continue without their home. Until a project has a copy of all its data, each part uses its own.
+    /// The groups that continue without their home, or without its data. Until a project has a copy of all its data, each part uses its own.
     package func units(of group: VolumeGroup) -> [VolumeGroup] {
-        guard group.hasSeveralParts, !group.home.isEmpty, !isAlive(group.home) else { return [group] }
+        guard group.hasSeveralParts, !group.home.isEmpty else { return [group] }
+        let atHome: [String: LineageRecord] = status(of: group.home)?.details.lineages ?? [:]
+        guard !isAlive(group.home) || group.volumes.contains(where: { atHome[$0]?.hold != nil }) else {
+            return [group]
+        }
         let statuses: [HostStatus] = hosts.map(\.hostStatus) + list.formerStatuses
+        // The home's records are lost with its disk.
         let needed: [String] = group.volumes.filter { volume in
             statuses.contains { $0.details.record(of: volume) != nil }
+                || atHome[volume]?.hold != nil
+                    && statuses.contains { !$0.details.copies(of: [volume]).isEmpty }
         }
         func has(_ volumes: [String], _ status: HostStatus) -> Bool {
             status.details.copies(of: volumes).contains { volumes.allSatisfy($0.volumes.contains) }

@@ -75,17 +75,26 @@ package struct VolumeCopies {
         let needed = volumes.filter { volume in
             hostStatuses.contains { $0.0.details.record(of: volume) != nil }
         }
+        let records: [VolumeRecord] = hostStatuses.flatMap { $0.0.details.copies(of: volumes) }
         let held = hostStatuses.filter { $0.1 != .off }.flatMap { hostStatus, standing in
             hostStatus.details.copies(of: volumes).filter { needed.allSatisfy($0.volumes.contains) }.map {
-                // `mesh volume accept` gives the data a later epoch than its order has.
-                let epoch: UInt64 = max($0.epoch, $0.lineages.values.map(\.point.epoch).max() ?? 0)
-                return Copy(
-                    host: hostStatus.host, standing: standing, usedAt: Int($0.time / 1_000), epoch: epoch,
-                    held: $0)
+                Copy(
+                    host: hostStatus.host, standing: standing, usedAt: Int($0.time / 1_000),
+                    epoch: VolumeCopies.epoch(of: $0, among: records), held: $0)
             }
         }
         all = VolumeCopies.ranked(live, held, home: home)
         self.now = now
+    }
+
+    /// `mesh volume accept` and a restore give the data a later epoch than its order has, which only lineages show.
+    private static func epoch(of copy: VolumeRecord, among all: [VolumeRecord]) -> UInt64 {
+        // A host of 0.2.0 stores no lineages, but its copy follows those that the same home has sent before.
+        let known: [VolumeRecord] =
+            copy.lineages.isEmpty
+            ? all.filter { $0.source == copy.source && $0.epoch == copy.epoch && $0.time <= copy.time }
+            : [copy]
+        return max(copy.epoch, known.flatMap(\.lineages.values).map(\.point.epoch).max() ?? 0)
     }
 
     private static func ranked(_ live: [Copy], _ held: [Copy], home: String) -> [Copy] {

@@ -55,9 +55,15 @@ final class PlanDraft {
     /// The keys of `ProjectGroups` once these specs have replaced the domain's.
     func groupKeys(with specs: [WorkloadSpec]) -> [WorkloadName: String] {
         let names = Set(specs.map(\.workload))
-        let all: [WorkloadSpec] = domainSpecs.filter { !names.contains($0.workload) } + specs
-        return ProjectGroups(among: facts.domain?.view.hosts ?? []).keys(
+        let current: [WorkloadSpec] = domainSpecs
+        let all: [WorkloadSpec] = current.filter { !names.contains($0.workload) } + specs
+        var keys: [WorkloadName: String] = ProjectGroups(among: facts.domain?.view.hosts ?? []).keys(
             of: all.filter { !$0.placement.home.isEmpty })
+        // A changed key would renew a stale order, and hide it from the agent that repairs it.
+        for spec in ProjectGroups.changingHome(among: current) where keys[spec.workload] == "" {
+            keys[spec.workload] = spec.placement.data.group
+        }
+        return keys
     }
 
     /// - Parameter isAtomic: whether all orders go in one batch, however many they are.

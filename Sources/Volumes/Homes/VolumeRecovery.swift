@@ -54,6 +54,22 @@ package enum VolumeRecovery {
             fix: "mesh stop \(part.workloads.joined(separator: " ")) first")
     }
 
+    /// A backup has the data of the whole project, but only the services with the same home would continue with it.
+    static func refuseChangingHome(_ volume: String, _ paths: MeshPaths) throws {
+        guard let (group, hosts) = try living(volume, paths), mayOperate(group, hosts) else { return }
+        let view: VolumeView = try hosts.volumeView()
+        let changing: [WorkloadSpec] = ProjectGroups.changingHome(
+            among: try hosts.groups().filter { $0.namespace == group.namespace && view.isAlive($0.home) }
+                .flatMap(\.members).map(\.spec))
+        guard view.hosts.isMajorityAlive, changing.contains(where: { $0.volumes.contains(volume) }) else {
+            return
+        }
+        throw CommandError(
+            "the project of \(volume) is changing its home: "
+                + changing.map { "\($0.workload) is on \($0.placement.home)" }.joined(separator: ", "),
+            fix: "try again in a minute")
+    }
+
     /// The service goes on with its newest copy, on the host that has it. Its former home sets its volumes aside.
     ///
     /// - Returns: that copy.

@@ -48,6 +48,7 @@ package struct VolumeRestoration {
         switch source {
         case .copy: try useOwnCopy(of: volume, paths)
         case .backup(let place):
+            try VolumeRecovery.refuseChangingHome(volume.title, paths)
             let (restored, age) = try BackupRestore.restore(volume, from: place, directories) {
                 try stop.stopServices(besides: volume.title, paths)
             }

@@ -45,6 +45,38 @@ struct ProjectGroupsTests {
         for change in changes { #expect(joined(base + [try spec("x", change)]) == [["db", "web"]]) }
     }
 
+    @Test("a key in the orders for two homes shows an unfinished change of the home")
+    func changingHome() throws {
+        let db = try spec("db") { $0.data.group = "key" }
+        let moved = try spec("web") { ($0.home, $0.data.group) = ("b", "key") }
+        let apart = try spec("x") { $0.home = "c" }
+        #expect(ProjectGroups.changingHome(among: [db, apart]).isEmpty)
+        #expect(ProjectGroups.changingHome(among: [moved, db, apart]) == [db, moved])
+    }
+
+    @Test(
+        "parts with separate copies continue separately if their home has lost its disk",
+        arguments: [true, false])
+    func separateCopies(isLost: Bool) throws {
+        let group = VolumeGroup(
+            members: try ["db", "web"].map {
+                VolumeGroup.Member(spec: try spec($0) { $0.data.group = "key" }, isStopped: false, turn: 0)
+            })
+        var statuses = hosts.map(\.hostStatus)
+        var record = LineageRecord()
+        record.hold = isLost ? LineageRecord.Hold(.missing) : nil
+        statuses[0].details.lineages = ["shop/db": record, "shop/web": record]
+        for (index, volume) in group.volumes.enumerated() {
+            var copy = VolumeRecord(volumes: [volume], epoch: 0)
+            copy.source = "a"
+            statuses[index + 1].details.volumeRecords = [copy]
+        }
+        let view = VolumeView(
+            PlacedList(), hosts: statuses.map { ViewedHost(hostStatus: $0, isAlive: true) }, seen: [:], now: 1
+        )
+        #expect(view.units(of: group).count == (isLost ? 2 : 1))
+    }
+
     @Test("a service that is added by itself joins its project before its backup has a key")
     func laterService() throws {
         var backup = BackupSettings()

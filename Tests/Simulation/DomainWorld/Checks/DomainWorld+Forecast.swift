@@ -70,6 +70,11 @@ extension DomainWorld {
             guard writer == nil else { return false }
             giveUp()
             return runs(on: name, age: age)
+        case .waitsForConsent?:
+            // Giving up the silent host with the newer copy too would be that consent.
+            finish(declareOff(lost.name, confirms: true, on: viewer))
+            run(seconds: DomainWorld.lossSeconds)
+            return writer == nil
         default:
             giveUp()
             return writer == nil

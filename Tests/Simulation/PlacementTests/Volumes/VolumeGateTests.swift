@@ -112,6 +112,18 @@ struct VolumeGateTests {
         #expect(view.restorableCopy(of: ["shop/data"], home: "c")?.host == (reason == .emptied ? "d" : "b"))
     }
 
+    @Test(
+        "after a restore, a copy on a host of 0.2.0 counts if it is the later one", arguments: [true, false])
+    func plainCopy(isLater: Bool) {
+        var (restored, plain) = (holder(Lineage.begun(epoch: 2)), HostStatus(host: "d", begun: 1))
+        (restored.details.volumeRecords[0].epoch, restored.details.volumeRecords[0].time) = (1, 60_000)
+        plain.details.volumeRecords = [.copy(nil)]
+        plain.details.volumeRecords[0].time = isLater ? 90_000 : 30_000
+        let hosts = [restored, plain].map { ViewedHost(hostStatus: $0, isAlive: true) }
+        let view = VolumeView(PlacedList(), hosts: hosts, seen: [:], now: 1_000)
+        #expect(view.restorableCopy(of: ["shop/data"], home: "a")?.host == (isLater ? "d" : "b"))
+    }
+
     @Test("a volume of an earlier release is adopted in place, unless it is empty beside a filled copy")
     func earlierRelease() {
         let record: LineageRecord = gate(nil, beside: [holder(nil)]).examine(nil, nonce: 99)
