@@ -1,6 +1,7 @@
 import AgentLogic
 import Placement
 import Testing
+import Workloads
 
 @Suite("The gate before a volume's directory")
 struct VolumeGateTests {
