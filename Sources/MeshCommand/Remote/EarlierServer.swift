@@ -38,7 +38,7 @@ struct EarlierServer {
         return 0
     }
 
-    /// The output of a script on that host, from its first line that starts a JSON object; nil if there is none.
+    /// Returns the server's output, starting at the first line that opens a JSON object, or nil if no line does.
     private func json(of words: [String]) -> (value: JSON, rest: [Substring])? {
         let bytes: [UInt8] = ChildProcess(words).output(upTo: 64 << 20)?.bytes ?? []
         let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n").drop { !$0.hasPrefix("{") }

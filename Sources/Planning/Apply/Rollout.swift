@@ -173,7 +173,7 @@ struct Rollout {
     }
 
     /// Nil unless the former spec serves now. A job doesn't: its former version would run once more, and count as completed.
-    /// A spec with frozen files has none either, since a host of an earlier release would write them over the data.
+    /// A spec with frozen files has no fallback either, because an earlier release would overwrite the data with those files.
     private func fallback(of step: Step, to former: WorkloadSpec) -> PlacementOrder.Subject? {
         guard !former.isOutline, !former.schedule.isSet, !step.spec.schedule.isSet,
             former.frozenVolumes.isEmpty,

@@ -36,7 +36,7 @@ final class PlanDraft {
 
     // MARK: Orders
 
-    /// The order that holds after the operations so far; nil if there is none, or the workload is removed.
+    /// Returns the workload's order after the planned operations, or nil if the workload has no order or is removed.
     func subject(of name: WorkloadName, in scope: OrderScope) -> PlacementOrder.Subject? {
         let subject: PlacementOrder.Subject? = planned[scope]?[name] ?? facts[scope]?.orders[name]?.subject
         return subject?.spec == nil ? nil : subject
