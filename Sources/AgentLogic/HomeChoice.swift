@@ -138,7 +138,14 @@ package struct HomeChoice {
             host.isAlive && host.hostStatus.assignments.keys.contains { group.members.contains($0.workload) }
         }.map(\.hostStatus.host)
         let before: String = former?.placement.home ?? ""
-        if let known = firstFit([before] + running, for: group) { return known }
+        // Without volumes, the only data is what the first instance has changed in the image's files, even if it is stopped.
+        let first: [String] = view.hosts.filter { host in
+            host.isAlive && group.volumes.isEmpty
+                && host.hostStatus.details.instances?.contains {
+                    group.members.map { Slot($0) }.contains($0.slot)
+                } == true
+        }.map(\.hostStatus.host)
+        if let known = firstFit([before] + first + running, for: group) { return known }
         if let shared = projectHome(of: group, homes) { return shared }
         return try choose(for: group, after: before, chosen: homes.chosen)
     }

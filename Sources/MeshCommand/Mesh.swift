@@ -19,6 +19,9 @@ package enum MeshProcess {
     }
 
     private static func dispatch() -> Never {
+        if let words = ComposeCommand.words(in: CommandLine.arguments) {
+            exit(ExitCodes.result { try ComposeCommand.run(words) })
+        }
         if CommandLine.arguments.dropFirst().first == StateRelayProgram.subcommand {
             StateRelay.run(Array(CommandLine.arguments.dropFirst(2)))
         }
@@ -33,40 +36,37 @@ package enum MeshProcess {
         TreeLinks.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         HostUpgrade.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         AgentProcesses.runIfNamed(Array(CommandLine.arguments.dropFirst()))
-        do {
-            if let list = CommandList.text(for: Array(CommandLine.arguments.dropFirst())) {
-                try StandardOutput.write(Array(list.utf8))
-                exit(0)
-            }
-            try runCommand(Array(CommandLine.arguments.dropFirst()))
-            exit(0)
-        } catch let failure as CommandError {
-            StandardError.write("mesh: \(failure)\n")
-            exit(failure.exitCode)
-        } catch let failure as ConfigurationFailure {
-            StandardError.write("\(failure)\n")
-            exit(2)
-        } catch {
-            guard Mesh.exitCode(for: error) == .validationFailure else { Mesh.exit(withError: error) }
-            let message = Mesh.fullMessage(for: error)
-            let text = message.hasPrefix("Error: ") ? String(message.dropFirst("Error: ".count)) : message
-            StandardError.write("mesh: \(text)\n")
-            exit(64)
-        }
+        exit(ExitCodes.result { try runCommand(Array(CommandLine.arguments.dropFirst())) })
     }
 
     private static func runCommand(_ words: [String]) throws {
+        if let list = CommandList.text(for: words) { return try StandardOutput.write(Array(list.utf8)) }
         if try ReceivedCommand.runIfNamed(words) { return }
         if words.count == 2, words[0] == HostsAdd.memberSubcommand {
             return try HostsAdd.answerAsMember(of: words[1])
         }
-        if let failure = UnknownCommand.failure(words) { throw failure }
-        var (words, command): ([String], any ParsableCommand) = (words, try Mesh.parseAsRoot())
+        try runPlain(try LeadingOptions.moved(in: words))
+    }
+
+    /// Runs one of mesh's own verbs, here or on the host that `MESH_HOST` names.
+    static func runPlain(_ given: [String]) throws {
+        if let failure = UnknownCommand.failure(given) { throw failure }
+        var (words, command): ([String], any ParsableCommand) = (given, try parse(given))
         // The machine on which the command was typed has resolved the names.
         if !RemoteCommand.isReceived { (words, command) = BareNames.qualify(words, of: command) }
+        if let project = command as? any ProjectCommand { return try project.request.perform(words: words) }
+        if let request = (command as? any ServiceCommand)?.serviceRequest {
+            return try ServiceRequest(request).answer().say()
+        }
         if let host = try SSHHost.named() { try RemoteCommand(host: host, words: words).run(command) }
         RemoteCommand.endWithConnection()
         try command.run()
+    }
+
+    private static func parse(_ words: [String]) throws -> any ParsableCommand {
+        do { return try Mesh.parseAsRoot(words) } catch {
+            throw words.first.flatMap(ComposeVerb.init)?.refusal(among: words) ?? error
+        }
     }
 }
 
@@ -93,6 +93,6 @@ struct Mesh: ParsableCommand {
             Upgrade.self, Eject.self, Config.self, Reload.self, Shutdown.self, Trust.self,
             IdentityCommand.self,
             NodeCommand.self, Completion.self,
-            Up.self, Down.self, Start.self, Pull.self, Build.self, Cp.self,
+            Up.self, Down.self, Start.self, Pull.self, Build.self, Cp.self, ComposeCommand.self,
         ] + CommandList.olderSpellings)
 }

@@ -197,7 +197,11 @@ extension HostPlacer {
         }
         let eased = fit.filter { $0.details.pressure == nil }
         let preferred = prefersThisHost(slot) ? eased.filter { $0.host == hostStatus.host } : []
-        let orders = ([preferred, eased].first { !$0.isEmpty } ?? fit).map {
+        // A stopped instance has left its changes to the image's files on its host.
+        let former: [HostStatus] = eased.filter {
+            $0.details.instances?.contains { $0.slot == slot && $0.isStopped } == true
+        }
+        let orders = ([preferred, former, eased].first { !$0.isEmpty } ?? fit).map {
             (known.order(of: $0, for: spec), HostRanking.rank($0.host, for: slot), $0.host)
         }
         let best = orders.min { ($0.0.0, $0.0.1, $0.1) < ($1.0.0, $1.0.1, $1.1) }?.2

@@ -91,6 +91,11 @@ extension HostPlacer {
         return progress
     }
 
+    package func newestInstances(of name: WorkloadName) -> [PlacedInstance] {
+        guard let spec = specs[name] else { return [] }
+        return lastingInstances(of: spec).filter { $0.claim.version == spec.version }
+    }
+
     /// Whether an instance has shown that the newest version works.
     package func hasProved(_ name: WorkloadName) -> Bool {
         guard let spec = specs[name] else { return false }

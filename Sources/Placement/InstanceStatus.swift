@@ -19,6 +19,7 @@ package struct InstanceStatus: Hashable, Sendable {
         row.number = kept.number
         row.isUnready = kept.isUnready
         row.nextRun = kept.nextRun
+        row.exitCode = kept.exitCode
         row.health = kept.health.map { ManagedWorkload.Health(state: $0.state, reason: "") }
         let duration = Int64(clamping: kept.duration.milliseconds)
         time = WallTime(
@@ -33,6 +34,7 @@ package struct InstanceStatus: Hashable, Sendable {
     private static let textMaximum = 120
 
     package var slot: Slot { row.slot }
+    var isStopped: Bool { row.state == .stopped }
 
     package func row(at now: WallTime) -> ManagedWorkload {
         var row = row
@@ -43,12 +45,13 @@ package struct InstanceStatus: Hashable, Sendable {
     }
 
     var item: CBOR {
-        .array([
-            row.slot.item, .text(row.state.rawValue), time.item,
-            .unsigned(row.restarts), .text(row.lastEnd), .text(row.health?.state.rawValue ?? ""),
-            .bool(row.isUnready),
-            .unsigned(UInt64(clamping: row.nextRun?.milliseconds ?? 0)),
-        ])
+        .array(
+            [
+                row.slot.item, .text(row.state.rawValue), time.item,
+                .unsigned(row.restarts), .text(row.lastEnd), .text(row.health?.state.rawValue ?? ""),
+                .bool(row.isUnready),
+                .unsigned(UInt64(clamping: row.nextRun?.milliseconds ?? 0)),
+            ] + (row.exitCode.map { [.unsigned(UInt64(clamping: $0))] } ?? []))
     }
 
     /// Nil for an entry that can't be read, such as one with a state of a later version.
@@ -65,6 +68,7 @@ package struct InstanceStatus: Hashable, Sendable {
             let health = ManagedWorkload.Health.State(rawValue: try fields.text(5))
             row.health = health.map { .init(state: $0, reason: "") }
             row.isUnready = fields.isTrue(6)
+            row.exitCode = fields[8]?.asUnsigned.map { Int32(clamping: $0) }
             row.nextRun = fields[7] == .unsigned(0) ? nil : try fields.wallTime(7)
         } catch { return nil }
     }

@@ -48,16 +48,19 @@ package struct Planner {
     }
 
     private static func fill(_ draft: PlanDraft, for intent: Intent) throws(PlanRefusal) {
-        let lifecycle = LifecyclePlanner(draft)
         switch intent {
         case .apply(let project, let options): try ProjectPlanner(draft, project, options).plan()
         case .update(let specs, let scope): Rollout.update(specs, in: scope, draft)
         case .share: try WorkloadSharing(nil, draft).addOperations()
         case .rehome(let name, let movable, let refused):
             Rollout.rehome(name, movable: movable, refused: refused, draft)
-        case .start(let names, let named): try lifecycle.start(names, named: named)
-        case .change(let change, let selection): try lifecycle.plan(change, selection)
-        case .down(let names, let volumes): try lifecycle.down(names, volumes: volumes)
+        case .start(let names, let named, let options):
+            try LifecyclePlanner(draft, options).start(names, named: named)
+        case .change(let change, let selection, let options):
+            try LifecyclePlanner(draft, options).plan(change, selection)
+        case .down(let names, let volumes, let options):
+            try LifecyclePlanner(draft, options).down(names, volumes: volumes)
+        case .discard(let names, let data, let options): try RemovalPlanner(draft, names, options).plan(data)
         case .run(let run): try RunPlanner(draft, run).plan()
         }
     }

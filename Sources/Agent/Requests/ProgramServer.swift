@@ -26,7 +26,7 @@ final class ProgramServer {
     init(_ query: HostQuery, _ server: QueryServer) throws {
         guard let workload = query.name, let instance = query.details["instance"].text,
             let order = query.details["order"].text.flatMap({ [UInt8](hex: $0) }).flatMap({
-                try? ProgramOrder(canonical: $0)
+                try? ProgramOrder(canonical: $0, needsWords: query.kind == .exec)
             })
         else { throw HostMessage.unexpected }
         // An id has to be one of that workload's instances.
@@ -60,8 +60,6 @@ final class ProgramServer {
         if let orderFile {
             if query.details["interactive"].bool == true { words.append(Array("-i".utf8)) }
             if order.hasTerminal { words.append(Array("-t".utf8)) }
-            if let directory = order.directory { words.append("--workdir=".utf8 + directory) }
-            if let program = order.program { words.append(Array("--program=\(program)".utf8)) }
             variables = [Array("\(OrderedRun.orderVariable)=\(orderFile.descriptor)".utf8)]
         } else if let specFile {
             variables = order.environment.filter { $0.starts(with: "TERM=".utf8) }

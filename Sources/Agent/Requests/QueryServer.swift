@@ -1,8 +1,10 @@
 // Answers another host's query, about the names that its operator's key covers, and for as long as that key is valid.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
+import Identity
 import Inspection
 import SystemIO
 import Volumes
@@ -25,7 +27,8 @@ final class QueryServer {
         link.stopWatchingPeer()
         let reports = HostReports(paths: paths, covers: covers)
         switch query.kind {
-        case .flows, .endedFlows, .refusals, .edges, .status, .ends: try send(try reports.answer(query).bytes)
+        case .flows, .endedFlows, .refusals, .edges, .status, .ends, .processes:
+            try send(try reports.answer(query).bytes)
         case .logs:
             try HostLogs(try LogSelection(query.details), paths, covers: covers).serve(
                 send: send, pause: pause)
@@ -46,9 +49,24 @@ final class QueryServer {
         case .ports: try send(ClosedPorts.answer(query, from: link.peer.host, paths).bytes)
         case .ownFiles:
             try send(JSON.list(OwnFiles.here(paths).filter { covers($0.workload) }.map(\.json)).bytes)
+        case .discard: try discard(try DataDiscard(query))
         case .upgrade: try upgrade(query)
         }
         try link.send(.done)
+    }
+
+    /// A volume of a workload that the caller may not operate stays.
+    private func discard(_ data: DataDiscard) throws {
+        let users: [WorkloadName] = StoredOrders.specs(in: paths).filter {
+            $0.value.volumes.contains(where: data.volumes.contains)
+        }.map(\.key)
+        if let name = (data.owners + users).first(where: { !covers($0.description) }) {
+            throw refusal(of: name.description)
+        }
+        AgentLog.write(
+            "\(link.peer.host) discards data of \(data.owners.map(\.description).joined(separator: ", "))")
+        let directories = MeshDirectories(runtimeDirectory: paths.runtime, stateDirectory: paths.state)
+        try send(JSON.list(try data.perform(directories).map(JSON.text)).bytes)
     }
 
     func covers(_ workload: String) -> Bool { link.peer.mayOperate([workload]) }

@@ -22,6 +22,8 @@ package struct ComposeProject: Sendable {
         /// The command that decrypts a file; nil for one that isn't encrypted.
         package var decryption: (String) -> SecretCommand? = { _ in nil }
 
+        package var overrides = ComposeOverrides()
+
         /// Hears the name of each variable that the files ask for.
         package var noteUse: @Sendable (String) -> Void = { _ in }
 
@@ -64,7 +66,8 @@ package struct ComposeProject: Sendable {
         let named = try loader.name(in: trees, directory: directory)
         loader.writtenName = named
         loader.variables["COMPOSE_PROJECT_NAME"] = ComposeProject.normalized(named)
-        let joined: ComposeValue = try loader.joined(trees)
+        let joined: ComposeValue = try readerContext.overrides.applied(
+            to: try loader.joined(trees), ofProject: named)
         let (root, steps) = try ComposeSteps.expanded(
             joined.namingServices(ofProject: ComposeProject.normalized(named)))
         // An unreadable `profiles` would leave its service without profiles, and so start it.
@@ -74,7 +77,7 @@ package struct ComposeProject: Sendable {
         name = named
         self.directory = directory
         self.root = root
-        profiles = readerContext.profiles
+        profiles = readerContext.profiles.union(readerContext.overrides.profiles(in: root))
         variables = loader.variables
         noteUse = readerContext.noteUse
         includedVariables = loader.includedVariables
@@ -113,7 +116,7 @@ package struct ComposeProject: Sendable {
         return (service?["deploy"]?["replicas"] ?? service?["scale"])?.text == "0"
     }
 
-    func isChosen(_ service: ComposeValue.Entry) -> Bool {
+    package func isChosen(_ service: ComposeValue.Entry) -> Bool {
         let wanted = service.value["profiles"]?.items.compactMap(\.text) ?? []
         return wanted.isEmpty || profiles.contains("*") || wanted.contains(where: profiles.contains)
     }

@@ -170,7 +170,7 @@ extension ComposeService {
 }
 
 /// An entry of `ports:`.
-private struct PortEntry: Hashable {
+struct PortEntry: Hashable {
     var address: IPAddress?
     /// Nil for any free port.
     var published: ClosedRange<UInt16>?

@@ -29,7 +29,8 @@ package struct AppliedCompose {
         _ files: [String], _ options: ComposeSelection, trustDomain: String?, directories: MeshPaths,
         runsCommands: Bool = false
     ) throws {
-        let directory = ComposeDirectory(files, isExact: !options.file.isEmpty)
+        let directory = ComposeDirectory(
+            files, isExact: !options.file.isEmpty, directory: options.projectDirectory)
         source = directory.files[0]
         inputs = directory.inputs
         received = options.received
@@ -157,8 +158,11 @@ package struct AppliedCompose {
     }
 
     /// Services that were applied of the same file, and that it doesn't name any more.
-    package func leftovers(in paths: MeshPaths) -> [String] {
-        let names = Set(workloads.map(\.configuration.workload))
+    ///
+    /// - Parameter includesProfiles: whether the services count whose profiles aren't chosen.
+    package func leftovers(in paths: MeshPaths, includesProfiles: Bool) -> [String] {
+        let inactive: [WorkloadName] = includesProfiles ? [] : ProjectOutline(self).services.workloads
+        let names = Set(workloads.map(\.configuration.workload) + inactive)
         return kept(in: paths).filter { $0.1.source == source && !names.contains($0.0) }.map {
             "\(source): note: \($0.0) stays, though the file doesn't name it any more; mesh rm \($0.0) ends it"
         }

@@ -20,8 +20,11 @@ package struct ComposeDirectory {
     /// - Parameters:
     ///   - files: whole paths.
     ///   - isExact: whether they are all; otherwise the override of one that stands alone is a part.
-    init(_ files: [String], isExact: Bool) {
-        directory = FilePath.directory(of: files.first ?? "/")
+    ///   - directory: the base of relative paths; nil for the directory of the first file.
+    init(_ files: [String], isExact: Bool, directory: String? = nil) {
+        self.directory =
+            directory.map { FilePath.resolved(ComposeDirectory.wholePath($0)) }
+            ?? FilePath.directory(of: files.first ?? "/")
         self.files = files.count == 1 && !isExact ? files + ComposeDirectory.override(of: files[0]) : files
     }
 
@@ -43,8 +46,8 @@ package struct ComposeDirectory {
     {
         let given = paths + (options?.file ?? [])
         guard given.isEmpty else { return given }
-        let here = whole(".").dropLast(2)
-        let variables = (try? ComposeInputs.shell(in: String(here))) ?? ProcessEnvironment.environment()
+        let here: String = wholePath(options?.projectDirectory ?? ".")
+        let variables = (try? ComposeInputs.shell(in: here)) ?? ProcessEnvironment.environment()
         let own = try? text(here + "/.env").map { try DotEnv.read($0, outer: { variables[$0] }) }
         func variable(_ name: String) -> String? {
             variables[name] ?? own?.last { $0.name == name }?.value
@@ -53,7 +56,7 @@ package struct ComposeDirectory {
             let separator = variable("COMPOSE_PATH_SEPARATOR")?.first ?? ":"
             return list.split(separator: separator).map(String.init)
         }
-        var directory = String(here)
+        var directory: String = here
         while true {
             if let project = project(in: directory) { return [project] }
             guard directory != "/", !directory.isEmpty else { break }
@@ -150,6 +153,7 @@ package struct ComposeDirectory {
             options.profile.isEmpty && shell["COMPOSE_PROFILES"] == nil ? [] : surroundings.profiles
         inputs.choices = [("COMPOSE_FILE", isFound ? [] : files, ":"), ("COMPOSE_ENV_FILES", named, ",")]
         surroundings.missing = missing
+        surroundings.overrides = options.overrides
         surroundings.decryption = SOPSFile.decryption(of:)
         return surroundings
     }
@@ -169,7 +173,7 @@ package struct ComposeDirectory {
     }
 
     /// The text of a file of variables; nil where there is none.
-    static func text(_ path: String) throws(FileNote) -> String? {
+    package static func text(_ path: String) throws(FileNote) -> String? {
         guard FileStatus(path)?.isDirectory == false else { return nil }
         let bytes: [UInt8]
         do throws(CommandError) {

@@ -1,9 +1,14 @@
+import Applications
+
 /// The files, profiles and project name that docker compose takes from its command line.
 package struct ComposeSelection {
     package var file: [String]
     package var profile: [String]
     package var envFile: [String]
     package var projectName: String?
+    /// Nil for the directory of the first file.
+    package var projectDirectory: String?
+    package var overrides = ComposeOverrides()
     /// Set if another machine has sent the files.
     package var received: ReceivedProject?
 

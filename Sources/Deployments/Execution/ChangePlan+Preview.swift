@@ -16,6 +16,17 @@ extension ChangePlan {
         outcomes.operations = flattened.flatMap(\.rows)
         return outcomes
     }
+
+    /// A line for each operation that changes something, for `--dry-run`.
+    package var changes: String {
+        let kinds: Set<String> = ["run", "stop", "remove", "remove-data", "discard-data"]
+        return flattened.flatMap(\.rows).flatMap { row -> [String] in
+            guard let kind = row["operation"].text, kinds.contains(kind) else { return [] }
+            return row["subjects"].list.compactMap(\.text).map {
+                Table.visible("dry run: \(kind) \($0)") + "\n"
+            }
+        }.joined()
+    }
 }
 
 extension PlannedOperation {
@@ -50,7 +61,14 @@ extension PlannedOperation {
         case .awaitEnd(let names, _): return [row("await-end", names)]
         case .sweepArchives(let specs), .removeFiles(let specs):
             return [row("remove-unused-files", specs.map(\.workload))]
-        case .report, .fail, .remark, .unlessFailed: return []
+        case .awaitNeed(let need, _): return [row("await-need", [need.workload])]
+        case .discardData(let data, let host):
+            return [
+                row(
+                    "discard-data", data.volumes + data.removedStates.map(\.description),
+                    cause: host.map { "on \($0)" })
+            ]
+        case .awaitDiscard, .report, .fail, .remark, .unlessFailed: return []
         case .project(.installFiles): return [row("install-files")]
         case .project(.invite): return [row("invite")]
         case .project(.stopDocker): return [row("stop-docker")]

@@ -69,13 +69,13 @@ struct FactGatherer {
                 try? domain.waitUntilHeard()
             }
             try domain.waitForNewHosts()
-        case .change(_, let selection):
+        case .change(_, let selection, _):
             let own = Set(try DomainHosts(own: domain.runner).placed().works.map(\.workload))
             if selection.scope != .host, !own.isSuperset(of: selection.groups.joined()) {
                 try domain.waitUntilHeard()
             }
         case .update(_, .host), .run: return
-        case .update, .share, .rehome, .start, .down: try domain.waitUntilHeard()
+        case .update, .share, .rehome, .start, .down, .discard: try domain.waitUntilHeard()
         }
     }
 

@@ -44,6 +44,10 @@ package struct ManagedOutcomes {
             let state =
                 if instances.isEmpty {
                     "is to run nowhere"
+                } else if instances.contains(where: {
+                    $0.claim.signs.contains(.ended) && $0.claim.standing != .ready
+                }) {
+                    "was started, and has ended with an error; see mesh logs \(workload)"
                 } else if hosts.scope == .domain {
                     "runs on \(instances.hosts.joined(separator: ", "))"
                 } else if instances.allSatisfy({ $0.claim.signs.contains(.succeeded) }) {

@@ -5,6 +5,7 @@
 //   Each batch of orders names the orders that the planner saw. If another command has changed one of them, the runner refuses the
 //   whole batch, and the executor plans again with the new facts.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
@@ -30,6 +31,8 @@ package struct PlanExecutor {
     private static let statusMilliseconds: Int = 3_000
 
     package var outcomes = ManagedOutcomes()
+    /// Ends the waits for services, in `monotonicMilliseconds`.
+    package var deadline: Int?
     /// The last plan.
     package private(set) var plan: ChangePlan?
     /// Lines for standard error, besides the plan's notes.
@@ -77,7 +80,7 @@ package struct PlanExecutor {
         while true {
             let found: ChangePlan = try preview(intent)
             (plan, outcomes, remarks, processes) = (found, earlier, [], nil)
-            if case .apply = intent, let domain = DomainHosts.running(directories.paths) {
+            if found.needsImageHost(for: intent), let domain = DomainHosts.running(directories.paths) {
                 ImageHost.begin(domain.runner)
             }
             switch try run(found.operations) {
@@ -142,6 +145,15 @@ package struct PlanExecutor {
         case .awaitEnd(let names, let scope):
             try hosts(of: scope).waitUntilEnded(names)
             try GatewayWait(hosts: try hosts(of: scope)).untilClosed(names)
+        case .awaitNeed(let need, let scope):
+            if let reason = try hosts(of: scope).wait(for: need) {
+                outcomes.fail(
+                    need.workload, "is needed, and the wait \(reason) can't end",
+                    fix: "see mesh logs \(need.workload)")
+            }
+        case .discardData(let data, nil): remarks += try data.perform(directories)
+        case .discardData(let data, let host?): remarks += try hosts(of: .domain).discard(data, on: host)
+        case .awaitDiscard(let volumes): try hosts(of: .domain).waitUntilUnlisted(volumes)
         case .sweepArchives(let specs): ProjectStore(paths).sweep(after: specs)
         case .removeFiles(let specs):
             GrantedFiles.removeSecrets(of: specs, in: paths)
@@ -190,6 +202,7 @@ package struct PlanExecutor {
         processes = try processes ?? hosts.runner.runningProcesses()
         let entries: [DomainHosts.BatchEntry] = try orders.map { order in
             var entry = DomainHosts.BatchEntry(order.subject, expecting: order.expected)
+            (entry.stopTimeout, entry.isUnstarted) = (order.stopTimeout, order.isUnstarted)
             switch order.former {
             case .replaced: break
             case .fallback(let subject): entry.fallback = subject
@@ -205,7 +218,7 @@ package struct PlanExecutor {
     private mutating func wait(for state: AwaitedState) throws {
         let hosts: DomainHosts = try hosts(of: state.scope)
         processes = try processes ?? hosts.runner.runningProcesses()
-        let wait = StateWait(state, hosts, formerProcesses: processes?[state.name] ?? [])
+        let wait = StateWait(state, hosts, formerProcesses: processes?[state.name] ?? [], deadline: deadline)
         var outcome: DomainHosts.Outcome = try wait.outcome()
         var refused: Set<String> = []
         while case .failed = outcome, !state.movable.isEmpty,
@@ -234,5 +247,14 @@ extension PlanRefusal {
                 "this host has no operator's key for \(subject); nothing was changed",
                 fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
         }
+    }
+}
+
+extension ChangePlan {
+    /// Whether other hosts may have to fetch images from this one.
+    fileprivate func needsImageHost(for intent: Intent) -> Bool {
+        if case .apply = intent { return true }
+        guard case .project(.runOnce(let run))? = operations.last else { return false }
+        return run.host != nil
     }
 }

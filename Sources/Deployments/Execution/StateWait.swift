@@ -14,17 +14,26 @@ struct StateWait {
     private let hosts: DomainHosts
     /// The workload's launches that ran on this host before the command.
     private let formerProcesses: Set<Int32>
+    private let deadline: Int?
     private var name: WorkloadName { state.name }
 
-    init(_ state: AwaitedState, _ hosts: DomainHosts, formerProcesses: Set<Int32>) {
+    init(_ state: AwaitedState, _ hosts: DomainHosts, formerProcesses: Set<Int32>, deadline: Int?) {
+        self.deadline = deadline
         self.state = state
         self.hosts = hosts
         self.formerProcesses = formerProcesses
     }
 
     func outcome() throws(CommandError) -> DomainHosts.Outcome {
-        try hosts.waitUntilPlaced(
-            name, version: state.version, isChange: state.isChange, awaitsHealth: state.awaitsHealth)
+        let outcome: DomainHosts.Outcome = try hosts.waitUntilPlaced(
+            name, version: state.version, isChange: state.isChange, awaitsHealth: state.awaitsHealth,
+            awaitsOnlyLaunch: state.exitRule == .ignored, deadline: deadline)
+        guard state.exitRule == .fails, case .runs(let instances) = outcome,
+            instances.contains(where: \.claim.isOver)
+        else { return outcome }
+        return .failed(
+            "has exited, and --wait needs it running",
+            fix: "let a service depend on its completion, or leave --wait out")
     }
 
     func report(_ outcome: DomainHosts.Outcome, _ outcomes: inout ManagedOutcomes) throws {
@@ -39,7 +48,8 @@ struct StateWait {
     private func afterStart(_ outcome: DomainHosts.Outcome) throws -> DomainHosts.Outcome {
         guard case .runs(let instances) = outcome else { return outcome }
         // A scheduled workload counts as ready even if the run that was asked for has failed.
-        if let ended = instances.first(where: { $0.claim.signs.contains(.ended) }) {
+        if state.exitRule != .ignored, let ended = instances.first(where: { $0.claim.signs.contains(.ended) })
+        {
             return .failed(try hosts.wording(ofFailed: ended), fix: "see mesh ps, and its output")
         }
         guard let spec = try hosts.acceptedOrder(.order(name))?.spec else { return outcome }

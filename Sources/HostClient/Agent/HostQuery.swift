@@ -5,7 +5,7 @@ import HostSupport
 package struct HostQuery: Equatable {
     package enum Kind: String {
         // Answered once, by `HostReports`.
-        case flows, endedFlows, refusals, edges, status, ends
+        case flows, endedFlows, refusals, edges, status, ends, processes
         // Answered until the caller hangs up.
         case logs, watch, top
         // A program, with its streams.
@@ -14,6 +14,8 @@ package struct HostQuery: Equatable {
         case ports
         // Answered once, by `OwnFiles`.
         case ownFiles
+        // A `DataDiscard`.
+        case discard
         // An `UpgradeRequest`.
         case upgrade
     }

@@ -15,6 +15,9 @@ extension DomainHosts {
         package var fallback: PlacementOrder.Subject?
         /// A signed order that `mesh rollback` is to return to.
         package var former: [UInt8]?
+        /// See `PlacementOrder`.
+        package var stopTimeout: MonotonicTime.Duration?
+        package var isUnstarted: Bool = false
 
         package init(_ subject: PlacementOrder.Subject, expecting expected: PlacementOrder.Subject?) {
             self.subject = subject
@@ -36,6 +39,7 @@ extension DomainHosts {
         var requests: [RunnerRequest] = []
         for (index, entry) in entries.enumerated() {
             orders[index].issuedAt = time
+            (orders[index].stopTimeout, orders[index].isUnstarted) = (entry.stopTimeout, entry.isUnstarted)
             requests.append(.stage(try encoded(orders[index]), expecting: entry.expected?.digest ?? 0))
             if let fallback = entry.fallback {
                 var next = PlacementOrder(

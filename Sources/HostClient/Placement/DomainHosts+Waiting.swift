@@ -5,6 +5,7 @@ import HostSupport
 import Identity
 import Placement
 import Primitives
+import SystemIO
 import Workloads
 
 extension DomainHosts {
@@ -23,8 +24,11 @@ extension DomainHosts {
     /// - Parameters:
     ///   - version: that of the order which was sent; nil for the one that holds now.
     ///   - isChange: one instance has to show that the new version works.
+    ///   - awaitsOnlyLaunch: an instance counts once its program has been executed, even if it has failed since.
+    ///   - deadline: in `monotonicMilliseconds`.
     package func waitUntilPlaced(
-        _ name: WorkloadName, version: UInt64? = nil, isChange: Bool = false, awaitsHealth: Bool = false
+        _ name: WorkloadName, version: UInt64? = nil, isChange: Bool = false, awaitsHealth: Bool = false,
+        awaitsOnlyLaunch: Bool = false, deadline: Int? = nil
     ) throws(CommandError) -> Outcome {
         let begin = monotonicMilliseconds()
         var version = version
@@ -35,6 +39,12 @@ extension DomainHosts {
             guard view.specs[name]?.version == version else { return try replaced(name, version) }
             let progress = view.progress(of: name, in: scope, isChange: isChange, awaitsHealth: awaitsHealth)
             if progress.state == .done { return .runs(progress.running) }
+            if awaitsOnlyLaunch, let found = try launched(name, view), found.count >= progress.wanted {
+                return .runs(found)
+            }
+            if let deadline, monotonicMilliseconds() >= deadline {
+                return .failed("isn't ready within --wait-timeout", fix: "see mesh ps, and mesh logs \(name)")
+            }
             let waitReason = try progress.waitReason.map { (waitReason) throws(CommandError) in
                 try resolved(waitReason)
             }
@@ -60,6 +70,43 @@ extension DomainHosts {
             }
             return nil
         }
+    }
+
+    /// The instances of the newest version; nil unless each has executed its program.
+    private func launched(_ name: WorkloadName, _ view: HostPlacer) throws(CommandError) -> [PlacedInstance]?
+    {
+        let found: [PlacedInstance] = view.newestInstances(of: name)
+        for instance in found where instance.claim.signs.isDisjoint(with: [.settled, .failed]) {
+            guard instance.claim.signs.contains(.ended) else { return nil }
+            let others: [InstanceStatus]? = try all().first { $0.hostStatus.host == instance.host }?
+                .hostStatus.details.instances
+            let rows: [ManagedWorkload] =
+                instance.host == view.hostStatus.host
+                ? try runner.list() : (others ?? []).map { $0.row(at: WallTime.current()) }
+            // A launch that can't execute its program ends with 125 to 127.
+            guard let code = rows.first(where: { $0.slot == instance.slot })?.exitCode,
+                !(125...127).contains(code)
+            else { return nil }
+        }
+        return found
+    }
+
+    /// Waits until a need is met.
+    ///
+    /// - Returns: the reason if it won't be.
+    package func wait(for need: Need) throws(CommandError) -> String? {
+        var failure: String?
+        try runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
+            let view: HostPlacer = try view()
+            guard !view.isMet(need, byNewest: true) else { return true }
+            let reason: WaitReason = .need(need, view.state(of: need, in: scope))
+            let hasFailed: Bool = view.newestInstances(of: need.workload).contains {
+                $0.claim.signs.contains(.failed)
+            }
+            if reason.isStuck || hasFailed { failure = try wording(of: reason) }
+            return failure != nil
+        }
+        return failure
     }
 
     /// Why the order of this version no longer holds.

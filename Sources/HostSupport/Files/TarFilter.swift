@@ -6,10 +6,10 @@
 //   An entry's parent has to be a directory of the same stream, and no name may change its kind. So no entry is ever written
 //   through a link.
 
+import Workloads
+
 package struct TarFilter {
-    package struct Refusal: Error, Equatable {
-        package let reason: String
-    }
+    package typealias Refusal = TarRefusal
 
     /// A path's components.
     package typealias Path = [[UInt8]]

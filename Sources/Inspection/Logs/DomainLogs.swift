@@ -53,7 +53,7 @@ final class DomainLogs {
         while true {
             // Check before reading, so that everything written until then is read.
             let follows =
-                selection.follows
+                selection.follows && isBeforeEnd(WallTime.current().rfc3339.utf8)
                 && (own?.isWritten == true || streams.contains(where: \.isWritten) || goesOn())
             own?.wake()
             for stream in streams where stream.host == nil { stream.isBehind = true }
@@ -90,7 +90,7 @@ final class DomainLogs {
                 return true
             }
             _ = stream.take()
-            if tail.keeps(line, of: origins[origin].workload, from: origin) {
+            if tail.keeps(line, of: origins[origin].workload, from: origin), isBeforeEnd(line.time) {
                 printer.add(line, from: origin)
             }
             if printer.text.count > DomainLogs.batchBytes || !printer.remarks.isEmpty {
@@ -99,6 +99,10 @@ final class DomainLogs {
             if stream.lines.isEmpty { fill() }
         }
         return false
+    }
+
+    private func isBeforeEnd(_ time: some Sequence<UInt8>) -> Bool {
+        selection.until.map { time.lexicographicallyPrecedes($0.utf8) } ?? true
     }
 
     private func earliest() -> LogStream? {

@@ -23,6 +23,8 @@ package final class HostLogs {
     private let paths: MeshPaths
     private let covers: (String) -> Bool
     private var directories: [OutputDirectory] = []
+    /// For each directory, the time before which its lines are skipped.
+    private var starts: [[UInt8]] = []
     private(set) var origins: [LogOrigin] = []
     private var output = MergedOutput([], last: nil, since: nil)
     private var nextCheckAt = 0
@@ -52,7 +54,26 @@ package final class HostLogs {
     var hasMissed: Bool { output.hasMissed }
 
     /// The next entry, and the number of its origin; nil where there is none now.
-    func next() -> (line: OutputLine, directory: Int)? { output.next() }
+    func next() -> (line: OutputLine, directory: Int)? {
+        while let (line, directory) = output.next() {
+            if !line.time.lexicographicallyPrecedes(starts[directory]) { return (line, directory) }
+        }
+        return nil
+    }
+
+    /// When the workload got its image's files on this host, as a log writes times. A launch records that before its program starts.
+    private func start(of workload: String) -> [UInt8] {
+        guard selection.isOfCurrentFiles, let name = try? WorkloadName(argument: workload) else { return [] }
+        let changes: String = paths.managedChangesDirectory(name)
+        let times: [Int64] = FileBytes.names(in: changes).compactMap { number in
+            var status = stat()
+            guard stat("\(changes)/\(number)/base", &status) == 0 else { return nil }
+            return Int64(status.st_mtim.tv_sec) * 1_000 + Int64(status.st_mtim.tv_nsec) / 1_000_000
+        }
+        let hasImage: Bool = StoredOrders.spec(of: name, in: paths)?.imageNames.isEmpty != true
+        guard let time = times.min() ?? (hasImage ? WallTime.current().milliseconds : nil) else { return [] }
+        return Array(WallTime(milliseconds: time).rfc3339.utf8)
+    }
 
     /// Looks for more lines, and now and then for instances that are new.
     func wake() {
@@ -80,6 +101,7 @@ package final class HostLogs {
             .map(\.number)
             guard selection.matches(directory.workload, numbers: numbers) else { continue }
             found.append(directory)
+            starts.append(start(of: directory.workload))
             origins.append(
                 LogOrigin(
                     path: directory.path, workload: directory.workload,

@@ -16,6 +16,10 @@ package struct LogSelection {
     package var grep: String?
     package var ignoresCase = false
     package var follows = false
+    /// Only lines before this time, in the form of `since`. The asking host applies it.
+    package var until: String?
+    /// Whether the output of removed and replaced containers is left out, as docker has none of it.
+    package var isOfCurrentFiles: Bool = false
 
     package init(
         patterns: [String], last: Int? = nil, since: String? = nil, only: OutputLine.Stream? = nil,
@@ -49,7 +53,7 @@ package struct LogSelection {
             "since": text(since),
             "only": text(only?.rawValue), "program": text(program), "grep": text(grep),
             "ignores_case": .bool(ignoresCase),
-            "follows": .bool(follows),
+            "follows": .bool(follows), "current": .bool(isOfCurrentFiles),
         ])
     }
 }
@@ -63,6 +67,7 @@ extension LogSelection {
             only: json["only"].text.flatMap(OutputLine.Stream.init), program: json["program"].text,
             grep: json["grep"].text,
             ignoresCase: json["ignores_case"].bool == true, follows: json["follows"].bool == true)
+        isOfCurrentFiles = json["current"].bool == true
     }
 }
 
@@ -83,6 +88,11 @@ package struct LogOrigin: Equatable {
         (withNamespace ? workload : String(workload.drop { $0 != "/" }.dropFirst()))
             + (number == 0 ? "" : ".\(UInt64(number) + 1)")
             + (program.map { ":\($0)" } ?? "") + (host.map { "@\($0)" } ?? "")
+    }
+
+    /// `web-1`, as docker compose has it.
+    var containerLabel: String {
+        "\(program ?? String(workload.drop { $0 != "/" }.dropFirst()))-\(UInt64(number) + 1)"
     }
 
     func members(withWorkload: Bool) -> [JSON.Member] {

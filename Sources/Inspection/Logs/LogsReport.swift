@@ -15,6 +15,8 @@ package struct LogsReport {
     package var isTerminal: Bool = false
     /// Whether each line begins with its workload; nil for only where there may be several.
     package var namesWorkloads: Bool?
+    /// Whether the lines have docker compose's prefixes, and a missing log is no error.
+    package var followsCompose: Bool = false
     /// See `LogNames`.
     package var workloadsOfFile: (String?) -> [String] = { _ in [] }
 
@@ -40,13 +42,15 @@ package struct LogsReport {
         if !names.isHere || hosts.host != nil {
             view.choose(for: view.shared.filter { selection.matches($0.description) }.sorted())
         }
-        let printer = OutputPrinter(
+        var printer = OutputPrinter(
             form, isTerminal: isTerminal, namesWorkloads: namesWorkloads ?? names.isGroup)
+        printer.followsCompose = followsCompose
         let logs = try DomainLogs(selection, view, printer)
         var managed = ManagedWatch(
             selection, paths, isActive: selection.follows && (names.isGroup || !view.hosts.isEmpty))
         guard !logs.origins.isEmpty || managed.goesOn() else {
             try output([], logs.view.warning)
+            if followsCompose { return logs.view.exitCode }
             throw missing(logs.view, isGroup: names.isGroup)
         }
         try logs.write(to: output) { managed.goesOn() }

@@ -29,6 +29,8 @@ package struct OutputPrinter {
     /// Whether each line names its workload and host. Else it names its program, where there are several.
     private let namesWorkloads: Bool
     private var prefixes: [[UInt8]] = []
+    /// Whether lines start as those of docker compose do: with the container, and then the time.
+    var followsCompose: Bool = false
 
     package init(_ form: Form, isTerminal: Bool = false, namesWorkloads: Bool = false) {
         self.form = form
@@ -49,9 +51,12 @@ package struct OutputPrinter {
     private mutating func prefix(_ directory: Int) -> [UInt8] {
         if prefixes.count != origins.count {
             let isOneProject = Set(origins.map { $0.workload.prefix { $0 != "/" } }).count == 1
-            let names = origins.map { Table.visible($0.label(withNamespace: !isOneProject)) }
+            let names: [String] = origins.map {
+                Table.visible(
+                    followsCompose ? $0.containerLabel + " " : $0.label(withNamespace: !isOneProject))
+            }
             let width = names.map(\.count).max() ?? 0
-            let hasPrograms = Set(origins.compactMap(\.program)).count > 1
+            let hasPrograms = !followsCompose && Set(origins.compactMap(\.program)).count > 1
             prefixes = zip(origins, names).map { origin, name in
                 let padded = name + String(repeating: " ", count: width - name.count)
                 return (namesWorkloads ? padded : hasPrograms ? origin.program : nil).map {
@@ -124,11 +129,12 @@ package struct OutputPrinter {
             return
         }
         if let open, open != source { text.append(UInt8(ascii: "\n")) }
+        if open != source, followsCompose { text += prefix(source.directory) }
         if form == .timestamps, open != source {
             text += time
             text.append(UInt8(ascii: " "))
         }
-        if open != source { text += prefix(source.directory) }
+        if open != source, !followsCompose { text += prefix(source.directory) }
         text += bytes
         if isWhole { text.append(UInt8(ascii: "\n")) }
         open = isWhole ? nil : source

@@ -72,6 +72,13 @@ package enum PsReport {
             text: table.text + troubles.joined() + waiting.map(\.text).joined(), exitCode: exitCode)
     }
 
+    /// The instances of all hosts.
+    package static func rows(_ runner: RunnerClient) throws -> [PsRow] {
+        let domain: DomainHosts? = try DomainHosts(runner)
+        let list = try WorkloadList([DomainHosts(own: runner)] + [domain].compactMap { $0 })
+        return PsRow.all(list, in: try DomainView(knowing: HostSelection(), runner.paths, by: domain))
+    }
+
     /// The row of a program, shown below its workload.
     private static func row(_ program: ProgramStatus, host: [String]) -> [String] {
         let duration = program.isRunning ? WallClock.now() - Int(program.since / 1000) : 0

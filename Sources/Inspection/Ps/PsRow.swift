@@ -9,14 +9,14 @@ import Primitives
 import SystemIO
 import Workloads
 
-struct PsRow {
-    var kept: ManagedWorkload
+package struct PsRow {
+    package var kept: ManagedWorkload
     /// Nil for the local host.
-    var host: String?
+    package var host: String?
     /// Why it isn't started or changed yet.
     var waits: String?
     /// The instance's host doesn't answer, and no other host has taken it over.
-    var isLost = false
+    package var isLost = false
 
     static func all(_ list: WorkloadList, in view: DomainView) -> [PsRow] {
         var rows = view.includesOwn ? list.rows.map { PsRow(kept: $0, waits: list.waits[$0.slot]) } : []
@@ -75,7 +75,7 @@ struct PsRow {
     }
 
     /// A stopped workload of which this host has no instance.
-    var isPlaceless: Bool { host == nil && kept.state == .stopped && kept.duration.nanoseconds == 0 }
+    package var isPlaceless: Bool { host == nil && kept.state == .stopped && kept.duration.nanoseconds == 0 }
 
     /// `PendingWorkload` judges the work of lost hosts.
     var isTroubled: Bool { !isLost && (kept.state == .waiting || kept.health?.state == .unhealthy) }

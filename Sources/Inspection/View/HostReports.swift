@@ -37,7 +37,9 @@ package struct HostReports {
                 "ends": .list(HostReports.told(by: found)),
                 "ended": .list(lastRights(of: name).map { .text($0.hex) }),
             ])
-        case .logs, .watch, .top, .exec, .run, .ports, .ownFiles, .upgrade: throw HostMessage.unexpected
+        case .processes: return try InstanceProcesses.answer(query, paths, covers: covers)
+        case .logs, .watch, .top, .exec, .run, .ports, .ownFiles, .discard, .upgrade:
+            throw HostMessage.unexpected
         }
     }
 

@@ -8,6 +8,7 @@
 //   scratch         directories that its programs share on the disk; `scratch-base` says whose they are
 //   base            what `upper` lies over
 //   lock            held by the launcher until the program has exited
+//   transfer-lock   held by `mesh cp` while it uses the files of a stopped instance; a start waits for it
 //   programs/NAME   the same of further programs that have images of their own
 //
 // Their files may belong to ids that only the user namespace has, and so they are removed inside it.
@@ -102,10 +103,39 @@ struct ImageChanges {
                 directory: "\(paths.managedChangesDirectory(workload))/\(number)", isKept: true,
                 images: paths.imagesDirectory)
             try make()
+            let gate: Int32 = try waitForTransfers()
+            defer { close(gate) }
             if try lock() { break }
             number += 1
         }
         try begin(over: base)
+    }
+
+    /// The changes of a stopped instance, for `mesh cp`. They are never discarded here.
+    init(stopped workload: WorkloadName, over base: String, in paths: MeshPaths) throws(LaunchFailure) {
+        let number: Int = Directories.environment(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
+        self.init(
+            directory: "\(paths.managedChangesDirectory(workload))/\(number)", isKept: true,
+            images: paths.imagesDirectory)
+        try make()
+        _ = try waitForTransfers()
+        guard try lock() else {
+            throw LaunchFailure("\(workload) is starting or stopping", fix: "repeat the command")
+        }
+        guard FileBytes.text(directory + "/base") ?? base == base else {
+            throw LaunchFailure(
+                "the image or the volumes of \(workload) have changed since it last ran",
+                fix: "start it first")
+        }
+        try begin(over: base)
+    }
+
+    /// - Returns: a descriptor that keeps further transfers out while it is open.
+    private func waitForTransfers() throws(LaunchFailure) -> Int32 {
+        let path: String = directory + "/transfer-lock"
+        let file: Int32 = try checked(open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600), "can't make \(path)")
+        flock(file, LOCK_EX)
+        return file
     }
 
     private init(directory: String, isKept: Bool, images: String) {

@@ -17,6 +17,8 @@ struct ImagePlan {
     let ownVariables: [String]
     /// Held for as long as the launcher lives, so that nobody removes the files under it.
     let lock: Int32
+    /// Runs in place of the program.
+    var transfer: FileTransfer?
 
     var hasManagedVolumes: Bool {
         volumes.contains { if case .kept = $0.source { true } else { false } }

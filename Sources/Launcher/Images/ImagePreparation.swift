@@ -22,6 +22,8 @@ struct ImagePreparation {
     /// In a workload of several programs: this program's name, and the first program's changes.
     var part: (name: String, first: ImageChanges)?
 
+    private var transfer: FileTransfer? { keepsChanges ? FileTransfer.ofLaunch : nil }
+
     struct Prepared {
         let image: ImagePlan
         let identity: IdentityPlan
@@ -71,7 +73,7 @@ struct ImagePreparation {
                 stored: stored, program: program, hostName: hostName, rights: rights,
                 isReadOnly: settings.isReadOnly, changes: changes, volumes: all,
                 sockets: configuration.sockets, devices: devices, ownVariables: settings.environment,
-                lock: lock),
+                lock: lock, transfer: transfer),
             identity: identity, executable: try executable(word, program, in: tree),
             command: command.isEmpty ? [word] : command)
     }
@@ -166,7 +168,10 @@ struct ImagePreparation {
             return part.map { ImageChanges(of: $0.name, beside: $0.first) }
                 ?? ImageChanges(of: instance, in: paths)
         }
-        let base = ([stored.digest] + configuration.image.volumes.map(\.spelling)).joined(separator: "\n")
+        let generation: [String] = [Directories.environment(MeshPaths.filesGenerationName)].compactMap { $0 }
+        let base: String = ([stored.digest] + configuration.image.volumes.map(\.spelling) + generation)
+            .joined(separator: "\n")
+        if transfer != nil { return try ImageChanges(stopped: configuration.workload, over: base, in: paths) }
         if let part { return try ImageChanges(keptOf: part.name, beside: part.first, over: base) }
         let changes = try ImageChanges(keptOf: configuration.workload, over: base, in: paths)
         try changes.renewScratch(over: scratchBase.map { $0 + stored.digest })
@@ -191,6 +196,7 @@ struct ImagePreparation {
     ) throws(LaunchFailure) -> ExecutableImage {
         let path = program.environment.first { $0.hasPrefix("PATH=") }.map { String($0.dropFirst(5)) } ?? ""
         let image = configuration.image.name
+        guard transfer == nil else { return ExecutableImage(path: word, file: nil, interpreter: nil) }
         switch tree.search(word.description, path: path, directory: program.directory) {
         case .found(let found): return found
         case .hidden: return ExecutableImage(path: word, file: nil, interpreter: nil)

@@ -73,17 +73,44 @@ struct OrderedProcess {
         do throws(LaunchFailure) {
             setsid()
             if !isInside { try context.enter() }
-            try enterDirectory()
-            try context.rights?.take(streams: streams)
+            let rights: ImageRights? = try orderedRights()
+            // A transfer has the rights of the workload's root, as with docker.
+            if order.transfer == nil {
+                try enterDirectory()
+                try rights?.take(streams: streams)
+            }
             for (index, stream) in streams.enumerated() { dup2(stream, Int32(index)) }
             if order.hasTerminal { try checked(ioctl(0, UInt(TIOCSCTTY), 0), "can't take the terminal") }
             Descriptors.closeAll(but: [connection])
             if let probe = order.probe { ProbeRun(probe: probe, own: context.own).run() }
-            try become()
+            order.transfer?.run(rights: rights)
+            try become(home: order.user == nil ? nil : rights?.user.home)
         } catch {
             OrderedPrograms.refuse(error, to: connection)
             _exit(error.exitCode)
         }
+    }
+
+    /// Looks the user up in the files that the workload has now.
+    private func orderedRights() throws(LaunchFailure) -> ImageRights? {
+        guard let name = order.user else { return context.rights }
+        guard let own = context.rights else {
+            throw LaunchFailure("--user \(name) needs a workload with an image", fix: "leave the option out")
+        }
+        func content(_ path: String) -> [UInt8] {
+            let file: Int32? = try? WorkloadRoot().open(Array(path.utf8), O_RDONLY | O_NONBLOCK)
+            return file.flatMap { FileBytes.read($0, upTo: 8 << 20) } ?? []
+        }
+        let user: ImageUser
+        do throws(ConfigurationError) {
+            user = try ImageUser(name, passwd: content("/etc/passwd"), group: content("/etc/group"))
+        } catch { throw LaunchFailure(error) }
+        guard !own.isAlone || user.userID == own.user.userID else {
+            throw LaunchFailure("can't become user \(name)", fix: ImageRights.idFix)
+        }
+        return ImageRights(
+            user: user, capabilities: own.capabilities, isAlone: own.isAlone,
+            groups: own.groups == nil ? nil : [user.groupID] + user.groups)
     }
 
     /// Changes to the workload's initial directory, if that can still be reached, and from there to the requested one.
@@ -98,8 +125,9 @@ struct OrderedProcess {
             exitCode: code == ENOENT ? ExitCode.notFound : ExitCode.notExecutable)
     }
 
-    private func become() throws(LaunchFailure) -> Never {
+    private func become(home: String?) throws(LaunchFailure) -> Never {
         var environment = context.environment
+        if let home { environment.set(SystemText("HOME=\(home)")) }
         for variable in order.environment { environment.set(SystemText(variable)) }
         let words = order.words.map { SystemText($0) }
         let path: SystemText
@@ -118,6 +146,11 @@ struct OrderedProcess {
                 exitCode: ExitCode.notFound)
         }
         ChildProcess.resetSignals()
+        if order.isDetached {
+            let null: Int32 = try checked(open("/dev/null", O_RDWR | O_CLOEXEC), "can't open /dev/null")
+            for stream: Int32 in 0...2 { dup2(null, stream) }
+            OrderedPrograms.report(.ended(waitStatus: 0), to: connection)
+        }
         _ = mesh_execute(
             path.terminated, CStrings(words).pointers, CStrings(environment.variables).pointers)
         let code = errno

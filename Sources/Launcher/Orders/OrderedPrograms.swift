@@ -25,6 +25,7 @@ struct OrderedPrograms {
         var stopSignal = SIGTERM
         /// The client only follows a program that another client has ordered.
         var isFollower = false
+        var isDetached: Bool = false
     }
 
     private let context: ExecutionContext
@@ -103,6 +104,7 @@ struct OrderedPrograms {
                     connection: connection))
             clients[index].process = child
             clients[index].run = order.run
+            clients[index].isDetached = order.isDetached
             clients[index].stopSignal = order.stopSignal ?? SIGTERM
             processes.insert(child)
         } catch {
@@ -182,7 +184,9 @@ struct OrderedPrograms {
 
     private mutating func leave(_ index: Int) {
         let client = clients.remove(at: index)
-        if !client.isFollower { for number in [SIGHUP, SIGCONT] { signal(client, number, toGroup: true) } }
+        if !client.isFollower, !client.isDetached {
+            for number in [SIGHUP, SIGCONT] { signal(client, number, toGroup: true) }
+        }
         close(client.connection)
     }
 
@@ -190,7 +194,7 @@ struct OrderedPrograms {
         report(.notStarted(what: failure.what, fix: failure.fix, exitCode: failure.exitCode), to: connection)
     }
 
-    private static func report(_ report: ProgramReport, to connection: Int32) {
+    static func report(_ report: ProgramReport, to connection: Int32) {
         Packet.send(report.encoded(), to: connection)
     }
 }

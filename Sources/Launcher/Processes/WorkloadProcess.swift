@@ -16,13 +16,16 @@ struct WorkloadProcess {
     func run() -> Never {
         guard WorkloadProcess.awaitByte(mapped) else { _exit(ExitCode.ownFailure) }
         SecurityModule.leaveGrantingProfile()
+        let transfer: FileTransfer? = plan.image?.transfer
         do throws(LaunchFailure) {
             if plan.identity.isKept {
                 try checked(mesh_drop_capabilities(), "can't give up capabilities")
                 try checked(mesh_set_no_new_privileges(), "can't give up new privileges")
             }
-            try enterWorkingDirectory()
-            try plan.image?.rights.take(streams: [0, 1, 2] + plan.output)
+            if transfer == nil {
+                try enterWorkingDirectory()
+                try plan.image?.rights.take(streams: [0, 1, 2] + plan.output)
+            }
         } catch {
             Packet.send(InitReport.failed(error.description).encoded(), to: channel)
             _exit(ExitCode.ownFailure)
@@ -31,6 +34,10 @@ struct WorkloadProcess {
         let environment = CStrings(WorkloadProcess.own(plan.environment))
         Packet.send(InitReport.prepared.encoded(), to: channel)
         guard WorkloadProcess.awaitByte(start) else { _exit(ExitCode.ownFailure) }
+        if let transfer {
+            Descriptors.closeAll(but: [])
+            transfer.run(rights: plan.image?.rights)
+        }
         if !plan.configuration.programs.isEmpty { WorkloadProcess.holdPlace() }
         for (index, stream) in plan.output.enumerated() { dup2(stream, Int32(index) + 1) }
         Descriptors.closeAll(but: [channel] + plan.executable.descriptors + plan.handed)

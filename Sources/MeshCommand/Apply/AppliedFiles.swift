@@ -132,9 +132,14 @@ struct AppliedFiles {
             }
             rest.append(found.spec.workload)
         }
-        var chosen: Set<WorkloadName> = []
+        return withNeeds ? self.withNeeds(rest) : workloads.filter { rest.contains($0.spec.workload) }
+    }
+
+    /// These workloads, and all that they depend on.
+    func withNeeds(_ names: [WorkloadName]) -> [AppliedWorkload] {
+        var (rest, chosen): ([WorkloadName], Set<WorkloadName>) = (names, [])
         while let name = rest.popLast() {
-            guard chosen.insert(name).inserted, withNeeds else { continue }
+            guard chosen.insert(name).inserted else { continue }
             rest += workloads.first { $0.spec.workload == name }?.configuration.needs.map(\.workload) ?? []
         }
         return workloads.filter { chosen.contains($0.spec.workload) }
@@ -286,17 +291,21 @@ struct AppliedFiles {
         }
     }
 
-    mutating func takeImages(in paths: MeshPaths, pulls: Bool, isFresh: Bool) throws(CommandError) {
-        try AppliedImages.complete(&workloads, in: paths, pulls: pulls, isFresh: isFresh)
+    /// Gives the specs the digests of their images.
+    ///
+    /// - Parameter pulled: the workloads whose missing images are fetched.
+    mutating func takeImages(in paths: MeshPaths, pulling pulled: Set<WorkloadName>, isFresh: Bool = false)
+        throws(CommandError)
+    {
+        for pulls in [true, false] {
+            let indices: [Int] = workloads.indices.filter {
+                pulled.contains(workloads[$0].spec.workload) == pulls
+            }
+            var chosen: [AppliedWorkload] = indices.map { workloads[$0] }
+            try AppliedImages.complete(&chosen, in: paths, pulls: pulls, isFresh: isFresh)
+            for (index, workload) in zip(indices, chosen) { workloads[index] = workload }
+        }
         SharedVolumes.complete(&workloads, in: paths)
-    }
-
-    /// Fetches the missing images of one workload, and gives its spec their digests.
-    mutating func takeImages(of name: WorkloadName, in paths: MeshPaths) throws(CommandError) {
-        guard let index = workloads.firstIndex(where: { $0.spec.workload == name }) else { return }
-        var chosen: [AppliedWorkload] = [workloads[index]]
-        try AppliedImages.complete(&chosen, in: paths, pulls: true)
-        workloads[index] = chosen[0]
     }
 
     /// Call it before anything is built or run from the files.

@@ -46,7 +46,7 @@ struct Apply: ProjectCommand {
 
     var request: ProjectRequest {
         var request = ProjectRequest(.apply, files: files, compose, options)
-        request.set([.diff: diff, .pull: pull, .build: build])
+        request.set([.detach: true, .diff: diff, .pull: pull, .build: build])
         (request.host, request.invitations, request.givenTrustDomain) = (host, guests, domain.given)
         docker.fill(&request)
         return request

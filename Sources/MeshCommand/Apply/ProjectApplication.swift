@@ -22,21 +22,33 @@ final class ProjectApplication: ProjectSource {
     /// Lines for standard error, from reading the project and from the operations.
     private var readingNotes: [String] = []
     private var operationNotes: [String] = []
+    /// The services that `--renew-anon-volumes` has removed.
+    private var renewed: Set<WorkloadName> = []
     private var move: MoveIn?
     private var invitation: CommandOutput?
+
+    /// The needs of the service for which `run` starts the others; nil for `up`.
+    private let needs: [Need]?
 
     private var request: ProjectRequest { project.request }
     private var paths: MeshPaths { request.paths }
     private var isPreview: Bool { request.has(.diff) }
 
-    init(_ project: RequestedProject) {
+    init(_ project: RequestedProject, meeting needs: [Need]? = nil) {
         self.project = project
+        self.needs = needs
         applied = project.files
+    }
+
+    /// The workloads that the command applies.
+    private func selected(in files: AppliedFiles) throws(CommandError) -> [AppliedWorkload] {
+        if let needs { return files.withNeeds(needs.map(\.workload)) }
+        return try files.workloads(of: request.services, withNeeds: !request.has(.noDeps))
     }
 
     func answer() throws -> CommandOutput {
         try refuseFiles()
-        let started: [AppliedWorkload] = try project.files.workloads(of: request.services, withNeeds: true)
+        let started: [AppliedWorkload] = try selected(in: project.files)
         if request.has(.fromDocker) { return try moveIn() }
         if let compose = project.files.compose, !isPreview, !started.isEmpty {
             try MoveIn.refuseBeside(compose, request)
@@ -86,27 +98,69 @@ final class ProjectApplication: ProjectSource {
     private func carryOut() throws -> CommandOutput {
         if !isPreview {
             try ComposeNeeds(
-                paths: paths, isFresh: request.has(.pull), rebuilds: request.has(.build),
+                paths: paths, isFresh: request.pulls, rebuilds: request.builds,
                 received: project.received
-            ).bringImages(project.files.workloads)
+            ).bringImages(try selected(in: project.files), among: project.files.workloads)
         }
         try takeImages()
-        var executor = PlanExecutor(request.directories, source: self)
+        var executor: PlanExecutor = request.executor(source: self)
         guard !isPreview else {
             let plan: ChangePlan = try executor.preview(try intent())
             var outcomes: ManagedOutcomes = plan.preview
             if let alerts = applied.alerts { outcomes.add(alerts: try alerts.preview(paths)) }
             return try answer(outcomes, of: plan)
         }
+        if request.has(.renewAnonVolumes) { try removeReplaced(by: try executor.preview(try intent())) }
         try executor.run(try intent())
         operationNotes += executor.remarks.filter { _ in !request.isJSON }
         // Images of versions before the last are of no more use.
-        if request.has(.pull) || request.has(.build) { try? ImageStore(paths: paths).clean() }
+        if request.pulls || request.builds { try? ImageStore(paths: paths).clean() }
         return try answer(executor.outcomes, of: executor.plan)
     }
 
     private func takeImages() throws {
-        try project.files.takeImages(in: paths, pulls: !isPreview, isFresh: request.has(.pull))
+        let pulled: [AppliedWorkload] = isPreview ? [] : try selected(in: project.files)
+        try project.files.takeImages(
+            in: paths, pulling: Set(pulled.map(\.spec.workload)), isFresh: request.pulls)
+    }
+
+    /// Removes the services that a plan would replace, so that they start with empty anonymous volumes.
+    private func removeReplaced(by plan: ChangePlan) throws {
+        for case .awaitState(let state) in plan.flattened {
+            if case .applied(.restart, _) = state.reason { renewed.insert(state.name) }
+        }
+        guard let compose = applied.compose, !renewed.isEmpty else { return }
+        var data = ServiceData()
+        data.anonymousVolumes = ProjectOutline(compose).services.filter { renewed.contains($0.workload) }
+            .flatMap(\.anonymousVolumes)
+        var executor: PlanExecutor = request.executor()
+        try executor.run(.discard(renewed.sorted(), data, request.lifecycle))
+        Notices.send(executor.answer(json: false).warning)
+    }
+
+    private func options(for chosen: Set<WorkloadName>) throws -> ApplyOptions {
+        var options = ApplyOptions()
+        (options.selection, options.lifecycle, options.awaitedNeeds) = (
+            chosen, request.lifecycle, needs ?? []
+        )
+        (options.starts, options.keepsExisting) = (!request.has(.noStart), request.has(.noRecreate))
+        (options.removesOrphans, options.ignoresMissingNeeds) = (
+            request.has(.removeOrphans), request.has(.noDeps)
+        )
+        let named = Set(
+            needs == nil
+                ? try applied.workloads(of: request.services, withNeeds: false).map(\.spec.workload) : [])
+        if request.has(.forceRecreate) || request.has(.renewAnonVolumes) { options.recreated = named }
+        if request.has(.alwaysRecreateDeps) { options.recreated.formUnion(chosen.subtracting(named)) }
+        if request.has(.renewAnonVolumes), !renewed.isEmpty { options.recreated = renewed }
+        if request.has(.compose), let compose = applied.compose {
+            for service in ProjectOutline(compose).services {
+                options.follows[service.workload, default: []] += service.follows
+            }
+        }
+        options.invitations = invitation == nil ? request.invitations : 0
+        options.docker = try move?.pendingProject(of: applied)
+        return options
     }
 
     // MARK: For the executor
@@ -124,7 +178,7 @@ final class ProjectApplication: ProjectSource {
             projectName: request.selection.projectName,
             options: request.host.map { ["--on", $0] } ?? [])
         archives = sources.compactMap { $0.pack(for: &all, paths, warnings: &readingNotes) }
-        let chosen = Set(try applied.workloads(of: request.services, withNeeds: true).map(\.spec.workload))
+        let chosen = Set(try selected(in: applied).map(\.spec.workload))
         workloads = all.filter { chosen.contains($0.spec.workload) }
         readingNotes += CoveredVolumes.warnings(for: workloads, paths)
 
@@ -133,13 +187,7 @@ final class ProjectApplication: ProjectSource {
         planned.departed = applied.compose?.departed(in: paths) ?? []
         planned.neighbours = applied.compose?.networks.others.map(\.workload) ?? []
         planned.hasAlerts = applied.alerts != nil
-        var options = ApplyOptions()
-        options.selection = chosen
-        options.awaitsHealth = request.has(.wait)
-        options.removesOrphans = request.has(.removeOrphans)
-        options.invitations = invitation == nil ? request.invitations : 0
-        options.docker = try move?.pendingProject(of: applied)
-        return .apply(planned, options)
+        return .apply(planned, try options(for: chosen))
     }
 
     func perform(_ operation: ProjectOperation, _ outcomes: inout ManagedOutcomes) throws {
@@ -183,7 +231,9 @@ final class ProjectApplication: ProjectSource {
         lines += (plan?.linked ?? []).map {
             "note: \($0) \(isPreview ? "would share" : "now shares") a network with this project"
         }
-        lines += operationNotes + readingNotes + (applied.compose?.leftovers(in: paths) ?? [])
+        lines +=
+            operationNotes + readingNotes
+            + (applied.compose?.leftovers(in: paths, includesProfiles: !request.has(.compose)) ?? [])
         lines += HostLimits.notes(on: workloads.map(\.configuration)) + (isPreview ? [] : closedPorts())
         lines += TakeoverReport.notes(on: workloads.map(\.spec), paths)
         lines += MovedBinds.lines(of: names, paths).map { "note: \($0)" } + applied.warnings

@@ -4,6 +4,7 @@ import Deployments
 import Glibc
 import HostClient
 import HostSupport
+import Identity
 import SystemIO
 import Workloads
 
@@ -43,6 +44,11 @@ struct Exec: ParsableCommand {
         help: ArgumentHelp("The working directory; by default the workload's.", valueName: "dir"))
     var workdir: String?
 
+    @Option(name: .shortAndLong, help: RequestOption.user.help) var user: String?
+    @Flag(name: .shortAndLong, help: "Leave it running in the background, without input or output.")
+    var detach: Bool = false
+    @Option(help: RequestOption.index.help) var index: UInt32?
+
     @Option(
         name: [.customShort("c"), .customLong("program")],
         help: "In a workload with several programs, use the files of this one.")
@@ -59,17 +65,20 @@ struct Exec: ParsableCommand {
     @Argument(parsing: .captureForPassthrough, help: "The program and its arguments.")
     var command: [String] = []
 
-    var tty: Bool { terminal && !noTerminal }
+    var tty: Bool { terminal && !noTerminal && !detach }
 
     /// An agent passes the input of another host by `-i`.
     func inputOffer() -> InputOffer? {
-        interactive || tty || getenv(OrderedRun.orderVariable) != nil ? nil : InputOffer()
+        interactive || tty || detach || getenv(OrderedRun.orderVariable) != nil ? nil : InputOffer()
     }
 
     func validate() throws {
         guard !words.isEmpty else {
             throw ValidationError(
                 "mesh exec \(workload) names no program; write mesh exec \(workload) COMMAND")
+        }
+        if command.first == "--privileged", let refusal = ComposeVerb.exec.refusal(among: ["--privileged"]) {
+            throw ValidationError(refusal.description)
         }
         if let wrong = env.first(where: { $0.isEmpty || $0.hasPrefix("=") }) {
             throw ValidationError("-e \"\(wrong)\" names no variable; write -e VAR=VALUE")
@@ -78,38 +87,65 @@ struct Exec: ParsableCommand {
     }
 
     func run() throws {
-        let offer: InputOffer? = inputOffer()
+        let name: String = workload + (index.flatMap { $0 > 0 ? ".\($0)" : nil } ?? "")
+        let inner = program == nil ? ProgramArgument.find(name, in: directories.paths) : nil
+        var order: ProgramOrder = Exec.passedOrder() ?? typedOrder()
+        order.program = order.program ?? inner?.program
+        do { try run(order, in: inner?.workload ?? name) } catch let failure as CommandError {
+            throw CommandError(
+                failure.what, fix: failure.fix,
+                exitCode: failure.exitCode == 1 ? OrderedRun.ownFailure : failure.exitCode)
+        }
+    }
+
+    private func typedOrder() -> ProgramOrder {
         var order = ProgramOrder(words: words)
-        order.hasTerminal = tty
-        let inner = program == nil ? ProgramArgument.find(self.workload, in: directories.paths) : nil
-        let workload = inner?.workload ?? self.workload
-        order.program = inner?.program ?? program
+        (order.hasTerminal, order.program, order.user, order.isDetached) = (tty, program, user, detach)
         order.directory = workdir.map { Array($0.utf8) }
+        order.transfer = getenv(FileTransfer.variableName).flatMap {
+            FileTransfer(variableValue: String(cString: $0))
+        }
         // Pass TERM on, so that the program can use the capabilities of the caller's terminal.
         let kind = tty ? getenv("TERM").map { ["TERM=" + String(cString: $0)] } ?? [] : []
         order.environment = (kind + env).compactMap { variable in
             if variable.contains("=") { return Array(variable.utf8) }
             return getenv(variable).map { Array("\(variable)=\(String(cString: $0))".utf8) }
         }
-        order.environment += Exec.passedVariables()
-        do {
-            if interactive, tty, isatty(STDIN_FILENO) == 0 {
-                throw CommandError("standard input is no terminal", fix: "leave -t out, and keep -i")
-            }
-            if let target = try ProgramTarget(toEnter: workload, hosts, directories.paths) {
-                noteOtherProject(of: target.workload)
-                try RemoteProgram.run(
-                    .exec, order, isInteractive: interactive, offer: offer, at: target, directories.paths)
-            }
-            let socket = try OrdersSocket(of: workload, in: directories.paths)
-            noteOtherProject(of: socket.workload)
-            var program = try OrderedRun(order, isInteractive: interactive, offer: offer, at: socket)
-            OrderedRun.end(try program.run())
-        } catch let failure as CommandError {
-            throw CommandError(
-                failure.what, fix: failure.fix,
-                exitCode: failure.exitCode == 1 ? OrderedRun.ownFailure : failure.exitCode)
+        return order
+    }
+
+    private func run(_ order: ProgramOrder, in name: String) throws -> Never {
+        let (offer, paths): (InputOffer?, MeshPaths) = (inputOffer(), directories.paths)
+        if interactive, tty, isatty(STDIN_FILENO) == 0 {
+            throw CommandError("standard input is no terminal", fix: "leave -t out, and keep -i")
         }
+        if order.transfer?.action == .unpack { noteReplicas(of: name) }
+        var target: ProgramTarget? = try ProgramTarget(toEnter: name, hosts, paths)
+        if target == nil, let transfer = order.transfer, let files = try StoppedFiles(of: name, paths) {
+            target = hosts.local ? nil : try files.otherHost()
+            if target == nil { try files.perform(transfer) }
+        }
+        if let target {
+            guard target.reportsReads || order.user == nil && !order.isDetached else {
+                throw CommandError(
+                    "\(name) runs on \(target.host), whose earlier release has neither -u nor -d",
+                    fix: "see mesh upgrade")
+            }
+            noteOtherProject(of: target.workload)
+            try RemoteProgram.run(.exec, order, isInteractive: interactive, offer: offer, at: target, paths)
+        }
+        let socket = try OrdersSocket(of: name, in: paths)
+        noteOtherProject(of: socket.workload)
+        var program = try OrderedRun(order, isInteractive: interactive, offer: offer, at: socket)
+        OrderedRun.end(try program.run())
+    }
+
+    private func noteReplicas(of name: String) {
+        guard InstanceName(name).number == nil, !hosts.local, let whole = try? WorkloadName(argument: name),
+            let count = StoredOrders.spec(of: whole, in: directories.paths)?.placement.count,
+            count != .number(1)
+        else { return }
+        Notices.send("note: only one instance of \(whole) gets these files; --all copies them into each\n")
     }
 
     /// In a project's directory, a bare name that the project doesn't define may lead into another project.
@@ -120,13 +156,13 @@ struct Exec: ParsableCommand {
         Notices.send("note: \(project.namespace) has no service \(workload), so this is \(found)\n")
     }
 
-    private static func passedVariables() -> [[UInt8]] {
+    /// The order that this host's agent has received from another host.
+    private static func passedOrder() -> ProgramOrder? {
         guard let file = getenv(OrderedRun.orderVariable).flatMap({ Int32(String(cString: $0)) }),
             lseek(file, 0, SEEK_SET) == 0
-        else { return [] }
+        else { return nil }
         defer { close(file) }
-        return FileBytes.read(file, upTo: 8 << 20).flatMap { try? ProgramOrder(canonical: $0) }?.environment
-            ?? []
+        return FileBytes.read(file, upTo: 8 << 20).flatMap { try? ProgramOrder(canonical: $0) }
     }
 
     /// Byte for byte, as they stand at the end of the command line.

@@ -1,16 +1,6 @@
-// The commands of docker compose, as spellings of mesh's own.
+// The commands of docker compose, as spellings of mesh's own. `mesh compose` has the same options with compose's defaults.
 
-import Applications
 import ArgumentParser
-import CLinuxShims
-import Deployments
-import Glibc
-import HostClient
-import HostSupport
-import Identity
-import Planning
-import SystemIO
-import Workloads
 
 struct Up: ProjectCommand {
     static let configuration = CommandConfiguration(
@@ -23,66 +13,36 @@ struct Up: ProjectCommand {
 
     @Argument(help: "Only these services, and those that they depend on.") var services: [String] = []
     @Flag(name: .shortAndLong, help: "Return once the services run.") var detach = false
-    @Flag(help: "Return once the services run and are healthy.") var wait = false
-    @Flag(help: "Rebuild the images with build:.") var build = false
-    @Option(help: ArgumentHelp("always: pull images again.", valueName: "when")) var pull = "missing"
+    @Flag(help: RequestOption.wait.help) var wait = false
+    @Option(help: RequestOption.waitTimeout.help) var waitTimeout: String?
+    @Flag(help: RequestOption.build.help) var build = false
+    @Flag(help: RequestOption.noBuild.help) var noBuild: Bool = false
+    @Option(help: RequestOption.policy.help) var pull = "missing"
     @Flag(help: "Remove services that the file no longer names.") var removeOrphans = false
+    @Option(help: RequestOption.scale.help) var scale: [String] = []
+    @OptionGroup var stop: StopOptions
+    @OptionGroup var replacement: ReplacementOptions
+    @OptionGroup var attachment: AttachOptions
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var docker: DockerOptions
     @OptionGroup var options: ReportOptions
 
+    @Flag(name: .ignored("no-color", "quiet-pull", "quiet-build", "menu", "yes", "y"), help: .hidden)
+    var ignored: Int
+
     var request: ProjectRequest {
         var request = ProjectRequest(.apply, files: [], compose, options)
         request.services = services
-        request.set([.wait: wait, .build: build, .pull: pull == "always", .removeOrphans: removeOrphans])
+        request.set([
+            .detach: detach, .wait: wait, .build: build, .noBuild: noBuild, .removeOrphans: removeOrphans,
+        ])
+        request.set([
+            .policy: [pull], .scale: scale, .waitTimeout: waitTimeout.list, .timeout: stop.timeout.list,
+        ])
+        replacement.fill(&request)
+        attachment.fill(&request)
         docker.fill(&request)
         return request
-    }
-
-    var isDetached: Bool { detach || wait || options.json }
-
-    func validate() throws {
-        guard ["always", "missing", "policy"].contains(pull) else {
-            throw ValidationError("--pull is always or missing, not \(pull)")
-        }
-    }
-
-    func run() throws {
-        let begin: Int = monotonicMilliseconds()
-        try answer().say()
-        guard !isDetached else { return }
-        try attach(to: try RequestedProject(request, nil).files, since: begin) { names in
-            var executor = PlanExecutor(options.directories.value)
-            try executor.run(.change(.stop, WorkloadSelection(names)))
-            try executor.answer(json: false).say()
-        }
-    }
-
-    /// Follows the services' output until Ctrl-C, and then has them stopped.
-    func attach(to applied: AppliedFiles, since begin: Int, stop: ([WorkloadName]) throws -> Void) throws {
-        let names: [WorkloadName] = try applied.workloads(of: services, withNeeds: true).map(\.spec.workload)
-        let mesh: [String] = [try ProgramSearch.installed()]
-        let signals: Int32 = TakenSignals.descriptor([SIGINT, SIGTERM])
-        let since = "\((monotonicMilliseconds() - begin) / 1_000 + 1)s"
-        var logs = ChildProcess(
-            mesh + ["logs", "--follow", "--prefix", "--since", since] + options.directories.arguments
-                + names.map(\.description))
-        logs.unblocksSignals = true
-        guard let process = logs.spawn() else {
-            throw CommandError("mesh logs can't be started: \(errorText(errno))", fix: "try again")
-        }
-        var polled = [signals, mesh_pidfd_open(process)].map(Poll.Source.input)
-        Poll.wait(for: &polled)
-        guard Poll.events(of: .input(signals)) != 0 else {
-            throw ExitCode(SSHHost.exitCode(of: ChildProcess.wait(for: process)))
-        }
-        ChildProcess.killAndReap(process)
-        // A second Ctrl-C ends this command, and leaves the remaining services running.
-        var received = mesh_signal()
-        while mesh_read_signal(signals, &received) == 0 {}
-        ChildProcess.resetSignals()
-        try stop(names)
-        throw ExitCode(130)
     }
 }
 
@@ -96,6 +56,8 @@ struct Down: ProjectCommand {
     @Argument(help: "Only these services.") var services: [String] = []
     @Flag(name: .shortAndLong, help: "Also remove the named volumes that aren't external, and their copies.")
     var volumes = false
+    @Option(help: RequestOption.rmi.help) var rmi: String?
+    @OptionGroup var stop: StopOptions
     @Flag(help: "Also remove services that the file no longer names.") var removeOrphans = false
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var options: ReportOptions
@@ -104,10 +66,12 @@ struct Down: ProjectCommand {
         var request = ProjectRequest(.down, files: [], compose, options)
         request.services = services
         request.set([.volumes: volumes, .removeOrphans: removeOrphans])
+        request.set([.rmi: rmi.list, .timeout: stop.timeout.list])
         return request
     }
 
     func validate() throws {
+        try request.validate()
         guard !volumes || services.isEmpty else {
             throw ValidationError("--volumes is for a whole project; use mesh volume remove")
         }
@@ -122,11 +86,15 @@ struct Start: ProjectCommand {
     )
 
     @Argument(help: "Only these services, and those that they depend on.") var services: [String] = []
+    @Flag(help: RequestOption.wait.help) var wait: Bool = false
+    @Option(help: RequestOption.waitTimeout.help) var waitTimeout: String?
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var options: ReportOptions
 
     var request: ProjectRequest {
         var request = ProjectRequest(.start, files: [], compose, options)
+        request.set([.wait: wait])
+        request.set([.waitTimeout: waitTimeout.list])
         request.services = services
         return request
     }
@@ -141,11 +109,22 @@ struct Pull: ProjectCommand {
             """)
 
     @Argument(help: "Only these services.") var services: [String] = []
+    @Option(help: ArgumentHelp("missing: only the images that aren't here.", valueName: "when")) var policy:
+        String?
+    @Flag(help: RequestOption.includeDeps.help) var includeDeps: Bool = false
+    @Flag(help: RequestOption.ignorePullFailures.help) var ignorePullFailures: Bool = false
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var options: ReportOptions
 
+    @Flag(name: .ignored("ignore-buildable", "parallel", "no-parallel", "quiet", "q"), help: .hidden)
+    var ignored: Int
+
     var request: ProjectRequest {
         var request = ProjectRequest(.pull, files: [], compose, options)
+        request.set([
+            .includeDeps: includeDeps, .ignorePullFailures: ignorePullFailures, .ignoreBuildable: true,
+        ])
+        request.set([.policy: policy.list])
         request.services = services
         return request
     }
@@ -159,13 +138,22 @@ struct Build: ProjectCommand {
 
     @Argument(help: "Only these services.") var services: [String] = []
     @Flag(help: "Pull their base images again.") var pull = false
+    @Flag(help: RequestOption.noCache.help) var noCache: Bool = false
+    @Option(help: RequestOption.buildArg.help) var buildArg: [String] = []
+    @Option(help: RequestOption.ssh.help) var ssh: [String] = []
+    @Flag(help: RequestOption.withDependencies.help) var withDependencies: Bool = false
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var options: ReportOptions
+
+    @Flag(name: .ignored("parallel", "compress", "force-rm", "no-rm", "quiet", "q"), help: .hidden)
+    var ignored: Int
+    @Option(name: .ignored("memory", "m", "progress"), help: .hidden) var ignoredValues: [String] = []
 
     var request: ProjectRequest {
         var request = ProjectRequest(.build, files: [], compose, options)
         request.services = services
-        request.set([.pull: pull])
+        request.set([.pull: pull, .noCache: noCache, .withDependencies: withDependencies])
+        request.set([.buildArg: buildArg, .ssh: ssh])
         return request
     }
 }

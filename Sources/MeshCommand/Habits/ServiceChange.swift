@@ -4,7 +4,9 @@ import Applications
 import Deployments
 import HostSupport
 import Identity
+import Images
 import Planning
+import Volumes
 import Workloads
 
 final class ServiceChange: ProjectSource {
@@ -27,11 +29,23 @@ final class ServiceChange: ProjectSource {
     func answer() throws -> CommandOutput {
         if request.verb == .pull { return try pull() }
         if request.verb == .build { return try build() }
-        var executor = PlanExecutor(request.directories, source: self)
+        var executor: PlanExecutor = request.executor(source: self)
         try executor.run(try intent())
         var answer: CommandOutput = executor.answer(json: request.isJSON)
         answer.warning += removedVolumes.warning
-        if !request.isJSON { answer.text += removedVolumes.text }
+        guard request.verb == .down, answer.exitCode == 0 else { return answer }
+        let services: [ProjectOutline.Service] = try ProjectOutline(compose).selected(request.services)
+        let images: String = try ServiceControl.removeImages(of: services, request)
+        if !request.isJSON { answer.text += removedVolumes.text + images }
+        let left: [String] =
+            services.flatMap(\.anonymousVolumes)
+            + services.filter(\.hasState).map { "the state of \($0.workload)" }
+        if request.has(.volumes), !left.isEmpty {
+            answer.warning +=
+                Table.visible(
+                    "note: this has kept \(left.joined(separator: ", ")); mesh compose down -v removes such data too"
+                ) + "\n"
+        }
         return answer
     }
 
@@ -39,20 +53,44 @@ final class ServiceChange: ProjectSource {
         try project.files.workloads(of: request.services, withNeeds: withNeeds)
     }
 
+    /// A service with both `build` and `image` is pulled by docker compose too, and a failure is then only a warning.
     private func pull() throws -> CommandOutput {
-        let all: [ComposeWorkload] = project.files.workloads.compactMap(\.compose).flatMap(\.services)
-        let built: [String] = all.filter { $0.build != nil }.map(\.configuration.image.name)
-        let wanted: [String] = try chosen(withNeeds: false).compactMap(\.compose).flatMap(\.services)
-            .filter { $0.pulling != .never }.map(\.configuration.image.name)
-        return try ImagePull.pull(Set(wanted).subtracting(built + [""]).sorted(), into: project.paths)
-            .answer(json: request.isJSON)
+        let outline = ProjectOutline(compose)
+        let built = Set(
+            project.files.workloads.compactMap(\.compose).flatMap(\.services).filter { $0.build != nil }.map(
+                \.configuration.image.name))
+        let unnamed = Set(outline.services.filter(\.hasUnnamedImage).map(\.image))
+        let store = ImageStore(paths: project.paths)
+        let wanted = Set(
+            try chosen(withNeeds: request.has(.includeDeps)).compactMap(\.compose).flatMap(\.services)
+                .filter { $0.pulling != .never }.map(\.configuration.image.name)
+        ).subtracting(unnamed.union([""])).filter {
+            request.value(.policy) != "missing" || (try? ImageName(parsing: $0)).flatMap(store.image) == nil
+        }
+        guard !request.has(.diff) else {
+            return CommandOutput(text: wanted.sorted().map { "dry run: pull \($0)\n" }.joined())
+        }
+        var answer: CommandOutput = try ImagePull.pull(
+            wanted.subtracting(built).sorted(), into: project.paths
+        ).answer(json: request.isJSON)
+        if !request.has(.ignoreBuildable), !wanted.isDisjoint(with: built) {
+            let others: CommandOutput = try ImagePull.pull(
+                wanted.intersection(built).sorted(), into: project.paths
+            ).answer(json: false)
+            (answer.text, answer.warning) = (answer.text + others.text, answer.warning + others.warning)
+        }
+        if request.has(.ignorePullFailures) { answer.exitCode = 0 }
+        return answer
     }
 
     private func build() throws -> CommandOutput {
         try project.files.refuseEscapes(project.paths)
         try compose.refuse()
-        let built: [AppliedWorkload] = try chosen(withNeeds: false).filter {
+        let built: [AppliedWorkload] = try chosen(withNeeds: request.has(.withDependencies)).filter {
             $0.compose?.services.contains { $0.build != nil } == true
+        }
+        guard !request.has(.diff) else {
+            return CommandOutput(text: built.map { "dry run: build \($0.spec.workload)\n" }.joined())
         }
         try ComposeNeeds(
             paths: project.paths, isFresh: request.has(.pull), rebuilds: true, received: project.received
@@ -70,22 +108,22 @@ final class ServiceChange: ProjectSource {
         guard request.verb == .down else {
             return .start(
                 try chosen(withNeeds: true).map(\.spec.workload),
-                named: request.services.isEmpty ? [] : Set(names))
+                named: request.services.isEmpty ? [] : Set(names), request.lifecycle)
         }
         let volumes: [String] = compose.plan.project.namedVolumes.filter {
             request.has(.volumes) && !$0.isExternal
         }
         .map { "\(compose.plan.namespace)/\($0.meshName)" }
         return .down(
-            names + (request.has(.removeOrphans) ? compose.departed(in: project.paths) : []), volumes: volumes
-        )
+            names + (request.has(.removeOrphans) ? compose.departed(in: project.paths) : []),
+            volumes: volumes, request.lifecycle)
     }
 
     func perform(_ operation: ProjectOperation, _ outcomes: inout ManagedOutcomes) throws {
         guard case .removeData(let volumes) = operation else {
             preconditionFailure("mesh \(request.verb) has no such operation")
         }
-        removedVolumes = try VolumeRemoval(directories: request.directories, isJSON: false).remove(volumes)
+        removedVolumes = try VolumeRemoval(of: volumes, request.directories).answer(json: false)
     }
 
     func generatedFiles(of volume: String) throws -> [CarriedFile] { try project.generatedFiles(of: volume) }

@@ -99,7 +99,7 @@ struct NewMachine {
         // sudo may ask for a password, on a terminal. An ordinary user's services outlast the login only with lingering.
         let asks: Bool = facts["user"] != "0" && isatty(STDIN_FILENO) == 1
         let script = """
-            \(NewMachine.prelude); root=; [ "$(id -u)" = 0 ] || { sudo true; root=sudo; }; \
+            \(NewMachine.prelude); root=; [ "$(id -u)" = 0 ] || { sudo true || { rm -f "$2"; exit 1; }; root=sudo; }; \
             lasting $root env DEBIAN_FRONTEND=noninteractive sh -ec "$1" sh "$here/$2" "$(id -un)"
             """
         let steps = """

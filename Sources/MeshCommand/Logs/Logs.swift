@@ -33,11 +33,16 @@ struct Logs: ParsableCommand {
 
     @Option(
         name: [.customShort("n", allowingJoined: true), .customLong("tail"), .customLong("lines")],
-        help: ArgumentHelp("Only the last lines of each workload.", valueName: "lines"))
-    var last: Int?
+        help: ArgumentHelp("Only the last lines of each workload, or all.", valueName: "lines"))
+    var tail: String?
+
+    private var last: Int? { tail.flatMap { Int($0) } }
 
     @Option(help: ArgumentHelp("Only from then on: 10m ago, or 2026-03-01T12:30:00Z.", valueName: "time"))
     var since: String?
+
+    @Option(help: RequestOption.until.help) var until: String?
+    @Option(help: RequestOption.index.help) var index: UInt32?
 
     @Flag(name: .shortAndLong, help: "Begin each line with its time.") var timestamps = false
 
@@ -63,27 +68,38 @@ struct Logs: ParsableCommand {
         help: "Begin each line with name and host; the default for several workloads.")
     var prefix: Bool?
 
+    /// Selects the prefixes of docker compose, and only the output of the current containers.
+    static let composeOption: String = "--as-compose"
+
+    @Flag(help: .hidden) var asCompose: Bool = false
+    @Flag(help: .hidden) var noLogPrefix: Bool = false
+    @Flag(name: .ignored("no-color"), help: .hidden) var ignored: Int
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
-        guard last ?? 0 >= 0 else { throw ValidationError("-n \(last ?? 0) is not possible; use 0 or more") }
-        if let since { _ = try Logs.time(since, now: 0) }
+        if let tail, tail != "all", last ?? -1 < 0 {
+            throw ValidationError("-n \(tail) is not possible; use 0 or more")
+        }
+        for case let text? in [since, until] { _ = try Logs.time(text, now: 0) }
     }
 
     func run() throws {
         _ = try grep.map { try LogFilter($0, ignoresCase: ignoreCase) }
-        let time = try since.map { (text) throws(ValidationError) in try Logs.time(text, now: WallClock.now())
+        func time(_ text: String) throws -> String {
+            String(decoding: try Logs.time(text, now: WallClock.now()), as: UTF8.self)
         }
-        let selection = LogSelection(
-            patterns: workloads, last: last, since: time.map { String(decoding: $0, as: UTF8.self) },
+        var selection = LogSelection(
+            patterns: workloads.map { name in index.map { "\(name).\($0)" } ?? name }, last: last,
+            since: try since.map(time),
             only: only.flatMap { OutputLine.Stream(rawValue: $0.rawValue) }, program: program, grep: grep,
             ignoresCase: ignoreCase,
             follows: follow)
+        (selection.until, selection.isOfCurrentFiles) = (try until.map(time), asCompose)
         var report = LogsReport(
             selection, hosts: hosts.value, as: options.json ? .json : timestamps ? .timestamps : .text)
         report.isTerminal = isatty(STDOUT_FILENO) == 1 && isatty(STDERR_FILENO) == 1
-        report.namesWorkloads = prefix
+        (report.namesWorkloads, report.followsCompose) = (noLogPrefix ? false : prefix, asCompose)
         report.workloadsOfFile = Logs.workloads(ofFile:)
         let exitCode: Int32 = try report.write(options.directories.paths) { text, remarks in
             try StandardOutput.write(text)
@@ -102,15 +118,20 @@ struct Logs: ParsableCommand {
     /// The prefix of log timestamps for a given time, or for a duration before now.
     static func time(_ text: String, now: Int) throws(ValidationError) -> [UInt8] {
         let seconds: Int
-        if let duration = try? PolicyGrammar.duration(text) {
+        if text.count >= 9, let time = UInt32(text) {
+            seconds = Int(time)
+        } else if let duration = (try? PolicyGrammar.duration(text))
+            ?? (try? ConfigurationGrammar.duration(text))
+        {
             seconds = now - Int(duration.seconds)
         } else if let time = WallClock.seconds(rfc3339: text)
-            ?? WallClock.seconds(rfc3339: text + "T00:00:00Z")
+            ?? WallClock.seconds(rfc3339: text + "T00:00:00Z") ?? WallClock.seconds(rfc3339: text + "Z")
         {
             seconds = time
         } else {
             throw ValidationError(
-                "--since \(text) is no time; write 90s, 10m, 2h or 7d, 2026-03-01 or 2026-03-01T12:30:00Z")
+                "\(text) is no time for --since or --until; write 90s, 10m, 2h or 7d, 2026-03-01 or 2026-03-01T12:30:00Z"
+            )
         }
         return Array(WallClock.rfc3339(seconds).utf8.dropLast())
     }

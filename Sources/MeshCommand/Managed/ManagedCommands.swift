@@ -12,9 +12,12 @@ struct Stop: Command {
     )
 
     @Argument(help: ManagedNames.optionalHelp) var names: [String] = []
+    @OptionGroup var stop: StopOptions
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput { try ManagedNames.answer(.stop, names, options) }
+    func answer() throws -> CommandOutput {
+        try ManagedNames.answer(.stop, names, options, try stop.lifecycle())
+    }
 }
 
 struct Restart: Command {
@@ -25,12 +28,17 @@ struct Restart: Command {
     )
 
     @Argument(help: ManagedNames.optionalHelp) var names: [String] = []
+    @OptionGroup var stop: StopOptions
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput { try ManagedNames.answer(.restart, names, options) }
+    @Flag(name: .ignored("no-deps"), help: .hidden) var ignored: Int
+
+    func answer() throws -> CommandOutput {
+        try ManagedNames.answer(.restart, names, options, try stop.lifecycle())
+    }
 }
 
-struct Rm: Command {
+struct Rm: Command, ServiceCommand {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Stop a managed workload, and remove it.",
         discussion: """
@@ -39,7 +47,19 @@ struct Rm: Command {
             """)
 
     @OptionGroup var subjects: ManagedNames
+    @Flag(name: .shortAndLong, help: "Also remove the anonymous volumes of these compose services.")
+    var volumes: Bool = false
     @OptionGroup var options: ReportOptions
+
+    @Flag(name: .ignored("force", "f", "stop", "s", "all", "a"), help: .hidden) var ignored: Int
+
+    var serviceRequest: ProjectRequest? {
+        guard volumes else { return nil }
+        var request = ProjectRequest(
+            verb: .rm, directories: options.directories.value, services: subjects.names)
+        request.set([.volumes: true, .stop: true, .json: options.json])
+        return request
+    }
 
     func answer() throws -> CommandOutput { try ManagedNames.answer(.remove, subjects.names, options) }
 }

@@ -29,7 +29,10 @@ struct ManagedNames: ParsableArguments {
     }
 
     /// Resolves the names, and stops, restarts, removes or rolls back their workloads.
-    static func answer(_ change: LifecycleChange, _ given: [String], _ options: ReportOptions) throws
+    static func answer(
+        _ change: LifecycleChange, _ given: [String], _ options: ReportOptions,
+        _ lifecycle: LifecycleOptions = LifecycleOptions()
+    ) throws
         -> CommandOutput
     {
         let names: [String] = given.isEmpty ? [try wholeProject()] : given
@@ -63,7 +66,7 @@ struct ManagedNames: ParsableArguments {
         }
         var executor = PlanExecutor(options.directories.value)
         executor.outcomes.intruders = ReservedNamespace.intruders(among: sources)
-        try executor.run(.change(change, selection))
+        try executor.run(.change(change, selection, lifecycle))
         return executor.answer(json: options.json)
     }
 

@@ -9,12 +9,14 @@ import Placement
 import Volumes
 import Workloads
 
-struct Ps: Command {
+struct Ps: Command, ServiceCommand {
     static let configuration = CommandConfiguration(
         commandName: "ps", abstract: "Show the managed workloads, and how each last run ended.",
         discussion: """
             In a domain it lists the instances of all hosts, from the state that they share; in JSON those of other hosts \
             have a member host. The output of a program on another host is in mesh logs and mesh history.
+
+            With a service, or with -q, --services, --status, --filter or --format, it is mesh compose ps.
 
             Exit codes: 0 all run that should; 1 one doesn't.
             """)
@@ -22,8 +24,35 @@ struct Ps: Command {
     @Flag(help: "The hosts of the domain, with their room and labels, and which one has what.") var wide =
         false
 
+    @Argument(help: "Only these services of the compose project in this directory.") var names: [String] = []
+    @Flag(name: .shortAndLong, help: RequestOption.all.help) var all: Bool = false
+    @Flag(name: .shortAndLong, help: RequestOption.quiet.help) var quiet: Bool = false
+    @Flag(help: RequestOption.services.help) var services: Bool = false
+    @Option(help: RequestOption.status.help) var status: [String] = []
+    @Option(help: ArgumentHelp("The same as status=STATE.", valueName: "filter")) var filter: String?
+    @Option(help: RequestOption.format.help) var format: String?
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
+
+    @Flag(name: .ignored("no-trunc", "orphans"), help: .hidden) var ignored: Int
+
+    var serviceRequest: ProjectRequest? {
+        var request = ProjectRequest(verb: .ps, directories: options.directories.value, services: names)
+        request.set([.quiet: quiet, .services: services])
+        request.set([.status: status, .filter: filter.list, .format: format.list])
+        guard !request.options.isEmpty || !names.isEmpty else { return nil }
+        request.set([.all: all])
+        return request
+    }
+
+    func validate() throws {
+        guard let request = serviceRequest else { return }
+        guard !wide, !options.json, !hosts.local, hosts.host == nil else {
+            throw ValidationError(
+                "--wide, --json, --local and --host are for the list of all workloads; use --format json")
+        }
+        try request.validate()
+    }
 
     func answer() throws -> CommandOutput {
         var answer: CommandOutput = try report().failing(

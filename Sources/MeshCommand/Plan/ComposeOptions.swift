@@ -25,7 +25,12 @@ struct ComposeOptions: ParsableArguments {
             "The namespace of a compose file's services; otherwise its directory's name.", valueName: "name"))
     var projectName: String?
 
+    @Option(help: RequestOption.projectDirectory.help, completion: .directory) var projectDirectory: String?
+
     var value: ComposeSelection {
-        ComposeSelection(file: file, profile: profile, envFile: envFile, projectName: projectName)
+        var selection = ComposeSelection(
+            file: file, profile: profile, envFile: envFile, projectName: projectName)
+        selection.projectDirectory = projectDirectory
+        return selection
     }
 }

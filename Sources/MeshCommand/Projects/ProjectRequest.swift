@@ -1,6 +1,7 @@
 // A command about a project, as it was typed and before any file is read.
 
 import Deployments
+import Glibc
 import HostClient
 import HostSupport
 import Primitives
@@ -9,20 +10,16 @@ import Workloads
 struct ProjectRequest {
     enum Verb: String, CaseIterable {
         case plan, apply, down, start, pull, build, run
-    }
-
-    enum Flag: String, CaseIterable {
-        case json, diff, pull, build, wait, local, volumes, replace
-        case removeOrphans = "remove-orphans"
-        case fromDocker = "from-docker"
-        case ignoreDocker = "ignore-docker"
+        // These are for a `ServiceRequest`, which also takes `down` and `start`.
+        case stop, restart, rm, kill, wait, ps, top, images, port, volumes, ls
     }
 
     let verb: Verb
+    /// A flag has no values.
+    var options: [RequestOption: [String]] = [:]
     var files: [String] = []
     var selection = ComposeSelection()
     var directories = MeshDirectories()
-    var flags: Set<Flag> = []
     var services: [String] = []
     /// The program and arguments of `mesh run`.
     var command: [String] = []
@@ -40,17 +37,85 @@ struct ProjectRequest {
     /// Whether the command needs secrets, and the contexts of builds.
     var needsSecrets: Bool { verb == .apply || verb == .run || verb == .build }
 
-    func has(_ flag: Flag) -> Bool { flags.contains(flag) }
+    func has(_ option: RequestOption) -> Bool { options[option] != nil }
 
-    mutating func set(_ values: [Flag: Bool]) { flags.formUnion(values.filter(\.value).keys) }
+    func values(_ option: RequestOption) -> [String] { options[option] ?? [] }
+
+    func value(_ option: RequestOption) -> String? { options[option]?.last }
+
+    /// Adds the flags that are true.
+    mutating func set(_ flags: [RequestOption: Bool]) {
+        for (flag, isSet) in flags where isSet { options[flag] = [] }
+    }
+
+    mutating func set(_ values: [RequestOption: [String]]) {
+        for (option, texts) in values { options[option] = texts.isEmpty ? nil : texts }
+    }
+
+    /// Removes the options that choose the project, and returns them.
+    mutating func takeSelection() throws(CommandError) -> ComposeSelection {
+        guard !values(.file).contains("-") else {
+            throw CommandError(
+                "-f - isn't supported, since mesh reads a project's files more than once",
+                fix: "write the input to a file")
+        }
+        var chosen = ComposeSelection(
+            file: values(.file), profile: values(.profile), envFile: values(.envFile),
+            projectName: value(.projectName))
+        chosen.projectDirectory = value(.projectDirectory)
+        set([.file: [], .profile: [], .envFile: [], .projectName: [], .projectDirectory: []])
+        return chosen
+    }
+
+    /// Reads the project without running the commands of its secrets.
+    func readCompose() throws -> AppliedCompose {
+        let files = try AppliedFiles(
+            [], trustDomain: nil, selection: fullSelection, directories: paths, isForOtherHost: true)
+        guard let compose = files.compose else {
+            throw CommandError("none of these is a compose file", fix: "name one with -f", exitCode: 2)
+        }
+        return compose
+    }
+
+    /// Runs the request on this host, or on the one that `MESH_HOST` names.
+    ///
+    /// - Parameter words: the command's arguments, which a host of 0.3.0 needs.
+    func perform(words: [String] = []) throws {
+        let request: ProjectRequest = try withLocalValues()
+        if has(.noInput) { ProjectRequest.closeInput() }
+        if let host = try SSHHost.named() { return try RemoteCommand(host: host, words: words).run(request) }
+        RemoteCommand.endWithConnection()
+        if verb == .run {
+            let sent: PreparedRun? = try PreparedRun(sentWith: command, directories: directories)
+            try (sent ?? RunPreparation(request, nil).prepare()).execute()
+        }
+        guard request.attaches else { return try request.answer().say() }
+        let project = try RequestedProject(request, nil)
+        let attachment = try Attachment(request, project.files)
+        try inDialect(try ProjectApplication(project).answer()).say()
+        try attachment.run()
+    }
+
+    static func closeInput() { dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO) }
+
+    /// docker compose reports its progress on standard error, and scripts may read its standard output.
+    func inDialect(_ answer: CommandOutput) -> CommandOutput {
+        guard has(.compose) else { return answer }
+        return CommandOutput(
+            text: "", exitCode: min(answer.exitCode, 1), warning: answer.warning + answer.text)
+    }
 
     /// - Parameter receiver: set if another machine has sent the files.
     func answer(from receiver: ProjectReceiver? = nil) throws -> CommandOutput {
         switch verb {
         case .plan: try PlanReport.answer(try RequestedProject(self, receiver))
-        case .apply: try ProjectApplication(try RequestedProject(self, receiver)).answer()
-        case .down, .start, .pull, .build: try ServiceChange(try RequestedProject(self, receiver)).answer()
+        case .apply: inDialect(try ProjectApplication(try RequestedProject(self, receiver)).answer())
+        case .down, .start, .pull, .build:
+            inDialect(try ServiceChange(try RequestedProject(self, receiver)).answer())
         case .run: CommandOutput(text: try RunPreparation(self, receiver).prepare().save() + "\n")
+        default:
+            throw CommandError(
+                "\(verb.rawValue) takes no project", fix: "install the same mesh on all hosts", exitCode: 64)
         }
     }
 
@@ -75,11 +140,13 @@ extension ProjectRequest {
     func encoded() -> [UInt8] {
         func optional(_ text: String?) -> CBOR { text.map(CBOR.text) ?? .null }
         return CBOR.array([
-            .text(verb.rawValue), .texts(flags.map(\.rawValue).sorted()), .texts(services), .texts(command),
+            .text(verb.rawValue), .array(options.map { .texts([$0.key.rawValue] + $0.value) }),
+            .texts(services), .texts(command),
             .texts(selection.profile), optional(selection.projectName),
             optional(directories.runtimeDirectory),
             optional(directories.stateDirectory), optional(givenTrustDomain), optional(host),
             .unsigned(UInt64(clamping: invitations)), .text(dockerCommand),
+            .bool(selection.projectDirectory != nil),
         ]).encoded()
     }
 
@@ -87,14 +154,17 @@ extension ProjectRequest {
     init(canonical bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "request", atLeast: 12)
         self.init(verb: try fields.choice(0))
-        let names: [String] = try fields.texts(1)
-        flags = Set(names.compactMap(Flag.init))
-        try fields.require(flags.count == names.count, "flags")
+        for item in try fields.array(1) {
+            let row = try CBORFields(array: item, of: "option", atLeast: 1)
+            options[try row.choice(0)] = row.elements.dropFirst().compactMap(\.asText)
+        }
         (services, command) = try (fields.texts(2), fields.texts(3))
         selection = ComposeSelection(profile: try fields.texts(4), projectName: fields[5]?.asText)
+        // The receiver changes to the project's directory.
+        if fields.isTrue(12) { selection.projectDirectory = "." }
         directories = MeshDirectories(runtimeDirectory: fields[6]?.asText, stateDirectory: fields[7]?.asText)
         (givenTrustDomain, host) = (fields[8]?.asText, fields[9]?.asText)
         (invitations, dockerCommand) = try (Int(clamping: fields.unsigned(10)), fields.text(11))
-        try fields.require(verb != .run || services.count == 1, "service")
+        try fields.require(![.run, .port].contains(verb) || services.count == 1, "service")
     }
 }

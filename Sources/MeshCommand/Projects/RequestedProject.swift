@@ -23,11 +23,11 @@ final class RequestedProject {
     }
 
     private static func read(_ request: ProjectRequest, _ receiver: ProjectReceiver?) throws -> AppliedFiles {
-        var selection: ComposeSelection = request.selection
+        var selection: ComposeSelection = request.fullSelection
         selection.received = receiver?.received
         return try AppliedFiles(
             request.files, trustDomain: request.trustDomain, selection: selection, directories: request.paths,
-            runsCommands: request.verb == .apply)
+            runsCommands: request.verb == .apply || request.has(.deps))
     }
 
     /// Moves the sent files into their place, and reads them again from there.

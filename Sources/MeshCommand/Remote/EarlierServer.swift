@@ -19,6 +19,7 @@ struct EarlierServer {
     init(_ project: RemoteProject) { self.project = project }
 
     func send() throws -> Int32 {
+        guard !request.has(.compose) else { throw host.earlierRelease }
         if request.installsFiles, !project.sender.unsent.isEmpty {
             throw CommandError(
                 "\(host.name) has an earlier release, which would delete its files of "
@@ -108,6 +109,11 @@ struct EarlierServer {
             CommandError(
                 "\(host.name) has an earlier release, which runs a service as it was last applied, and \(reason)",
                 fix: "apply the file first, or see mesh upgrade", exitCode: OrderedRun.ownFailure)
+        }
+        guard !request.has(.compose),
+            ![.deps, .volume, .capDrop, .build, .policy].contains(where: request.has)
+        else {
+            throw host.earlierRelease
         }
         guard let service = project.files.service(called: request.services[0]),
             let whole = project.files.workloads.first(where: { $0.spec.workload == service.spec.workload })

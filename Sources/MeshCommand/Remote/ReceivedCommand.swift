@@ -11,19 +11,26 @@ enum ReceivedCommand {
     static let earlierSubcommand: String = "receive-project"
     /// With this option the subcommand only exits with 0, which tells the client that this host knows it.
     static let probeOption: String = "--probe"
-    /// Separates the output of the login's scripts from the command's.
-    static let marker: [UInt8] = Array("\0mesh intent\n".utf8)
+
+    private static var unreadable: CommandError {
+        CommandError(
+            "the command didn't arrive whole, or this host's release doesn't know all of it",
+            fix: "repeat it, or see mesh upgrade", exitCode: 64)
+    }
 
     /// - Returns: false if the words name no such subcommand.
     static func runIfNamed(_ words: [String]) throws -> Bool {
         switch words {
-        case [subcommand, probeOption]: break
+        case [subcommand, probeOption], [ServiceRequest.subcommand, probeOption]: break
+        case [ServiceRequest.subcommand]:
+            guard let request = try? ServiceRequest.receive(try ProjectReceiver.frame()) else {
+                throw unreadable
+            }
+            RemoteCommand.endWithConnection()
+            try request.answerHere().say()
         case [subcommand]:
-            try StandardOutput.write(marker)
             guard let request = try? ProjectRequest(canonical: try ProjectReceiver.frame()) else {
-                throw CommandError(
-                    "the command didn't arrive whole, or this host's release doesn't know all of it",
-                    fix: "repeat it, or see mesh upgrade", exitCode: 64)
+                throw unreadable
             }
             let receiver = try ProjectReceiver()
             defer { receiver.end() }
@@ -61,11 +68,11 @@ enum ReceivedCommand {
                 staged.installed(failure.what), fix: staged.installed(failure.fix), exitCode: failure.exitCode
             )
         } catch let failure as ConfigurationFailure {
-            answer = CommandOutput(text: "", exitCode: 2, warning: "\(failure)\n")
+            answer = CommandOutput(text: "", exitCode: ExitCodes.own(2), warning: "\(failure)\n")
         }
         if request.verb == .plan, !request.isJSON {
             answer.text += notes.isEmpty ? "" : "\n" + notes
-        } else if request.verb == .apply, answer.exitCode != 2 {
+        } else if request.verb == .apply, answer.exitCode != ExitCodes.own(2) {
             answer.warning += notes
         }
         (answer.text, answer.warning) = (staged.installed(answer.text), staged.installed(answer.warning))

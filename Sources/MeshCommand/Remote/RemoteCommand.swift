@@ -27,27 +27,23 @@ struct RemoteCommand {
         try RemoteCommand.refuseBinaryArguments()
         switch command {
         case is Completion, is Cp: return
-        case let run as Run: try self.run(run)
-        case let up as Up: try run(up)
-        case let project as any ProjectCommand:
-            exit(try send(try RemoteProject(project.request, to: host, words: words)))
         case let forward as Forward: try run(forward)
         case let page as Page:
             let port: UInt16 = try page.port ?? RemoteCommand.freePort()
-            execute(
+            try execute(
                 words + ["--port", "\(port)"], options: RemoteCommand.tunnel("127.0.0.1:\(port)", to: port))
         case let exec as Exec: try run(exec)
         case is Stop where (command as? Stop)?.names.isEmpty == true,
             is Restart where (command as? Restart)?.names.isEmpty == true:
-            execute(words + [try ManagedNames.wholeProject()], options: streams(readsInput: false))
+            try execute(words + [try ManagedNames.wholeProject()], options: streams(readsInput: false))
         case is Stop, is Restart, is Rm, is Rollback, is Logs:
-            execute(
+            try execute(
                 try words.prefix(1) + words.dropFirst().flatMap(RemoteCommand.workloads),
                 options: streams(readsInput: false))
         default:
             // ArgumentParser has a command of its own for help.
             guard CommandList.all().contains(where: { $0.command == type(of: command) }) else { return }
-            execute(
+            try execute(
                 words,
                 options: streams(
                     readsInput: command is Join || command is ImagePull
@@ -69,7 +65,9 @@ struct RemoteCommand {
 
     private func run(_ exec: Exec) throws -> Never {
         let own: [String: String] = ProcessEnvironment.environment()
-        let variables: [String] = exec.env.compactMap { name in own[name].map { "\(name)=\($0)" } }
+        let variables: [String] = (exec.env + [FileTransfer.variableName]).compactMap { name in
+            own[name].map { "\(name)=\($0)" }
+        }
         // Earlier releases don't know -T, and have no terminal without it either.
         let options: [String] = words.dropLast(exec.command.count + 1).compactMap { word in
             guard exec.noTerminal else { return word }
@@ -79,13 +77,15 @@ struct RemoteCommand {
         }
         let words: [String] = options + words.suffix(exec.command.count + 1)
         guard let offer = exec.inputOffer() else {
-            execute(
+            try execute(
                 words, variables: variables,
                 options: [exec.tty ? "-tt" : "-T"] + (exec.interactive ? [] : ["-n"]))
         }
         var ssh = OfferingSSH(offer)
-        let code: Int32 = SSHHost.exitCode(
-            of: try ssh.run(sshWords(words, variables: variables + [ssh.variable], options: ["-T"])))
+        let code: Int32 = try SSHHost.withoutLoginOutput {
+            SSHHost.exitCode(
+                of: try ssh.run(sshWords(words, variables: variables + [ssh.variable], options: ["-T"])))
+        }
         if !ssh.isSupported, code != SSHHost.failureCode { offer.warnOfLoss(on: host.name) }
         exit(code)
     }
@@ -97,17 +97,31 @@ struct RemoteCommand {
             ? ["-t"] : readsInput ? ["-T"] : ["-T", "-n"]
     }
 
-    private func execute(_ words: [String], variables: [String] = [], options: [String]) -> Never {
-        ChildProcess.execute(
-            sshWords(words, variables: variables, options: options), environment: mesh_environment())
+    private func execute(_ words: [String], variables: [String] = [], options: [String]) throws -> Never {
+        let ssh: [String] = sshWords(words, variables: variables, options: options)
+        guard options.contains("-T") else { ChildProcess.execute(ssh, environment: mesh_environment()) }
+        exit(
+            try SSHHost.withoutLoginOutput {
+                let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGTERM) {
+                    ChildProcess.execute(ssh, environment: mesh_environment())
+                }
+                guard let child else { throw SSHHost.startFailure }
+                return SSHHost.exitCode(of: ChildProcess.wait(for: child))
+            })
     }
 
     private func sshWords(_ words: [String], variables: [String], options: [String]) -> [String] {
         // ssh would end each session at a terminal with a line of its own.
         let quiet: [String] = options.contains { $0.hasPrefix("-t") } ? ["-o", "LogLevel=ERROR"] : []
         return host.words(
-            ofMesh: words, variables: variables + ["\(RemoteCommand.tiedVariable)=1"],
-            options: options + quiet)
+            ofMesh: words, variables: variables + RemoteCommand.variables(endingWithConnection: true),
+            marksOutput: options.contains("-T"), options: options + quiet)
+    }
+
+    /// The variables that tell the other `mesh` how to end.
+    static func variables(endingWithConnection: Bool) -> [String] {
+        (endingWithConnection ? ["\(tiedVariable)=1"] : [])
+            + (ExitCodes.followCompose ? ["\(ExitCodes.composeVariable)=1"] : [])
     }
 
     /// The names of the workloads in a file here; any other word as it is.
@@ -151,47 +165,38 @@ struct RemoteCommand {
             words.append("\(there):" + text.split(separator: ":").suffix(2).joined(separator: ":"))
             options += RemoteCommand.tunnel(port.place, to: there)
         }
-        execute(words, options: options)
+        try execute(words, options: options)
     }
 
     // MARK: Projects
 
-    private func send(_ project: RemoteProject) throws -> Int32 {
-        guard let (code, output) = try project.send() else { return try EarlierServer(project).send() }
+    func run(_ request: ProjectRequest) throws {
+        try RemoteCommand.refuseBinaryArguments()
+        if request.verb == .run { try runOnce(request) }
+        let project = try RemoteProject(request, to: host, words: words)
+        let attachment: Attachment? = request.attaches ? try Attachment(request, project.files) : nil
+        let (code, output): (Int32, [UInt8]) = try project.send() ?? (EarlierServer(project).send(), [])
         try StandardOutput.write(output)
-        return code
+        guard code == 0 else { throw ExitCode(ExitCodes.own(code)) }
+        try attachment?.run()
     }
 
-    private func run(_ up: Up) throws -> Never {
-        let begin: Int = monotonicMilliseconds()
-        let project = try RemoteProject(up.request, to: host, words: words)
-        let code: Int32 = try send(project)
-        guard code == 0, !up.isDetached else { exit(code) }
-        try up.attach(to: project.files, since: begin) { names in
-            let stop: [String] = ["stop"] + up.options.directories.arguments + names.map(\.description)
-            guard ChildProcess(host.words(ofMesh: stop, options: ["-T", "-n"])).run() == 0 else {
-                throw ExitCode(1)
-            }
-        }
-        exit(0)
-    }
-
-    private func run(_ run: Run) throws -> Never {
-        let options: [String] = streams(readsInput: true)
-        guard let request = try RunPreparation.project(for: run.request, nil)?.request else {
-            execute(words, options: options)
+    private func runOnce(_ given: ProjectRequest) throws -> Never {
+        let options: [String] = given.has(.noTerminal) ? ["-T"] : streams(readsInput: true)
+        guard let request = try RunPreparation.project(for: given, nil)?.request else {
+            try execute(words, options: options)
         }
         let project = try RemoteProject(request, to: host, words: [])
         guard let (code, output) = try project.send() else {
             let name: WorkloadName = try EarlierServer(project).unchangedWorkload()
             let place: [String] =
-                (run.hosts.local ? ["--local"] : []) + (run.hosts.host.map { ["--host", $0] } ?? [])
-            execute(
-                ["run"] + place + run.directories.arguments + [name.description] + run.command,
+                (request.has(.local) ? ["--local"] : []) + (request.host.map { ["--host", $0] } ?? [])
+            try execute(
+                ["run"] + place + request.directories.arguments + [name.description] + request.command,
                 options: options)
         }
-        guard code == 0 else { exit(code) }
-        execute(
+        guard code == 0 else { exit(ExitCodes.own(code)) }
+        try execute(
             [PreparedRun.subcommand, String(decoding: output.dropLast(), as: UTF8.self)], options: options)
     }
 

@@ -82,14 +82,20 @@ struct SSHHost {
 
     /// The words that run mesh there. sh turns an end by a signal into an exit code, which ssh passes on.
     ///
-    /// - Parameter probe: an option with which mesh is tried first. If that fails, the exit code is 64 and nothing is printed.
-    func words(ofMesh arguments: [String], variables: [String] = [], probe: String? = nil, options: [String])
+    /// - Parameters:
+    ///   - marksOutput: whether `marker` precedes mesh's output.
+    ///   - probe: an option with which mesh is tried first. If that fails, the exit code is 64 and nothing is printed.
+    func words(
+        ofMesh arguments: [String], variables: [String] = [], probe: String? = nil, marksOutput: Bool = false,
+        options: [String]
+    )
         -> [String]
     {
         let trial: String = probe.map { "env \"$@\" \($0) </dev/null >/dev/null 2>&1 || exit 64; " } ?? ""
+        let mark: String = marksOutput ? "printf %s '\(SSHHost.marker)'; " : ""
         let script = """
             command -v mesh >/dev/null || { echo "mesh: $(uname -n) has no mesh; add it by mesh hosts add" >&2; exit 127; }; \
-            unset \(SSHHost.variable) SSH_CONNECTION; \(trial)env "$@"; exit
+            unset \(SSHHost.variable) SSH_CONNECTION; \(trial)\(mark)env "$@"; exit
             """
         return words(script, variables + ["mesh"] + arguments, options: options)
     }

@@ -25,10 +25,14 @@ struct PreparedRun {
     /// Whether another host has sent the spec, with its files and the digest of its image.
     private var isSent: Bool = false
 
-    private var paths: MeshPaths { directories.paths }
-    private var directory: String { paths.state + "/runs" }
+    private let allowsTerminal: Bool
 
-    init(_ run: PlannedRun, command: [String], directories: MeshDirectories) {
+    private var paths: MeshPaths { directories.paths }
+    private var launch: SingleLaunch { SingleLaunch(paths) }
+    private var directory: String { launch.directory }
+
+    init(_ run: PlannedRun, command: [String], directories: MeshDirectories, allowsTerminal: Bool = true) {
+        self.allowsTerminal = allowsTerminal
         self.run = run
         self.command = command
         self.directories = directories
@@ -65,7 +69,7 @@ struct PreparedRun {
             .texts(command), optional(directories.runtimeDirectory), optional(directories.stateDirectory),
         ])
         let path: String = "\(directory)/\(try KeyFiles.serial()).sent"
-        try write(item.encoded(), to: path)
+        try launch.write(item.encoded(), to: path)
         return path
     }
 
@@ -89,9 +93,9 @@ struct PreparedRun {
 
     func execute() throws -> Never {
         do {
-            guard let host = run.host else { try launch() }
+            guard let host = run.host else { try executeHere() }
             var order = ProgramOrder(words: command.map { Array($0.utf8) })
-            order.hasTerminal = isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1
+            order.hasTerminal = allowsTerminal && isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1
             order.environment = getenv("TERM").map { [Array("TERM=\(String(cString: $0))".utf8)] } ?? []
             let name: String = run.name.description
             try RemoteProgram.run(
@@ -102,24 +106,14 @@ struct PreparedRun {
         }
     }
 
-    private func launch() throws -> Never {
+    private func executeHere() throws -> Never {
         guard let spec = run.spec, let given = spec.typed else {
             throw CommandError(
                 "the config of \(run.name) can't be read", fix: "install the same mesh on all hosts")
         }
-        guard let launcher = ProgramSearch.own("mesh-launch") else {
-            throw CommandError(
-                "mesh-launch is neither beside mesh nor on the PATH", fix: "install all of mesh together")
-        }
         var configuration: WorkloadConfiguration = PreparedRun.withoutServing(given)
         configuration.hasInit = spec.hasInit
-        // Each service has one file, which the next run overwrites.
-        let file: String = "\(directory)/\(run.name.namespace).\(run.name.name).yaml"
-        try write(Array(YAMLText.file(configuration).utf8), to: file)
         if isSent { try receiveFiles(of: spec) }
-        // Directories that were named by options are the launch's, too.
-        setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
-        setenv("MESH_STATE_DIR", paths.state, 1)
         let mounts: [Mount] = (isSent ? spec : StoredOrders.spec(of: run.name, in: paths))?.mounts ?? []
         if let variable = binds(of: configuration, among: mounts).variable { putenv(strdup(variable)) }
         if isSent, !spec.images.isEmpty {
@@ -131,12 +125,8 @@ struct PreparedRun {
             digests[image] = digest
             setenv(MeshPaths.orderedImageName, digests.text, 0)
         }
-        chdir(spec.directory)
-        let words: [String] =
-            [launcher, "--config", file, "--join"] + (command.isEmpty ? [] : ["--"] + command)
-        execv(launcher, words.map { strdup($0) } + [nil])
-        throw CommandError(
-            "\(launcher) can't be executed: \(errorText(errno))", fix: "check its permissions", exitCode: 126)
+        try launch.execute(
+            configuration, as: "run", in: spec.directory, options: command.isEmpty ? [] : ["--"] + command)
     }
 
     /// Nobody calls a run, and the run may call its own service.
@@ -167,7 +157,7 @@ struct PreparedRun {
         }
         for file in spec.files {
             let path: String = paths.volumeDirectory(file.name, of: spec.workload.namespace)
-            try write(file.content, to: path)
+            try launch.write(file.content, to: path)
             if geteuid() == 0 { lchown(path, file.user, file.group) }
             chmod(path, file.mode & 0o777)
         }
@@ -189,14 +179,6 @@ struct PreparedRun {
             // Without a path the launcher takes the archive, in place of the applying host's directory.
             mount?.files?.path = ""
             return mount
-        }
-    }
-
-    private func write(_ bytes: [UInt8], to path: String) throws {
-        try PrivateDirectory.make(FilePath.directory(of: path), in: paths)
-        do throws(FileError) { try FileBytes.replace(path, with: bytes, isDurable: false) } catch {
-            throw CommandError(
-                "\(path) can't be written: \(errorText(error.code))", fix: "check its directory")
         }
     }
 }

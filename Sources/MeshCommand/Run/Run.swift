@@ -1,20 +1,42 @@
 // Another command in place of a service's own, once, at this terminal: `mesh run web python manage.py migrate`.
 
 import ArgumentParser
+import HostSupport
 
-struct Run: ParsableCommand {
+struct Run: ProjectCommand {
     static let configuration = CommandConfiguration(
         commandName: "run", abstract: "Run a service once at this terminal, usually with another command.",
         discussion: """
             It has the service's image, variables, volumes and name, and may call the service's callees and \
             the running service itself. Nobody calls it, and no port leads to it. The service is one of the compose file of this \
-            directory, whatever its profiles, or a managed workload. Start \
-            its dependencies first with mesh apply. Where this host may not run it, or its data is elsewhere, it runs on a host that may.
+            directory, whatever its profiles, or a managed workload. Its \
+            dependencies are started only with --deps. Where this host may not run it, or its data is elsewhere, it runs on a host that may.
 
             Exit codes: the program's own, or it ends by the program's signal; 125 mesh failed; 126 the program can't be \
             executed; 127 it isn't found.
             """)
 
+    @Flag(help: RequestOption.deps.help) var deps: Bool = false
+    @Flag(help: RequestOption.build.help) var build: Bool = false
+    @Option(help: RequestOption.policy.help) var pull: String?
+    @Flag(help: "With --deps: remove services that the file no longer names.") var removeOrphans: Bool = false
+    @Flag(
+        name: [.customShort("T"), .customLong("no-tty"), .customLong("no-TTY")],
+        help: RequestOption.noTerminal.help)
+    var noTerminal: Bool = false
+    @Option(name: .shortAndLong, help: RequestOption.env.help) var env: [String] = []
+    @Option(help: RequestOption.envFromFile.help) var envFromFile: [String] = []
+    @Option(name: .shortAndLong, help: RequestOption.user.help) var user: String?
+    @Option(name: .shortAndLong, help: RequestOption.workdir.help) var workdir: String?
+    @Option(name: .shortAndLong, help: RequestOption.volume.help) var volume: [String] = []
+    @Option(help: RequestOption.entrypoint.help) var entrypoint: String?
+    @Option(help: RequestOption.capDrop.help) var capDrop: [String] = []
+    @Flag(
+        name: .ignored(
+            "rm", "no-deps", "interactive", "i", "tty", "t", "quiet", "q", "quiet-pull", "quiet-build"),
+        help: .hidden)
+    var ignored: Int
+    @Option(name: .ignored("name", "label", "l"), help: .hidden) var ignoredValues: [String] = []
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var directories: DirectoryOptions
@@ -30,12 +52,26 @@ struct Run: ParsableCommand {
         var request = ProjectRequest(verb: .run, selection: compose.value, directories: directories.value)
         (request.services, request.host) = ([service], hosts.host)
         request.command = command.first == "--" ? Array(command.dropFirst()) : command
-        request.set([.local: hosts.local])
+        request.set([
+            .local: hosts.local, .deps: deps, .build: build, .removeOrphans: removeOrphans,
+            .noTerminal: noTerminal,
+        ])
+        request.set([
+            .policy: pull.list, .env: env, .envFromFile: envFromFile, .user: user.list,
+            .workdir: workdir.list, .volume: volume,
+            .entrypoint: entrypoint.list, .capDrop: capDrop,
+        ])
         return request
     }
 
-    func run() throws {
-        let sent: PreparedRun? = try PreparedRun(sentWith: request.command, directories: directories.value)
-        try (sent ?? RunPreparation(request, nil).prepare()).execute()
+    func validate() throws {
+        // The parser takes an unknown option before the service for a part of the command.
+        if command.first?.hasPrefix("-") == true,
+            let refusal = ComposeVerb.run.refusal(
+                among: Array(CommandLine.arguments.prefix { $0 != service }))
+        {
+            throw ValidationError(refusal.description)
+        }
+        try request.validate()
     }
 }

@@ -24,6 +24,18 @@ final class RunPreparation: ProjectSource {
 
     /// The compose project that has the service, read with the service's profiles.
     static func project(for given: ProjectRequest, _ receiver: ProjectReceiver?) throws -> RequestedProject? {
+        let found: RequestedProject? = try findProject(for: given, receiver)
+        guard found != nil || !given.has(.compose) && !given.changesService else {
+            throw CommandError(
+                "no compose file here has a service \"\(given.services[0])\"", fix: "name the file with -f",
+                exitCode: OrderedRun.ownFailure)
+        }
+        return found
+    }
+
+    private static func findProject(for given: ProjectRequest, _ receiver: ProjectReceiver?) throws
+        -> RequestedProject?
+    {
         guard (try? ComposeDirectory.named(given.files, given.selection)) != nil else { return nil }
         let service: String = given.services[0]
         var project = try RequestedProject(given, receiver)
@@ -51,14 +63,31 @@ final class RunPreparation: ProjectSource {
     func prepare() throws -> PreparedRun {
         if let project, let workload = project.files.service(called: service) {
             try project.files.refuseEscapes(paths)
-            try ComposeNeeds(paths: paths, isFresh: false, received: project.received).bringImages(
+            try ComposeNeeds(
+                paths: paths, isFresh: request.pulls, rebuilds: request.builds, received: project.received
+            ).bringImages(
                 [workload], among: project.files.workloads)
+            if request.has(.deps) { try startDependencies(of: workload, in: project) }
         }
         var executor = PlanExecutor(request.directories, source: self)
         try executor.run(try intent())
         for note in executor.plan?.notes ?? [] { Notices.send(Table.visible(note) + "\n") }
         guard let planned else { preconditionFailure("the plan of a run ends with its program") }
-        return PreparedRun(planned, command: request.command, directories: request.directories)
+        return PreparedRun(
+            planned, command: request.command, directories: request.directories,
+            allowsTerminal: !request.has(.noTerminal))
+    }
+
+    private func startDependencies(of workload: AppliedWorkload, in project: RequestedProject) throws {
+        let needs: [Need] = workload.configuration.needs
+        guard !needs.isEmpty || request.has(.removeOrphans) else { return }
+        let answer: CommandOutput = try ProjectApplication(project, meeting: needs).answer()
+        Notices.send(answer.warning + answer.text)
+        guard answer.exitCode == 0 else {
+            throw CommandError(
+                "the dependencies of \(service) haven't started", fix: "see the errors above",
+                exitCode: OrderedRun.ownFailure)
+        }
     }
 
     // MARK: For the executor
@@ -75,9 +104,10 @@ final class RunPreparation: ProjectSource {
         var files: AppliedFiles = project.files
         // Another host needs the digest of the image, and the roles of the mounts.
         if let name = files.service(called: service)?.spec.workload,
-            StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec != nil
+            DomainHosts.running(paths) != nil
+                || StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec != nil
         {
-            try files.takeImages(of: name, in: paths)
+            try files.takeImages(in: paths, pulling: [name])
             try files.assignRoles(paths)
         }
         guard let workload = files.service(called: service) else {

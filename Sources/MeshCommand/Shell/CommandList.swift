@@ -32,7 +32,7 @@ enum CommandList {
           watch:    top page history alerts metrics records bundle socket version
           network:  flows edges explain ping forward site tap trace whois drill
           setup:    upgrade eject config reload shutdown trust identity node completion
-          compose:  up down start pull build cp
+          compose:  up down start pull build cp compose
         mesh help COMMAND explains one command, and mesh help all lists all of them.
 
         """
@@ -84,7 +84,7 @@ enum CommandList {
         return text
     }
 
-    private static func row(_ term: String, _ meaning: String) -> String {
+    static func row(_ term: String, _ meaning: String) -> String {
         var (text, line) = ("", "  " + term + String(repeating: " ", count: max(1, 23 - term.count)))
         for word in meaning.split(separator: " ") {
             if line.count + word.count >= 80 {

@@ -80,13 +80,13 @@ enum UnknownCommand {
             (["nodes", "machines"], "use mesh hosts"),
             (["policies"], "use mesh policy show"),
             (["services", "pods", "containers"], "use mesh ps"),
-            (["scale"], "change replicas or instances in the file, then mesh apply it"),
+            (["scale"], "use mesh compose scale, or change replicas in the file and apply it"),
             (["undo", "rollout"], "mesh apply changes a version, and mesh rollback NAME takes that back"),
             (
                 ["validate", "diff"],
                 "mesh plan checks a file, and mesh apply --diff says what it would change"
             ),
-            (["compose", "stack"], "leave that word out: mesh up, mesh down, mesh ps"),
+            (["stack"], "use mesh compose, or mesh apply FILE"),
             (["create", "deploy"], "use mesh apply FILE, or mesh-launch --name NAME -- COMMAND"),
             (
                 ["launch"],
@@ -98,6 +98,7 @@ enum UnknownCommand {
                 ["events", "watch", "follow"],
                 "use mesh tap NAME, or mesh flows --watch; mesh history has starts and ends"
             ),
+            (["wait"], "use mesh compose wait"),
             (["stats"], "use mesh top"),
             (["port-forward", "portforward", "tunnel", "proxy", "port"], "use mesh forward NAME:PORT"),
             (["revoke", "renew"], "use mesh identity revoke, or mesh identity renew"),

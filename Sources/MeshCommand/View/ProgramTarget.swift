@@ -93,7 +93,7 @@ extension ProgramTarget {
 }
 
 extension DomainHosts.Host {
-    fileprivate var reportsReads: Bool {
+    var reportsReads: Bool {
         hostStatus.details.generation >= HostStatus.Details.currentGeneration
     }
 

@@ -26,6 +26,7 @@ package struct SpecDifference: Hashable, Sendable {
         if old.ownNames(of: before) != spec.ownNames(of: after) { fixed.append("names") }
         if old.directory != spec.directory { fixed.append("its directory") }
         if old.writtenEnvironment != spec.writtenEnvironment { fixed.append("its variables") }
+        if old.filesGeneration != spec.filesGeneration { fixed.append("a new container") }
         if spec.images.differs(from: old.images) { fixed.append("its image") }
         if old.preparation != spec.preparation { fixed.append("its steps before the start") }
         if spec.hasOtherFiles(than: old) || old.filesMark == nil && hasStaleFiles {
@@ -63,7 +64,10 @@ extension WorkloadSpec {
 
     /// The variables that its source sets.
     fileprivate var writtenEnvironment: [String] {
-        ownEnvironment.filter { !$0.hasPrefix(WorkloadSpec.filesMarkName + "=") }
+        ownEnvironment.filter {
+            !$0.hasPrefix(WorkloadSpec.filesMarkName + "=")
+                && !$0.hasPrefix(MeshPaths.filesGenerationName + "=")
+        }
     }
 
     /// The configured names, except those of other projects' services in its networks.

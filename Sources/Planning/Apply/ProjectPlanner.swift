@@ -25,13 +25,21 @@ struct ProjectPlanner {
         var workloads: [AppliedWorkload] = project.workloads.filter {
             options.selection?.contains($0.spec.workload) != false || draft.defect == .ignoresSelection
         }
-        let names: [WorkloadName] = workloads.map(\.spec.workload)
+        let selected: Set<WorkloadName> = Set(workloads.map(\.spec.workload))
+        for index in workloads.indices where options.ignoresMissingNeeds {
+            workloads[index].spec.needs = draft.reachable(workloads[index].spec.needs, starting: selected)
+        }
+        if options.lifecycle.stopTimeout != nil { try draft.refuseStopTimeout(of: selected.sorted()) }
         if project.hasAlerts, facts.domain != nil, facts.operatorNames?.contains(.everything) != true {
             throw .alertsNeedManager
         }
         try OwnedNames(draft).refuse(project.workloads.map(\.spec))
         try prepare(workloads)
-        draft.addFiles(of: names, in: project)
+        let kept: [WorkloadSpec] = workloads.map(\.spec).filter {
+            options.keepsExisting && currentSpec(of: $0.workload) != nil
+        }
+        workloads.removeAll { options.keepsExisting && currentSpec(of: $0.spec.workload) != nil }
+        draft.addFiles(of: workloads.map(\.spec.workload), in: project)
         draft.add(.project(.keepSources))
         try UnusedDirectories(draft).refuseMounts(of: workloads)
         var homes: VolumeHomes = try findHomes(of: &workloads)
@@ -40,8 +48,9 @@ struct ProjectPlanner {
         var directories = ProjectDirectories(draft)
         let parts: [Part] = split(workloads, &directories)
         guard draft.openQuestions.isEmpty else { return }
-        var rollout = Rollout(draft, awaitsHealth: options.awaitsHealth)
+        var rollout = Rollout(draft, options)
         rollout.joinProjects(parts.filter { $0.scope == .domain }.map(\.workload.spec), homes)
+        for spec in Need.sorted(kept, by: { $0 }) { rollout.keep(spec, in: scope(of: spec.workload)) }
         for part in parts { try rollout.add(part.workload, in: part.scope, &homes) }
         try UnusedDirectories(draft).deliverEdits(for: rollout.domainSpecs)
 
@@ -51,6 +60,8 @@ struct ProjectPlanner {
         stopFormerWriters(of: rollout.newVolumes)
         removeRelays(replacedIn: parts)
         rollout.addOperations()
+        let waits: [PlannedOperation] = options.awaitedNeeds.map { .awaitNeed($0, scope(of: $0.workload)) }
+        if !waits.isEmpty { draft.add(.unlessFailed(nil, subject: nil, waits)) }
         try finish(workloads)
     }
 
@@ -192,12 +203,12 @@ struct ProjectPlanner {
         }
         if !sources.isEmpty { draft.add(.offerFiles(sources, isForManagers: true)) }
         let sites: [WorkloadName] = workloads.filter { !$0.spec.placement.sites.isEmpty }.map(\.spec.workload)
-        if !sites.isEmpty { draft.add(.project(.awaitSites(sites))) }
+        if !sites.isEmpty, options.starts { draft.add(.project(.awaitSites(sites))) }
         if project.hasAlerts { draft.add(.project(.setAlerts)) }
         draft.add(.sweepArchives(workloads.compactMap { currentSpec(of: $0.spec.workload) }))
         guard options.removesOrphans, !project.departed.isEmpty else { return }
         let removal: [PlannedOperation] = try draft.collect { () throws(PlanRefusal) in
-            try LifecyclePlanner(draft).down(project.departed, volumes: [])
+            try LifecyclePlanner(draft, options.lifecycle).down(project.departed, volumes: [])
         }.map { operation in
             // Scripts read the lines about the file's own services.
             guard case .report(let name, let text) = operation else { return operation }

@@ -24,28 +24,34 @@ struct Rollout {
         var hasOrigin: Bool = false
         /// The StatefulSet whose other members have to run while this one restarts.
         var set: String?
+        /// Whether the workload is only created, or stays stopped.
+        var isStopped: Bool = false
+        var isUnstarted: Bool = false
+        var stopTimeout: MonotonicTime.Duration?
 
         var name: WorkloadName { spec.workload }
         var isPortRelay: Bool { IdentityPattern.meshOwn.matches(name) }
 
         var order: PlannedOrder {
-            var order = PlannedOrder(name, .run(spec, isStopped: false, turn: turn), because: change.cause)
+            var order = PlannedOrder(
+                name, .run(spec, isStopped: isStopped, turn: turn), because: change.cause)
+            (order.stopTimeout, order.isUnstarted) = (stopTimeout, isUnstarted)
             if let fallback { order.former = .fallback(fallback) }
             return order
         }
     }
 
     private let draft: PlanDraft
-    private let awaitsHealth: Bool
+    private let options: ApplyOptions
     private var steps: [Step] = []
     private var groupKeys: [WorkloadName: String] = [:]
     /// Later than all claims that this host knows, whatever its clock says.
     private let claimTime: UInt64
     private var facts: DomainFacts { draft.facts }
 
-    init(_ draft: PlanDraft, awaitsHealth: Bool = false) {
+    init(_ draft: PlanDraft, _ options: ApplyOptions = ApplyOptions()) {
         self.draft = draft
-        self.awaitsHealth = awaitsHealth
+        self.options = options
         claimTime = (draft.facts.domain?.view.list.works ?? []).flatMap(\.placement.claims.values)
             .reduce(UInt64(clamping: draft.facts.now.milliseconds)) { max($0, $1 &+ 1) }
     }
@@ -73,16 +79,12 @@ struct Rollout {
     {
         var workload: AppliedWorkload = applied
         let current: PlacementOrder.Subject? = draft.subject(of: applied.spec.workload, in: scope)
-        var (old, isStopped, turn): (WorkloadSpec?, Bool, UInt64) = (nil, false, 0)
-        if case .run(let spec, let stopped, let last)? = current {
-            (old, isStopped, turn) = (spec, stopped, last)
-        }
+        let old: WorkloadSpec? = current?.spec
+        let isStopped: Bool = current?.isStopped == true
         let before: WorkloadConfiguration? = old.flatMap(draft.configuration)
         if scope == .domain {
             try settleHome(of: &workload.spec, after: old, &homes)
             if let old, let before, !old.compiled.isEmpty { workload.keepSpelling(of: old, before) }
-            // The domain remembers a job's run beyond a stop, since a move of its data stops it too.
-            if isStopped, old?.restart != .always, old?.schedule.isSet == false { turn += 1 }
         }
         continueSettings(of: &workload, after: old, wasStopped: isStopped, in: scope)
 
@@ -94,22 +96,73 @@ struct Rollout {
             old.map { $0.isProcessOne != spec.isProcessOne || spec.hasOtherAddresses(than: $0) } ?? false
         if scope == .domain || needsSalt, change.needsStart { spec = draft.salted(spec) }
 
-        let hasEnded: Bool = !change.needsStart && !isStopped && hasEndedInstance(of: spec, in: scope)
-        // If its order is repeated, this host's own runner starts the instances that have ended. Other hosts need a new turn.
-        if hasEnded, scope == .domain { turn += 1 }
+        var step: Step = self.step(to: spec, change, after: current, in: scope)
+        step.hasOrigin = applied.spec.mounts.contains { $0.origin?.host.isEmpty == false }
+        // A member that is down has nothing to wait for, and may be what the others need to become ready.
+        if step.fallback != nil { step.set = applied.compose?.parallelSet }
+        steps.append(step)
+    }
+
+    /// Starts a workload by its current spec, with the number of instances and the needs that its file has now.
+    mutating func keep(_ applied: WorkloadSpec, in scope: OrderScope) {
+        for name in [applied.workload, applied.workload.portRelay] {
+            guard let current = draft.subject(of: name, in: scope), var spec = current.spec else { continue }
+            if name == applied.workload {
+                (spec.placement.count, spec.needs) = (applied.placement.count, applied.needs)
+            }
+            if current.isStopped { spec.noteClaims(after: spec, wasStopped: true, at: claimTime) }
+            steps.append(step(to: spec, .none, after: current, in: scope))
+        }
+    }
+
+    private func step(
+        to spec: WorkloadSpec, _ change: SpecChange, after current: PlacementOrder.Subject?,
+        in scope: OrderScope
+    ) -> Step {
+        var (old, isStopped, turn): (WorkloadSpec?, Bool, UInt64) = (nil, false, 0)
+        if case .run(let spec, let stopped, let last)? = current {
+            (old, isStopped, turn) = (spec, stopped, last)
+        }
+        let goesOn: Bool = !change.needsStart && !isStopped
+        let hasEnded: Bool = goesOn && hasEndedInstance(of: spec, in: scope)
+        let follows: Bool =
+            goesOn && !hasEnded && options.follows[spec.workload]?.contains(where: isReplaced) == true
+        // The domain remembers a job's run beyond a stop, since a move of its data stops it too.
+        let repeatsRun: Bool =
+            scope == .domain && isStopped && old?.restart != .always && old?.schedule.isSet == false
+        // If its order is repeated, this host's own runner starts the instances that have ended. Other hosts need a new turn, and so
+        // do the dependents that are to wait for the new run.
+        let needsTurn: Bool =
+            scope == .domain || options.lifecycle.followsCompose && spec.placement.count == .number(1)
+        if options.starts, repeatsRun || follows || hasEnded && needsTurn { turn += 1 }
+
         var step = Step(scope: scope, spec: spec, turn: turn, change: change)
         step.isSame =
-            change == .none && !isStopped && !hasEnded
+            change == .none && !isStopped && !hasEnded && !follows
             && facts[scope]?.orphans.contains(spec.workload) != true
             && old?.placement == spec.placement && old?.mounts == spec.mounts
         step.needsOrder = !step.isSame || needsOrder(although: step, isSameAs: current)
         if draft.defect == .previewsCrashedAsSame, hasEnded { step.isSame = true }
         step.wasDown = old == nil || isStopped
-        step.hasOrigin = applied.spec.mounts.contains { $0.origin?.host.isEmpty == false }
-        if let old, change.needsStart, !step.isPortRelay { step.fallback = fallback(of: step, to: old) }
-        // A member that is down has nothing to wait for, and may be what the others need to become ready.
-        if step.fallback != nil { step.set = applied.compose?.parallelSet }
-        steps.append(step)
+        if old != nil, change.needsStart || follows { step.stopTimeout = options.lifecycle.stopTimeout }
+        if !options.starts {
+            step.isStopped = !goesOn || hasEnded || follows
+            step.isUnstarted = change.needsStart || facts[scope]?.orders[spec.workload]?.isUnstarted == true
+            step.needsOrder = change != .none || follows || old?.placement.count != spec.placement.count
+        } else if let old, change.needsStart, !step.isPortRelay {
+            step.fallback = fallback(of: step, to: old)
+        }
+        return step
+    }
+
+    private func isReplaced(_ name: WorkloadName) -> Bool {
+        guard let step = steps.first(where: { $0.name == name }) else { return false }
+        guard case .restart(let keys) = step.change else {
+            return step.change == .new && options.recreated.contains(name)
+        }
+        // docker replaces no container if a service only gets more replicas.
+        return keys.count > 1
+            || facts[step.scope]?.orders[name]?.spec.map(step.spec.hasOtherAddresses) != true
     }
 
     private func settleHome(of spec: inout WorkloadSpec, after old: WorkloadSpec?, _ homes: inout VolumeHomes)
@@ -136,6 +189,10 @@ struct Rollout {
             workload.spec.job.isDeclared = false
         }
         workload.spec.noteClaims(after: old, wasStopped: wasStopped, at: claimTime)
+        if let old {
+            workload.spec.filesGeneration =
+                old.filesGeneration + (options.recreated.contains(old.workload) ? 1 : 0)
+        }
         workload.spec.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
         if workload.spec.hasInit == nil, !workload.configuration.images.isEmpty, !keepsInit(old, in: scope) {
             workload.spec.hasInit = false
@@ -155,7 +212,8 @@ struct Rollout {
     /// A host alone runs a job again at each apply, as docker compose does. A domain runs it once for each change.
     private func hasEndedInstance(of spec: WorkloadSpec, in scope: OrderScope) -> Bool {
         if draft.defect == .leavesCrashedInDomain, scope == .domain { return false }
-        return facts[scope]?.hasEndedInstance(of: spec, includesJobs: scope == .host) == true
+        return facts[scope]?.hasEndedInstance(
+            of: spec, includesJobs: scope == .host || options.lifecycle.followsCompose) == true
     }
 
     private func needsOrder(although step: Step, isSameAs current: PlacementOrder.Subject?) -> Bool {
@@ -170,6 +228,7 @@ struct Rollout {
         // Other commands read these members, such as the files that were applied.
         return old.appliedSource != spec.appliedSource || old.imageOrigins != spec.imageOrigins
             || old.job != spec.job || old.hasInit != spec.hasInit || old.addressing != spec.addressing
+            || old.needs != spec.needs
     }
 
     /// Nil unless the former spec serves now. A job doesn't: its former version would run once more, and count as completed.
@@ -207,7 +266,11 @@ struct Rollout {
                 draft.place(due.map(\.order), in: scope)
             }
             var members: [String: [WorkloadName]] = [:]
-            for step in part where !idle.contains(step.name) {
+            for step in part where !options.starts {
+                if step.isStopped, step.needsOrder { draft.add(.awaitEnd([step.name], step.scope)) }
+                draft.add(.report(step.name, step.change.needsStart ? "is created" : "exists"))
+            }
+            for step in part where !idle.contains(step.name) && options.starts {
                 let wait: PlannedOperation = .awaitState(awaited(step, movable: movable))
                 guard let set = step.set else {
                     draft.add(wait)
@@ -226,8 +289,13 @@ struct Rollout {
         state.version = step.isSame && step.scope == .domain ? nil : step.spec.version(turn: step.turn)
         state.isChange =
             step.fallback != nil || step.change.needsStart && step.change != .new && step.scope == .domain
-        state.awaitsHealth = awaitsHealth && draft.defect != .skipsHealthWait || step.scope == .domain
+        state.awaitsHealth = step.scope == .domain
         state.endsFallback = step.fallback != nil
+        if draft.defect != .skipsHealthWait {
+            state.follow(
+                options.lifecycle, for: step.spec,
+                among: options.lifecycle.followsCompose ? steps.map(\.spec) : [])
+        }
         state.acceptsOnlyInstance = step.wasDown
         if step.change == .new {
             // A directory of the project that has to be created is no mount point, so no disk can be missing there.

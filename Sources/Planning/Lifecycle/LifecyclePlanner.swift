@@ -8,9 +8,13 @@ import Workloads
 
 struct LifecyclePlanner {
     private let draft: PlanDraft
+    private let options: LifecycleOptions
     private var facts: DomainFacts { draft.facts }
 
-    init(_ draft: PlanDraft) { self.draft = draft }
+    init(_ draft: PlanDraft, _ options: LifecycleOptions = LifecycleOptions()) {
+        self.draft = draft
+        self.options = options
+    }
 
     func plan(_ change: LifecycleChange, _ selection: WorkloadSelection) throws(PlanRefusal) {
         let groups: [[WorkloadName]] = try selection.groups + wholeWorkloads(for: change, selection)
@@ -20,10 +24,11 @@ struct LifecyclePlanner {
         for scope in OrderScope.allCases {
             guard let names = scopes[scope], !names.isEmpty else { continue }
             if scope == .domain { try refuseForbidden(names) }
+            if scope == .domain, options.stopTimeout != nil { try draft.refuseStopTimeout(of: names) }
             switch change {
             case .stop: stop(names, in: scope)
             case .remove: remove(names, in: scope)
-            case .restart: try restart(names, in: scope) { _ in true }
+            case .restart: try restart(names, in: scope) { _, _ in true }
             case .rollback: try RollbackPlanner(draft, scope).plan(names, grouped: grouped)
             }
         }
@@ -45,7 +50,14 @@ struct LifecyclePlanner {
             }
             if scope == .domain { try refuseForbidden(due) }
             // If its order is repeated, this host's own runner starts only the instances that have ended.
-            try restart(due, in: scope) { isStopped in isStopped || scope == .domain }
+            try restart(due, in: scope, awaiting: Set(existing)) { spec, isStopped in
+                isStopped || scope == .domain || options.followsCompose && spec.placement.count == .number(1)
+            }
+            for name in scopes[scope] ?? [] where options.awaitsHealth && !due.contains(name) {
+                if let spec = draft.spec(of: name, in: scope) {
+                    draft.addWaits(for: spec, in: scope, .restarted, options, among: facts.specs)
+                }
+            }
         }
     }
 
@@ -151,7 +163,20 @@ struct LifecyclePlanner {
     // MARK: Orders
 
     private func levels(of names: [WorkloadName]) -> [[WorkloadName]] {
-        draft.defect == .stopsAtOnce ? [names] : Need.endLevels(of: names, among: facts.specs)
+        guard draft.defect != .stopsAtOnce, options.stopTimeout?.nanoseconds != 0 else { return [names] }
+        let namespaces = Set(names.map(\.namespace))
+        let specs: [WorkloadSpec] = facts.specs.map {
+            namespaces.contains($0.workload.namespace) ? withAllNeeds($0) : $0
+        }
+        return Need.endLevels(of: names, among: specs)
+    }
+
+    /// A start without the dependencies has left their needs out of the spec, but not out of its config.
+    private func withAllNeeds(_ given: WorkloadSpec) -> WorkloadSpec {
+        guard options.followsCompose, let needs = given.typedWithoutPeers?.needs else { return given }
+        var spec: WorkloadSpec = given
+        spec.needs = needs
+        return spec
     }
 
     /// A workload's port relay stops and starts with it.
@@ -161,10 +186,14 @@ struct LifecyclePlanner {
 
     private func end(_ names: [WorkloadName], in scope: OrderScope, because cause: String) {
         let orders: [PlannedOrder] = withRelays(names).compactMap { name in
-            guard case .run(let spec, false, let turn)? = draft.subject(of: name, in: scope) else {
-                return nil
-            }
-            return PlannedOrder(name, .run(spec, isStopped: true, turn: turn), because: cause)
+            // A timeout also shortens an end that an earlier command has started.
+            guard case .run(let spec, let isStopped, let turn)? = draft.subject(of: name, in: scope),
+                !spec.isOutline || !isStopped,
+                !isStopped || options.stopTimeout != nil && facts[scope]?.assignments[name] != nil
+            else { return nil }
+            var order = PlannedOrder(name, .run(spec, isStopped: true, turn: turn), because: cause)
+            order.stopTimeout = options.stopTimeout
+            return order
         }
         draft.place(orders, in: scope)
         draft.add(.awaitEnd(withRelays(names), scope))
@@ -178,7 +207,7 @@ struct LifecyclePlanner {
     /// Dependents are only stopped at first, so that their names still exist if the command has to be repeated.
     private func remove(_ names: [WorkloadName], in scope: OrderScope) {
         let specs: [WorkloadSpec] = names.compactMap { draft.spec(of: $0, in: scope) }
-        for level in levels(of: names).dropLast() {
+        for level in levels(of: names).dropLast(options.stopTimeout == nil ? 1 : 0) {
             // The outline of a sealed order can be removed, but not changed.
             let readable: [WorkloadName] = level.filter { draft.spec(of: $0, in: scope)?.isOutline == false }
             end(readable, in: scope, because: "stop before its dependencies")
@@ -193,12 +222,20 @@ struct LifecyclePlanner {
         for name in names { draft.add(.report(name, "is removed")) }
     }
 
-    /// - Parameter startsNewTurn: by whether the workload is stopped, whether all its instances start again.
-    private func restart(_ names: [WorkloadName], in scope: OrderScope, startsNewTurn: (Bool) -> Bool)
+    /// - Parameters:
+    ///   - awaited: further workloads whose needs hold, even if they aren't met yet.
+    ///   - startsNewTurn: by the spec and whether the workload is stopped, whether all its instances start again.
+    private func restart(
+        _ names: [WorkloadName], in scope: OrderScope, awaiting awaited: Set<WorkloadName> = [],
+        startsNewTurn: (WorkloadSpec, Bool) -> Bool
+    )
         throws(PlanRefusal)
     {
-        let specs: [WorkloadSpec] = Need.sorted(names.compactMap { draft.spec(of: $0, in: scope) }) { $0 }
+        let specs: [WorkloadSpec] = Need.sorted(
+            names.compactMap { draft.spec(of: $0, in: scope).map(withAllNeeds) }
+        ) { $0 }
         if scope == .domain { try UnusedDirectories(draft).deliverEdits(for: specs) }
+        let starting: Set<WorkloadName> = awaited.union(names)
         var orders: [PlannedOrder] = []
         for name in specs.map(\.workload) {
             for part in [name.portRelay, name] {
@@ -209,19 +246,30 @@ struct LifecyclePlanner {
                     spec.noteClaims(
                         after: spec, wasStopped: true, at: UInt64(clamping: facts.now.milliseconds))
                 }
-                let next: UInt64 = part == name && startsNewTurn(isStopped) ? turn + 1 : turn
-                orders.append(PlannedOrder(part, .run(spec, isStopped: false, turn: next), because: "start"))
+                if options.followsCompose, part == name {
+                    spec.needs = draft.reachable(withAllNeeds(spec).needs, starting: starting)
+                }
+                let next: UInt64 = part == name && startsNewTurn(spec, isStopped) ? turn + 1 : turn
+                var order = PlannedOrder(part, .run(spec, isStopped: false, turn: next), because: "start")
+                order.stopTimeout = options.stopTimeout
+                orders.append(order)
             }
         }
         draft.place(orders, in: scope)
-        for spec in specs { draft.addWaits(for: spec, in: scope, .restarted) }
+        let all: [WorkloadSpec] = facts.specs
+        for spec in specs { draft.addWaits(for: spec, in: scope, .restarted, options, among: all) }
     }
 }
 
 extension PlanDraft {
     /// Waits for a workload, and for the port relay that opens its ports if no gateway does.
-    func addWaits(for spec: WorkloadSpec, in scope: OrderScope, _ reason: AwaitedState.Reason) {
-        add(.awaitState(AwaitedState(spec.workload, scope, reason)))
+    func addWaits(
+        for spec: WorkloadSpec, in scope: OrderScope, _ reason: AwaitedState.Reason,
+        _ options: LifecycleOptions = LifecycleOptions(), among others: [WorkloadSpec] = []
+    ) {
+        var state = AwaitedState(spec.workload, scope, reason)
+        state.follow(options, for: spec, among: others)
+        add(.awaitState(state))
         if spec.published.isEmpty, subject(of: spec.workload.portRelay, in: scope) != nil {
             add(.awaitState(AwaitedState(spec.workload.portRelay, scope, .restarted)))
         }

@@ -44,6 +44,11 @@ package enum PlannedOperation {
     case awaitState(AwaitedState)
     /// Waits until no living host runs the workloads, and their ports are closed.
     case awaitEnd([WorkloadName], OrderScope)
+    case awaitNeed(Need, OrderScope)
+    /// The host is nil for this one.
+    case discardData(DataDiscard, host: String?)
+    /// Waits until no host's status lists these volumes.
+    case awaitDiscard([String])
     /// Removes the archives that only these replaced specs have named.
     case sweepArchives([WorkloadSpec])
     /// Removes the secrets, archives and logins of removed workloads.
@@ -92,6 +97,9 @@ package struct PlannedOrder {
     /// The order that the planner saw. The runner refuses the batch if another one holds.
     package internal(set) var expected: PlacementOrder.Subject?
     package let cause: String
+    /// See `PlacementOrder`.
+    package internal(set) var stopTimeout: MonotonicTime.Duration?
+    package internal(set) var isUnstarted: Bool = false
 
     init(_ name: WorkloadName, _ subject: PlacementOrder.Subject, because cause: String) {
         self.name = name
@@ -111,6 +119,14 @@ package struct AwaitedState {
         case linked
     }
 
+    /// How an end of the program counts.
+    package enum ExitRule {
+        case failsUnlessClean
+        /// The program only has to be executed.
+        case ignored
+        case fails
+    }
+
     package let name: WorkloadName
     package let scope: OrderScope
     package let reason: Reason
@@ -119,6 +135,7 @@ package struct AwaitedState {
     /// Whether one instance has to show that the new version works.
     package internal(set) var isChange: Bool = false
     package internal(set) var awaitsHealth: Bool = false
+    package internal(set) var exitRule: ExitRule = .failsUnlessClean
     /// Whether the order has a fallback, which a later order ends once the version works.
     package internal(set) var endsFallback: Bool = false
     /// Whether a replaced directory is accepted if no host has anything to compare it with.
@@ -132,6 +149,21 @@ package struct AwaitedState {
         self.name = name
         self.scope = scope
         self.reason = reason
+    }
+
+    /// - Parameter others: the specs that the same command starts.
+    mutating func follow(_ options: LifecycleOptions, for spec: WorkloadSpec, among others: [WorkloadSpec]) {
+        awaitsHealth = awaitsHealth || options.awaitsHealth
+        guard options.followsCompose else { return }
+        guard options.awaitsHealth else {
+            // A rollout still has to show that the new version works, since the former one comes back otherwise.
+            if !endsFallback { (exitRule, awaitsHealth, isChange) = (.ignored, false, false) }
+            return
+        }
+        let isAwaited: Bool = others.contains {
+            $0.needs.contains(Need(workload: name, condition: .completed))
+        }
+        if !isAwaited, !spec.schedule.isSet { exitRule = .fails }
     }
 
     /// The line of `mesh apply --diff`; nil for a wait that isn't about an applied workload.

@@ -2,6 +2,7 @@
 
 import Applications
 import Identity
+import Primitives
 import Workloads
 
 package enum Intent {
@@ -14,15 +15,28 @@ package enum Intent {
     /// A group of new workloads needs another home, because these hosts have refused it.
     case rehome(WorkloadName, movable: Set<WorkloadName>, refused: Set<String>)
     /// Starts the services that were stopped or have crashed. A job runs again only if it is among the `named` ones.
-    case start([WorkloadName], named: Set<WorkloadName>)
-    case change(LifecycleChange, WorkloadSelection)
+    case start([WorkloadName], named: Set<WorkloadName>, LifecycleOptions = LifecycleOptions())
+    case change(LifecycleChange, WorkloadSelection, LifecycleOptions = LifecycleOptions())
     /// Removes those of the services that exist, and then the volumes, which are given as `NAMESPACE/NAME`.
-    case down([WorkloadName], volumes: [String])
+    case down([WorkloadName], volumes: [String], LifecycleOptions = LifecycleOptions())
+    /// Removes those of the services that exist, and gives up their data on all hosts.
+    case discard([WorkloadName], ServiceData, LifecycleOptions)
     case run(RunIntent)
 }
 
 package enum LifecycleChange: String, Sendable, CaseIterable {
     case stop, restart, remove, rollback
+}
+
+package struct LifecycleOptions {
+    /// Replaces the services' own timeouts for this command. With 0 they are killed, all at once.
+    package var stopTimeout: MonotonicTime.Duration?
+    /// Whether a program counts only once it is healthy. Under mesh's own rules a domain waits for that in any case.
+    package var awaitsHealth: Bool = false
+    /// docker compose's rules: jobs that have ended run again, and a start has succeeded once the program was executed.
+    package var followsCompose: Bool = false
+
+    package init() {}
 }
 
 package struct WorkloadSelection {
@@ -62,9 +76,20 @@ package struct Project {
 package struct ApplyOptions {
     /// The workloads to apply; nil for all.
     package var selection: Set<WorkloadName>?
-    /// Whether a program counts only once it is healthy. A domain waits for that in any case.
-    package var awaitsHealth: Bool = false
+    package var lifecycle = LifecycleOptions()
     package var removesOrphans: Bool = false
+    /// These get their images' files afresh, even if nothing has changed.
+    package var recreated: Set<WorkloadName> = []
+    /// Whether existing workloads keep their specs, apart from the number of instances.
+    package var keepsExisting: Bool = false
+    /// If false, new and changed workloads stay stopped.
+    package var starts: Bool = true
+    /// Whether a workload starts without the dependencies that aren't selected and don't run.
+    package var ignoresMissingNeeds: Bool = false
+    /// For each workload, the dependencies whose replacement restarts it.
+    package var follows: [WorkloadName: [WorkloadName]] = [:]
+    /// The command ends once these are met, too.
+    package var awaitedNeeds: [Need] = []
     /// The number of hosts to invite first.
     package var invitations: Int = 0
     /// The project in docker, if its data is to be moved here first.

@@ -2,6 +2,7 @@
 
 import AgentLogic
 import Identity
+import Placement
 import Primitives
 import SidecarProtocol
 import Workloads
@@ -82,6 +83,27 @@ final class PlanDraft {
         let size: Int = isAtomic ? max(1, orders.count) : PlanDraft.batchSize
         for start in stride(from: 0, to: completed.count, by: size) {
             add(.place(Array(completed[start...].prefix(size)), scope))
+        }
+    }
+
+    /// Leaves out the needs that nothing is going to meet: those of workloads that don't run, and aren't about to start.
+    func reachable(_ needs: [Need], starting: Set<WorkloadName>) -> [Need] {
+        needs.filter { need in
+            starting.contains(need.workload)
+                || OrderScope.allCases.contains { facts[$0]?.placer.isMet(need) == true }
+        }
+    }
+
+    /// A host of an earlier release would ignore the timeout, and might kill a program that the user wants to wait for.
+    func refuseStopTimeout(of names: [WorkloadName]) throws(PlanRefusal) {
+        for status in facts.domain?.view.hosts.filter(\.isAlive).map(\.hostStatus) ?? []
+        where status.details.generation < HostStatus.Details.currentGeneration {
+            guard let slot = status.assignments.keys.filter({ names.contains($0.workload) }).min() else {
+                continue
+            }
+            throw .invalid(
+                "\(slot) runs on \(status.host), whose earlier release can't kill it or change its stop timeout; nothing was changed",
+                fix: "stop it without --timeout, or see mesh upgrade")
         }
     }
 

@@ -89,16 +89,18 @@ struct RunPlanner {
                 host.hostStatus.host
             )
         }
-        guard let work = facts.domain?.view.list.works.first(where: { $0.workload == name }),
-            let host = known.filter({ mayRun(work, on: $0) }).min(by: { rank($0) < rank($1) }),
-            host.hostStatus.host != here
-        else {
+        let homes: Set<String>? = try dataHosts()
+        let work: PlacedList.Work? = facts.domain?.view.list.works.first { $0.workload == name }
+        let able: [ViewedHost] = known.filter { host in
+            homes?.contains(host.hostStatus.host) ?? work.map { mayRun($0, on: host) } ?? false
+        }
+        guard let host = able.min(by: { rank($0) < rank($1) }), host.hostStatus.host != here else {
             guard let wanted, wanted != here else { return nil }
             throw refusal("\(wanted) doesn't have \(name)", fix: "see mesh ps")
         }
         let status: HostStatus = host.hostStatus
         let subject: String =
-            (work.home == status.host ? "the data of \(name) is on" : "\(name) has to run on")
+            (work?.home == status.host ? "the data of \(name) is on" : "\(name) has to run on")
             + " \(status.host)"
         guard host.isAlive else { throw refusal("\(subject), which doesn't answer", fix: "see mesh ps") }
         guard status.details.instances != nil else {
@@ -110,6 +112,30 @@ struct RunPlanner {
                 fix: "do it on \(status.host), or on a host that operates the domain (mesh hosts)")
         }
         return status
+    }
+
+    /// The hosts that suit the volumes of a service that has no home of its own, such as a migration that was never applied.
+    ///
+    /// - Returns: nil if the service's order decides, or if it has no data.
+    private func dataHosts() throws(PlanRefusal) -> Set<String>? {
+        guard let domain = facts.domain, intent.project != nil, facts.own.orders[name] == nil,
+            domain.orders[name]?.spec?.placement.home.isEmpty != false, facts.mayOperate(name),
+            case let volumes = Set(intent.workload.dataVolumes), !volumes.isEmpty
+        else { return nil }
+        let homes = Set(domain.view.list.works.filter { !volumes.isDisjoint(with: $0.volumes) }.map(\.home))
+            .subtracting([""])
+        guard homes.count <= 1 else {
+            throw refusal(
+                "the volumes of \(name) are on \(homes.sorted().joined(separator: " and "))",
+                fix: "bring them together with mesh volume move")
+        }
+        let hosts: [HostStatus] = domain.view.hosts.map(\.hostStatus)
+        let holders: [HostStatus] = hosts.filter { !$0.volumes.isDisjoint(with: volumes) }
+        // New volumes tie the service to the host on which this run creates them.
+        let permitted: [HostStatus] = hosts.filter {
+            intent.workload.spec.placement.conditions.allSatisfy($0.meets)
+        }
+        return homes.isEmpty ? Set((holders.isEmpty ? permitted : holders).map(\.host)) : homes
     }
 
     private func runs(_ host: ViewedHost) -> Bool {
@@ -141,13 +167,16 @@ struct RunPlanner {
 
     /// Nil for a host of an earlier release, which can only run the applied version.
     private func spec(for host: HostStatus) throws(PlanRefusal) -> WorkloadSpec? {
-        guard let applied = facts.domain?.orders[name]?.spec else { return nil }
+        let applied: WorkloadSpec? = facts.domain?.orders[name]?.spec
+        let ordered: [Mount] =
+            applied?.mounts
+            ?? draft.domainSpecs.filter { $0.workload.namespace == name.namespace }.flatMap(\.mounts)
         var workload: AppliedWorkload = intent.workload
         var directories = ProjectDirectories(draft)
         directories.settle(&workload.spec, after: applied, in: .domain)
         for (index, mount) in workload.spec.mounts.enumerated() where mount.isRedirected && mount.path != nil
         {
-            guard let known = applied.mounts.first(where: { $0.isRedirected && $0.volume == mount.volume })
+            guard let known = ordered.first(where: { $0.isRedirected && $0.volume == mount.volume })
             else {
                 throw refusal(
                     "\(name) has to run on \(host.host), which doesn't have the new bind \(mount.wording)",
@@ -156,11 +185,18 @@ struct RunPlanner {
             workload.spec.mounts[index].origin = known.origin
         }
         workload = TravellingFiles(draft).added(to: workload, in: .domain)
-        guard let before = draft.configuration(of: applied) else { return nil }
-        workload.keepSpelling(of: applied, before)
-        guard host.details.generation >= HostStatus.Details.currentGeneration else {
-            try refuseDifferences(of: workload, from: applied, before, on: host.host)
-            return nil
+        let isCurrent: Bool = host.details.generation >= HostStatus.Details.currentGeneration
+        if let applied {
+            guard let before = draft.configuration(of: applied) else { return nil }
+            workload.keepSpelling(of: applied, before)
+            guard isCurrent else {
+                try refuseDifferences(of: workload, from: applied, before, on: host.host)
+                return nil
+            }
+        } else if !isCurrent {
+            throw refusal(
+                "\(name) has to run on \(host.host), whose earlier release only runs applied services",
+                fix: "type this there, or see mesh upgrade")
         }
         if !directories.new.isEmpty { draft.add(.offerFiles(directories.new, isForManagers: false)) }
         return spec(of: withOwnFileNames(workload))
@@ -172,6 +208,9 @@ struct RunPlanner {
     ) throws(PlanRefusal) {
         var differences: [String] = workload.configuration.runDifferences(
             from: before, hasCommand: intent.hasCommand)
+        if workload.configuration.image.volumes.count != before.image.volumes.count {
+            differences.append("volumes")
+        }
         if workload.spec.images.differs(from: applied.images) { differences.append("image") }
         if Set(workload.spec.files) != Set(applied.files)
             || workload.spec.projectDirectories.map(\.digest) != applied.projectDirectories.map(\.digest)

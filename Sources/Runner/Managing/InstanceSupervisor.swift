@@ -76,6 +76,8 @@ package struct InstanceSupervisor: Sendable {
         var runsAgain = false
         /// Why the runner has ended it by itself; nil where it hasn't.
         var endsUnhealthy: String?
+        /// Replaces the spec's timeout for the end that the current order asks for.
+        var orderedStopTimeout: MonotonicTime.Duration?
         /// Ends in a row that nobody asked for.
         package internal(set) var failures = 0
         var run = Run()
@@ -187,6 +189,24 @@ package struct InstanceSupervisor: Sendable {
         return change(entry, at: now)
     }
 
+    /// Notes the stop timeout of a new order for the instances that this order ends, and shortens the ends that are under way.
+    package mutating func takeStopTimeout(
+        of order: PlacementOrder, in scope: OrderScope, at now: MonotonicTime
+    ) {
+        guard case .run(let spec, let isStopped, _) = order.subject else { return }
+        for entry in instances(of: spec.workload) where entry.placement.scope == scope {
+            let isEnded: Bool =
+                order.stopTimeout != nil && (isStopped || entry.placement.version != order.version)
+            kept[entry.slot]?.orderedStopTimeout = isEnded && entry.isRunning ? order.stopTimeout : nil
+            if isEnded, let timeout = order.stopTimeout,
+                case .ending(let process, let since, let killAt?) = entry.phase
+            {
+                kept[entry.slot]?.phase = .ending(
+                    process: process, since: since, killAt: min(killAt, now + timeout))
+            }
+        }
+    }
+
     private mutating func change(_ changed: Kept, at now: MonotonicTime) -> [Order] {
         var entry = changed
         let name = entry.slot
@@ -203,9 +223,12 @@ package struct InstanceSupervisor: Sendable {
             entry.changedAt = now
             return []
         case .running(let process, let since):
-            entry.phase = .ending(process: process, since: since, killAt: now + entry.spec.stopTimeout)
+            let ordered: MonotonicTime.Duration? = entry.orderedStopTimeout.take()
+            let isKill: Bool = ordered?.nanoseconds == 0
+            let killAt: MonotonicTime? = isKill ? nil : now + (ordered ?? entry.spec.stopTimeout)
+            entry.phase = .ending(process: process, since: since, killAt: killAt)
             entry.changedAt = now
-            return [.signal(name, process: process, isLast: false)]
+            return [.signal(name, process: process, isLast: isKill)]
         case .ending: return []
         }
     }
@@ -226,6 +249,7 @@ package struct InstanceSupervisor: Sendable {
         entry.phase = .running(process: process, since: now)
         entry.watches = entry.spec.watches(at: now)
         entry.starts += 1
+        entry.orderedStopTimeout = nil
         entry.run.followsDomain = false
         entry.noteTry(at: now)
         entry.runsAgain = false
@@ -366,6 +390,7 @@ extension InstanceSupervisor.Kept {
             workload: spec.workload, source: spec.source, state: state, process: phase.process ?? 0,
             duration: duration, restarts: starts > 0 ? starts - 1 : 0, lastEnd: lastEnd?.text ?? "")
         workload.health = standing
+        workload.exitCode = lastEnd?.exitCode
         if case .running = phase { workload.isUnready = !isReady }
         workload.number = slot.number
         workload.isPlaced = placement.scope == .domain

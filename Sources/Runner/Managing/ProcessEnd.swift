@@ -48,6 +48,17 @@ package enum ProcessEnd: Hashable, Sendable {
         }
     }
 
+    /// As a shell would report the end; nil if it is unknown.
+    var exitCode: Int32? {
+        switch self {
+        case .exited(let code, _): code
+        case .killed(let signal): 128 + signal
+        case .unhealthy, .exceeded, .expired: 137
+        case .notStarted: 125
+        case .unseen, .lost: nil
+        }
+    }
+
     package var text: String {
         switch self {
         case .exited(let code, let said): "exit code \(code)" + (said.isEmpty || code == 0 ? "" : ": \(said)")

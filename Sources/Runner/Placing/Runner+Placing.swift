@@ -51,7 +51,12 @@ extension Runner {
         let changed = placing.changed
         placing.changed = []
         if !changed.isEmpty { gateway.isOutdated = true }
-        for name in changed { takeOver(name, placing, at: now) }
+        for name in changed {
+            takeOver(name, placing, at: now)
+            if let order = placing.order(of: name) {
+                supervisor.takeStopTimeout(of: order, in: placing.scope, at: now)
+            }
+        }
         for name in changed where placing.placer.specs[name]?.isRemoved == true {
             removed[name] = supervisor.instances(of: name).first { $0.placement.scope == placing.scope }
         }

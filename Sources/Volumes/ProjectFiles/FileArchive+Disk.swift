@@ -66,7 +66,8 @@ extension FileArchive {
     {
         let mask: mode_t = umask(0o022)
         defer { umask(mask) }
-        var written: Set<String> = []
+        // Strings would take two names for one if they differ only in their Unicode normalization.
+        var written: Set<[UInt8]> = []
         var links: [Entry] = []
         for entry in entries {
             let path: String = "\(top)/\(entry.path)"
@@ -75,7 +76,7 @@ extension FileArchive {
                 links.append(entry)
                 continue
             }
-            guard written.insert(entry.path).inserted else { continue }
+            guard written.insert(Array(entry.path.utf8)).inserted else { continue }
             if entry.kind == .directory {
                 try Directory.make(path, mode: entry.mode | 0o700, parentMode: 0o755)
             } else {

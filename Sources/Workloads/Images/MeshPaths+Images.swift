@@ -85,6 +85,9 @@ extension MeshPaths {
     /// The variable that forbids a launch any other image of the same name. Orders of earlier releases allow one.
     package static let exactImageName = "MESH_IMAGE_EXACT"
 
+    /// The variable whose change gives an instance its image's files afresh.
+    package static let filesGenerationName: String = "MESH_FILES_GENERATION"
+
     /// The variable by which a runner makes an image's program process 1.
     package static let processOneName = "MESH_PROCESS_ONE"
 

@@ -2,7 +2,7 @@
 //
 //     [ [body, signature], certificate ]          for the domain; both parts as byte strings
 //     [ [body, signature], certificate, seal ]    its outline, with the whole order sealed (`OrderSealing`)
-//     [ time, subject ]                           for the host where it was typed, which needs no key
+//     [ time, subject, options… ]                 for the host where it was typed, which needs no key
 //
 // The certificate is of the kind `placement`: a root has signed it, and it names the workloads that its key may place.
 // The domain's orders lie in a state that every host can write. So each host believes them by their signature alone, and
@@ -29,6 +29,10 @@ package struct PlacementOrder: Hashable, Sendable {
     package var origin: Origin?
     /// The order stops the workload for a moment only: published ports stay open, and new connections wait. For a domain alone.
     package var isPause = false
+    /// Replaces the spec's timeout for the instances that this order ends. With 0 they get SIGKILL at once.
+    package var stopTimeout: MonotonicTime.Duration?
+    /// The workload is stopped, and this version has never been started.
+    package var isUnstarted: Bool = false
     /// In the removal of a host: the key id of its issuer. Another machine may take its name later.
     package var hostKeyID: [UInt8]?
     /// In an order that gives a host up: when its last run began, by its own clock, which may have been months ahead.
@@ -141,6 +145,8 @@ extension PlacementOrder {
         static let isPause: UInt64 = 140
         static let hostKeyID: UInt64 = 162
         static let hostRun: UInt64 = 164
+        static let stopTimeout: UInt64 = 166
+        static let isUnstarted: UInt64 = 168
     }
 
     package func signed(by key: SigningKeyPair, certificate: Certificate) -> [UInt8] {
@@ -153,6 +159,8 @@ extension PlacementOrder {
         }
         fields.known[Key.hostKeyID] = hostKeyID.map { .bytes($0) }
         fields.known[Key.hostRun] = hostRun.map { .unsigned($0) }
+        fields.known[Key.stopTimeout] = stopTimeout.map { .unsigned($0.milliseconds) }
+        if isUnstarted { fields.known[Key.isUnstarted] = .bool(true) }
         if isPause { fields.known[Key.isPause] = .bool(true) }
         let signed = SignedBytes(body: fields.encoded(), context: .placementOrder, signedBy: key)
         return CBOR.array([.bytes(signed.encoded()), .bytes(certificate.encoded)]).encoded()
@@ -171,12 +179,20 @@ extension PlacementOrder {
 
     /// As an order for one host is sent and stored.
     package func unsigned() -> [UInt8] {
-        CBOR.array([issuedAt.item, subject.item]).encoded()
+        let options: [CBOR] = [stopTimeout.map { .unsigned($0.milliseconds) } ?? .null, .bool(isUnstarted)]
+        return CBOR.array([issuedAt.item, subject.item] + (stopTimeout != nil || isUnstarted ? options : []))
+            .encoded()
+    }
+
+    private mutating func setOptions(stopTimeout milliseconds: UInt64?, isUnstarted: Bool) {
+        stopTimeout = milliseconds.map { .milliseconds(min($0, UInt64(UInt32.max))) }
+        self.isUnstarted = isUnstarted
     }
 
     package init(unsigned bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "order")
         try self.init(domain: nil, issuedAt: fields.wallTime(0), subject: Subject(fields.item(1)))
+        setOptions(stopTimeout: fields[2]?.asUnsigned, isUnstarted: fields.isTrue(3))
     }
 
     /// An order of either scope that this host's runner has accepted, and so verified.
@@ -237,7 +253,9 @@ extension PlacementOrder {
         do {
             fields = try VersionedFields(
                 canonical: body, of: "placement order", keys: Key.domain...Key.subject,
-                later: [Key.origin, Key.isPause, Key.hostKeyID, Key.hostRun]
+                later: [
+                    Key.origin, Key.isPause, Key.hostKeyID, Key.hostRun, Key.stopTimeout, Key.isUnstarted,
+                ]
             )
             .known
         } catch { throw .unexpected(field: "placement order") }
@@ -246,6 +264,8 @@ extension PlacementOrder {
             domain: domain, issuedAt: fields.wallTime(Key.issuedAt, "issued at"),
             subject: Subject(fields.item(Key.subject, "subject")))
         isPause = fields.isTrue(Key.isPause)
+        setOptions(
+            stopTimeout: fields[Key.stopTimeout]?.asUnsigned, isUnstarted: fields.isTrue(Key.isUnstarted))
         hostKeyID = fields[Key.hostKeyID]?.asBytes
         hostRun = fields[Key.hostRun]?.asCounter
         guard let parts = try? CBORFields(array: fields[Key.origin]), let host = parts[0]?.asText,
@@ -259,6 +279,8 @@ extension PlacementOrder {
 extension PlacementOrder.Subject {
     /// Nil unless a workload is to run, or is stopped.
     package var spec: WorkloadSpec? { if case .run(let spec, _, _) = self { spec } else { nil } }
+
+    package var isStopped: Bool { if case .run(_, true, _) = self { true } else { false } }
 
     /// Stands for the content. A removal has 0, as no order has.
     package var digest: UInt64 { if case .remove = self { 0 } else { item.shortHash } }

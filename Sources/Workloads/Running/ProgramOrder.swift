@@ -26,6 +26,12 @@ package struct ProgramOrder: Hashable, Sendable {
     package var run: String?
     /// The signal that the program gets in place of SIGTERM.
     package var stopSignal: Int32?
+    /// `NAME`, `UID` or either with `:GROUP`; nil for the workload's user.
+    package var user: String?
+    /// Whether the program gets no streams, and outlives the connection.
+    package var isDetached: Bool = false
+    /// Replaces the program. Earlier releases ignore it, and run `words`.
+    package var transfer: FileTransfer?
 
     package init(words: [[UInt8]]) { self.words = words }
 }
@@ -66,6 +72,10 @@ extension ProgramOrder {
         static let program: UInt64 = 7
         static let run: UInt64 = 64
         static let stopSignal: UInt64 = 66
+        static let transfer: UInt64 = 68
+        /// Earlier releases refuse an order with an odd key.
+        static let user: UInt64 = 67
+        static let isDetached: UInt64 = 69
     }
 
     package func encoded() -> [UInt8] {
@@ -78,12 +88,21 @@ extension ProgramOrder {
         fields.known[Key.program] = program.map { .text($0) }
         fields.known[Key.run] = run.map { .text($0) }
         fields.known[Key.stopSignal] = stopSignal.map { .bitPattern($0) }
+        fields.known[Key.user] = user.map { .text($0) }
+        if isDetached { fields.known[Key.isDetached] = .bool(true) }
+        fields.known[Key.transfer] = transfer?.item
         return fields.encoded()
     }
 
     package init(canonical bytes: [UInt8]) throws(VersionedFields.Refusal) {
+        try self.init(canonical: bytes, needsWords: true)
+    }
+
+    /// - Parameter needsWords: false for `mesh run`, which has the service's own command if there are none.
+    package init(canonical bytes: [UInt8], needsWords: Bool) throws(VersionedFields.Refusal) {
         let fields = try VersionedFields(
-            canonical: bytes, of: "order", keys: Key.words...Key.program, later: [Key.run, Key.stopSignal]
+            canonical: bytes, of: "order", keys: Key.words...Key.program,
+            later: [Key.run, Key.stopSignal, Key.user, Key.isDetached, Key.transfer]
         ).known
         do throws(CBORError) {
             self.init(words: try fields.byteStrings(Key.words, "words"))
@@ -98,7 +117,10 @@ extension ProgramOrder {
             if fields.has(Key.stopSignal) {
                 stopSignal = Int32(try fields.unsigned(Key.stopSignal, "stop signal", in: 1...64))
             }
-            guard words.first?.isEmpty == false else { throw .unexpected(field: "words") }
+            if fields.has(Key.user) { user = try fields.text(Key.user, "user") }
+            isDetached = fields.isTrue(Key.isDetached)
+            if let item = fields[Key.transfer] { transfer = try FileTransfer(item) }
+            guard words.first.map({ !$0.isEmpty }) ?? !needsWords else { throw .unexpected(field: "words") }
             // A NUL byte would truncate a C string.
             for text in words + environment + [directory ?? []] where text.contains(0) {
                 throw .unexpected(field: "text")

@@ -105,6 +105,8 @@ package struct ManagedWorkload: Hashable, Sendable {
     package var restarts: UInt64
     /// How its last run ended; empty where none has.
     package var lastEnd: String
+    /// The same as a shell would report it, with 128 + N for a signal; nil if it is unknown.
+    package var exitCode: Int32?
     /// Nil if there is no check, or nothing runs.
     package var health: Health?
     /// The instance's number, from 0.
@@ -277,6 +279,7 @@ extension ManagedWorkload {
         if isPlaced { fields[11] = .bool(true) }
         if isUnready { fields[13] = .bool(true) }
         if !scale.isEmpty { fields[14] = .text(scale) }
+        fields[15] = exitCode.map { .unsigned(UInt64(clamping: $0)) }
         fields[12] = nextRun.map { .unsigned(UInt64(max(0, $0.milliseconds))) }
         fields[8] = health.map { .array([.text($0.state.rawValue), .text($0.reason)]) }
         return fields.item
@@ -294,6 +297,7 @@ extension ManagedWorkload {
         }
         if fields.has(10) { number = try fields.integer(10, "number", as: UInt32.self) }
         isPlaced = fields.isTrue(11)
+        exitCode = fields[15]?.asUnsigned.map { Int32(clamping: $0) }
         isUnready = fields.isTrue(13)
         if fields.has(14) { scale = try fields.text(14, "scale") }
         nextRun = fields[12]?.asUnsigned.map { WallTime(milliseconds: Int64(clamping: $0)) }

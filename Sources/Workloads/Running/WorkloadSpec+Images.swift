@@ -20,6 +20,19 @@ extension WorkloadSpec {
         }
     }
 
+    /// Counts the times that `--force-recreate` has discarded the changes to the image's files.
+    package var filesGeneration: UInt64 {
+        get {
+            let prefix: String = MeshPaths.filesGenerationName + "="
+            return environment.first { $0.hasPrefix(prefix) }.flatMap { UInt64($0.dropFirst(prefix.count)) }
+                ?? 0
+        }
+        set {
+            environment.removeAll { $0.hasPrefix(MeshPaths.filesGenerationName + "=") }
+            if newValue > 0 { environment.insert("\(MeshPaths.filesGenerationName)=\(newValue)", at: 0) }
+        }
+    }
+
     /// The environment without the images' digests.
     package var ownEnvironment: [String] {
         environment.filter {

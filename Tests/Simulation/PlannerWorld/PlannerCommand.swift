@@ -46,7 +46,7 @@ struct PlannerCommand: CustomStringConvertible {
         options.selection = Set(selection)
         switch verb {
         case .up(let waits, let removesOrphans):
-            (options.awaitsHealth, options.removesOrphans) = (waits, removesOrphans)
+            (options.lifecycle.awaitsHealth, options.removesOrphans) = (waits, removesOrphans)
             return .apply(project, options)
         case .moveFromDocker:
             options.docker = hasMoved ? nil : docker

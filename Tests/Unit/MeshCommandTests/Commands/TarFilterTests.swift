@@ -1,5 +1,6 @@
 import SeededInput
 import Testing
+import Workloads
 
 @testable import HostSupport
 

@@ -31,7 +31,7 @@ import Testing
         "a count is taken as tail and journalctl take it",
         arguments: ["-n5", "-n=5", "--lines=5", "--tail=5"])
     func counts(_ option: String) throws {
-        #expect((try Mesh.parseAsRoot(["logs", option, "web"]) as? Logs)?.last == 5)
+        #expect((try Mesh.parseAsRoot(["logs", option, "web"]) as? Logs)?.tail == "5")
     }
 
     @Test("right words, options and help are nobody's slip")

@@ -60,7 +60,7 @@ struct RemoteTests {
         (project.variables, project.binds) = (["A": "b"], ["files/of/shop/data"])
         project.secrets[SecretCommand(["pass", "db"], in: "/a", for: "db")] = [1]
         let request = ProjectRequest(
-            verb: .run, flags: [.local], services: ["web"], command: ["a"], host: "b")
+            verb: .run, options: [.local: [], .env: ["A=b"]], services: ["web"], command: ["a"], host: "b")
         try Mutations.check(
             "sent-project", of: [Self.property], from: [project.encoded(), request.encoded()])
     }

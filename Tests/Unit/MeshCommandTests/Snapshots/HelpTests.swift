@@ -61,8 +61,8 @@ import Testing
             if ["ConfigCompile", "ConfigCompileNode", "ConfigPrint", "Exec", "Run"].contains("\(command)") {
                 continue
             }
-            // cp writes nothing but a tar stream.
-            #expect(help.contains("--json") || "\(command)" == "Cp", "\(command)")
+            // cp writes nothing but a tar stream, and compose has docker's --format.
+            #expect(help.contains("--json") || ["Cp", "ComposeCommand"].contains("\(command)"), "\(command)")
             if "\(command)" != "Version" { #expect(help.contains("Exit codes: "), "\(command)") }
         }
     }

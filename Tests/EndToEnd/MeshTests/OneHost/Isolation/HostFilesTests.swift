@@ -36,13 +36,15 @@ struct HostFilesTests {
             try shell.write("services: {w: {\(Self.idle), volumes: ['./x:/x', './bin:/usr/local/bin:ro']}}")
             let outside = shell.mesh.makeDirectory("outside")
             try await shell.type("mkdir x bin; cp compose.yaml saved; mesh up -d")
+            // Without its variable a transfer runs the workload's tar, as under an earlier release.
+            try shell.mesh.write("#!/bin/sh\nshift; exec \"$@\"\n", to: "earlier/env", mode: 0o755)
             /// The workload's tar answers every request with these entries of /x.
             func copy(_ preparation: String, entries: String, _ arguments: String) async throws -> Outcome {
                 try await shell.run(
                     """
                     (cd x; \(preparation))
                     printf '#!/bin/sh\\nexec busybox tar -cf - -C /x \(entries)\\n' >bin/tar; chmod 755 bin/tar
-                    mesh cp \(arguments)
+                    PATH=\(shell.mesh.work)/earlier:$PATH mesh cp \(arguments)
                     """)
             }
             let extra = try await copy(

@@ -1,42 +1,55 @@
 // The header of an entry in a tar stream, in the ustar, pax and GNU formats.
 
-struct TarHeader {
-    enum Kind { case file, hardLink, link, device, directory, pipe }
+package struct TarRefusal: Error, Equatable {
+    package let reason: String
+
+    package init(reason: String) { self.reason = reason }
+}
+
+package struct TarHeader {
+    package enum Kind { case file, hardLink, link, device, directory, pipe }
 
     /// The values that extension headers give to the next entry.
-    struct Overrides {
+    package struct Overrides {
         fileprivate var name: [UInt8]?
         fileprivate var target: [UInt8]?
         fileprivate var size: Int?
+
+        package init() {}
     }
 
-    static let blockBytes: Int = 512
-    static let extensionBytesMaximum: Int = 1 << 20
-    static let end: [UInt8] = [UInt8](repeating: 0, count: 2 * blockBytes)
+    package static let blockBytes: Int = 512
+    package static let extensionBytesMaximum: Int = 1 << 20
+    package static let end: [UInt8] = [UInt8](repeating: 0, count: 2 * blockBytes)
 
     private enum Field {
         static let name: Range<Int> = 0..<100
         static let mode: Range<Int> = 100..<108
+        static let owner: Range<Int> = 108..<116
+        static let group: Range<Int> = 116..<124
         static let size: Range<Int> = 124..<136
+        static let modified: Range<Int> = 136..<148
         static let checksum: Range<Int> = 148..<156
         static let type: Int = 156
         static let target: Range<Int> = 157..<257
         static let magic: Range<Int> = 257..<265
+        static let deviceMajor: Range<Int> = 329..<337
+        static let deviceMinor: Range<Int> = 337..<345
         static let prefix: Range<Int> = 345..<500
     }
 
-    private static let damaged = TarFilter.Refusal(reason: "the stream is no tar archive, or is damaged")
+    private static let damaged = TarRefusal(reason: "the stream is no tar archive, or is damaged")
 
     private var block: [UInt8]
-    var name: [UInt8]
-    var target: [UInt8]
-    var mode: Int
-    private(set) var size: Int
+    package var name: [UInt8]
+    package var target: [UInt8]
+    package var mode: Int
+    package private(set) var size: Int
 
     /// Nil for the block of zeros that ends a stream.
     ///
     /// - Parameter bytes: at least one block.
-    init?(_ bytes: [UInt8]) throws(TarFilter.Refusal) {
+    package init?(_ bytes: [UInt8]) throws(TarRefusal) {
         let block: [UInt8] = Array(bytes.prefix(TarHeader.blockBytes))
         guard block.contains(where: { $0 != 0 }) else { return nil }
         guard try TarHeader.number(block[Field.checksum]) == TarHeader.checksum(of: block) else {
@@ -52,12 +65,53 @@ struct TarHeader {
         )
     }
 
+    /// - Parameter type: the format's flag, such as `0` for a file.
+    package init(type: Unicode.Scalar, name: [UInt8], size: Int) {
+        block = [UInt8](repeating: 0, count: TarHeader.blockBytes)
+        block[Field.type] = UInt8(ascii: type)
+        (self.name, self.size, target, mode) = (name, size, [], 0)
+    }
+
+    package var owner: UInt32 {
+        get { UInt32(clamping: self[Field.owner]) }
+        set { self[Field.owner] = Int(newValue) }
+    }
+
+    package var group: UInt32 {
+        get { UInt32(clamping: self[Field.group]) }
+        set { self[Field.group] = Int(newValue) }
+    }
+
+    /// In seconds since 1970.
+    package var modified: Int {
+        get { self[Field.modified] }
+        set { self[Field.modified] = max(0, newValue) }
+    }
+
+    /// - Parameter number: as `st_rdev` has it.
+    package mutating func setDevice(_ number: UInt64) {
+        self[Field.deviceMajor] = Int(number >> 8 & 0xFFF)
+        self[Field.deviceMinor] = Int(number & 0xFF | number >> 12 & 0xFFF00)
+    }
+
+    /// A numeric field. A value that is too large for octal digits has GNU's binary form.
+    private subscript(field: Range<Int>) -> Int {
+        get { (try? TarHeader.number(block[field])) ?? 0 }
+        set {
+            let places: [Int] = (0..<field.count - 1).reversed()
+            let octal: [UInt8] = places.map { UInt8(ascii: "0") + UInt8(newValue >> (3 * $0) & 7) }
+            let binary: [UInt8] = places.map { UInt8(truncatingIfNeeded: newValue >> (8 * $0)) }
+            block.replaceSubrange(
+                field, with: newValue < 1 << (3 * places.count) ? octal + [0] : [0x80] + binary)
+        }
+    }
+
     private var type: Unicode.Scalar { Unicode.Scalar(block[Field.type]) }
 
-    var isExtension: Bool { "LKxg".unicodeScalars.contains(type) }
+    package var isExtension: Bool { "LKxg".unicodeScalars.contains(type) }
 
     /// Nil for sparse files, and for the other kinds that mesh never asks for.
-    var kind: Kind? {
+    package var kind: Kind? {
         switch type {
         case "0", "\0", "7": .file
         case "1": .hardLink
@@ -69,15 +123,15 @@ struct TarHeader {
         }
     }
 
-    static func padded(_ size: Int) -> Int { (size + blockBytes - 1) / blockBytes * blockBytes }
+    package static func padded(_ size: Int) -> Int { (size + blockBytes - 1) / blockBytes * blockBytes }
 
-    mutating func apply(_ overrides: Overrides) {
+    package mutating func apply(_ overrides: Overrides) {
         (name, target) = (overrides.name ?? name, overrides.target ?? target)
         size = kind == .file ? overrides.size ?? size : 0
     }
 
     /// In GNU's format, with the extension headers for long names.
-    func encoded() -> [UInt8] {
+    package func encoded() -> [UInt8] {
         var bytes: [UInt8] = []
         for (type, text) in [(UInt8(ascii: "K"), target), (UInt8(ascii: "L"), name)] where text.count >= 100 {
             var long: TarHeader = self
@@ -90,7 +144,10 @@ struct TarHeader {
     }
 
     private func encodedBlock() -> [UInt8] {
-        var bytes: [UInt8] = block
+        var numbered: TarHeader = self
+        numbered[Field.mode] = mode
+        numbered[Field.size] = size
+        var bytes: [UInt8] = numbered.block
         func put(_ value: some Sequence<UInt8>, _ field: Range<Int>) {
             bytes.replaceSubrange(
                 field, with: (Array(value) + [UInt8](repeating: 0, count: field.count)).prefix(field.count))
@@ -102,9 +159,6 @@ struct TarHeader {
         put(target, Field.target)
         put("ustar  ".utf8, Field.magic)
         put([], Field.prefix.lowerBound..<TarHeader.blockBytes)
-        put(octal(mode, digits: 7), Field.mode)
-        let binary: [UInt8] = [0x80] + (0..<11).reversed().map { UInt8(truncatingIfNeeded: size >> (8 * $0)) }
-        put(size < 1 << 33 ? octal(size, digits: 11) : binary, Field.size)
         put(octal(TarHeader.checksum(of: bytes), digits: 6) + [0, 0x20], Field.checksum)
         return bytes
     }
@@ -114,7 +168,7 @@ struct TarHeader {
     }
 
     /// Octal digits, or GNU's binary form.
-    private static func number(_ field: ArraySlice<UInt8>) throws(TarFilter.Refusal) -> Int {
+    private static func number(_ field: ArraySlice<UInt8>) throws(TarRefusal) -> Int {
         if field.first == 0x80, field.dropFirst().dropLast(7).allSatisfy({ $0 == 0 }) {
             return field.suffix(7).reduce(0) { $0 << 8 | Int($1) }
         }
@@ -125,7 +179,7 @@ struct TarHeader {
 }
 
 extension TarHeader.Overrides {
-    mutating func add(_ header: TarHeader, _ content: ArraySlice<UInt8>) throws(TarFilter.Refusal) {
+    package mutating func add(_ header: TarHeader, _ content: ArraySlice<UInt8>) throws(TarRefusal) {
         switch header.type {
         case "L": name = Array(content.prefix { $0 != 0 })
         case "K": target = Array(content.prefix { $0 != 0 })
@@ -135,7 +189,7 @@ extension TarHeader.Overrides {
     }
 
     /// Each record is `LENGTH KEY=VALUE` and a line end.
-    private mutating func add(records: ArraySlice<UInt8>) throws(TarFilter.Refusal) {
+    private mutating func add(records: ArraySlice<UInt8>) throws(TarRefusal) {
         var rest: ArraySlice<UInt8> = records
         while !rest.isEmpty {
             let digits: ArraySlice<UInt8> = rest.prefix { $0 != 0x20 }
@@ -152,7 +206,7 @@ extension TarHeader.Overrides {
                 size = Int(String(decoding: value, as: UTF8.self))
                 guard let size, (0..<1 << 56).contains(size) else { throw TarHeader.damaged }
             case let other where other.hasPrefix("GNU.sparse"):
-                throw TarFilter.Refusal(reason: "the stream has a sparse file, which isn't supported")
+                throw TarRefusal(reason: "the stream has a sparse file, which isn't supported")
             default: break
             }
             rest = rest.dropFirst(length)

@@ -1,0 +1,138 @@
+// A project in the form that `docker compose config` prints: long syntax, whole paths, typed values, and no unused resources.
+
+import Primitives
+import Workloads
+
+package indirect enum ComposeModel: Sendable {
+    package typealias Member = (key: String, value: ComposeModel)
+
+    case null
+    case text(String)
+    /// A number, `true` or `false`.
+    case literal(String)
+    case list([ComposeModel])
+    case mapping([Member])
+
+    package var members: [Member] { if case .mapping(let members) = self { members } else { [] } }
+    package var text: String? { if case .text(let text) = self { text } else { nil } }
+    package subscript(key: String) -> ComposeModel? { members.first { $0.key == key }?.value }
+
+    var items: [ComposeModel] { if case .list(let items) = self { items } else { [] } }
+
+    /// Keeps the order, and leaves out the keys without a value.
+    static func of(_ pairs: KeyValuePairs<String, ComposeModel?>) -> ComposeModel {
+        .mapping(pairs.compactMap { key, value in value.map { (key, $0) } })
+    }
+
+    func adding(_ key: String, _ value: ComposeModel?) -> ComposeModel {
+        guard let value, self[key] == nil else { return self }
+        return .mapping(members + [(key, value)])
+    }
+
+    func replacing(_ key: String, by value: ComposeModel?) -> ComposeModel {
+        ComposeModel.mapping(members.filter { $0.key != key }).adding(key, value)
+    }
+
+    var sorted: ComposeModel { .mapping(members.sorted { $0.key < $1.key }) }
+}
+
+extension ComposeModel {
+    private static let numberKeys: Set<Substring> = Set(
+        """
+        replicas scale retries cpu_shares cpu_count cpu_percent cpu_period cpu_quota cpus pids pids_limit oom_score_adj \
+        priority gw_priority parallelism max_attempts max_failure_ratio max_replicas_per_node mem_swappiness count weight
+        """.split(separator: " "))
+    private static let flagKeys: Set<Substring> = Set(
+        """
+        init privileged read_only stdin_open tty external internal attachable disable no_cache pull nocopy enable_ipv6 \
+        oom_kill_disable required create_host_path attach
+        """.split(separator: " "))
+    /// The flags whose default isn't false.
+    private static let statedFlagKeys: Set<Substring> = [
+        "init", "required", "create_host_path", "attach", "enable_ipv6",
+    ]
+    private static let durationKeys: Set<Substring> = Set(
+        "interval timeout start_period start_interval stop_grace_period delay window monitor".split(
+            separator: " "))
+    private static let byteKeys: Set<Substring> = Set(
+        "memory mem_limit mem_reservation memswap_limit shm_size size".split(separator: " "))
+    /// The keys whose entries users name.
+    private static let pairKeys: Set<Substring> = Set(
+        "labels annotations args sysctls options driver_opts environment additional_contexts".split(
+            separator: " "))
+
+    /// Gives a value the type that its key has in the Compose Specification. Nil stands for a default that is left out.
+    init?(_ value: ComposeValue, key: String) throws(FileNote) {
+        if key.hasPrefix("x-") {
+            self.init(asWritten: value)
+            return
+        }
+        switch value.content {
+        case .null: return nil
+        case .text(let text, _):
+            guard let typed = try ComposeModel.typed(text, value, key: key[...]) else { return nil }
+            self = typed
+        case _ where ComposeModel.pairKeys.contains(key[...]):
+            let pairs: [ComposeValue.Entry] = try value.pairs()
+            guard !pairs.isEmpty else { return nil }
+            self = ComposeModel.mapping(pairs.map { ($0.key, .text($0.value.text ?? "")) }).sorted
+        case .list(let items):
+            guard !items.isEmpty else { return nil }
+            self = .list(
+                try items.map { (item) throws(FileNote) in try ComposeModel(item, key: "") ?? .null })
+        case .mapping(let entries):
+            var members: [Member] = []
+            for entry in entries where entry.key != "extends" {
+                if let member = try ComposeModel(entry.value, key: entry.key) {
+                    members.append((entry.key, member))
+                }
+            }
+            self = ComposeModel.mapping(members).sorted
+        }
+    }
+
+    init(asWritten value: ComposeValue) {
+        switch value.content {
+        case .null: self = .null
+        case .text(let text, let isPlain):
+            self =
+                isPlain && (["true", "false"].contains(text) || ComposeModel.isNumber(text))
+                ? .literal(text) : .text(text)
+        case .list(let items): self = .list(items.map(ComposeModel.init(asWritten:)))
+        case .mapping(let entries):
+            self = ComposeModel.mapping(entries.map { ($0.key, ComposeModel(asWritten: $0.value)) }).sorted
+        }
+    }
+
+    private static func isNumber(_ text: String) -> Bool {
+        Int(text).map { "\($0)" == text } ?? (Double(text).map { $0.isFinite && "\($0)" == text } == true)
+    }
+
+    private static func typed(_ text: String, _ value: ComposeValue, key: Substring) throws(FileNote)
+        -> ComposeModel?
+    {
+        if flagKeys.contains(key), let flag = try? value.flag(String(key)) {
+            return flag || statedFlagKeys.contains(key) ? .literal("\(flag)") : nil
+        }
+        if key == "count", text == "all" { return .literal("-1") }
+        if key == "hostname", text.isEmpty { return nil }
+        if numberKeys.contains(key), let number = Double(text), number.isFinite {
+            return .literal(Int(exactly: number).map { "\($0)" } ?? "\(number)")
+        }
+        if durationKeys.contains(key), let duration = try? ConfigurationGrammar.duration(text) {
+            return .text(spelling(ofMilliseconds: duration.milliseconds))
+        }
+        if byteKeys.contains(key), let bytes = try? value.bytes(String(key)) { return .text("\(bytes)") }
+        return .text(text)
+    }
+
+    /// As Go prints a duration: `500ms`, `1.5s`, `1m30s`, `1h0m0s`.
+    private static func spelling(ofMilliseconds total: UInt64) -> String {
+        guard total == 0 || total >= 1_000 else { return "\(total)ms" }
+        let fraction: String =
+            total % 1_000 == 0 ? "" : String("\(Double(total % 1_000) / 1_000)".dropFirst())
+        return (total >= 3_600_000 ? "\(total / 3_600_000)h" : "")
+            + (total >= 60_000 ? "\(total / 60_000 % 60)m" : "")
+            + "\(total / 1_000 % 60)\(fraction)s"
+    }
+}

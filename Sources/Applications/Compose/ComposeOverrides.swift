@@ -1,0 +1,102 @@
+// The options of a command that replace keys of a project's files. They are merged as one more file would be.
+
+import Workloads
+
+package struct ComposeOverrides: Sendable {
+    /// The options of `run`.
+    package struct Run: Sendable {
+        package let service: String
+        /// `NAME=value`.
+        package var environment: [String] = []
+        package var user: String?
+        package var directory: String?
+        package var entrypoint: String?
+        /// In the short syntax.
+        package var volumes: [String] = []
+        package var droppedCapabilities: [String] = []
+
+        package init(service: String) { self.service = service }
+    }
+
+    /// The services that the command names. Their profiles are chosen.
+    package var namedServices: [String] = []
+    /// The number of replicas, by service.
+    package var counts: [String: Int] = [:]
+    package var forbidsPulls: Bool = false
+    package var forbidsBuilds: Bool = false
+    /// `NAME=value`.
+    package var buildArguments: [String] = []
+    package var buildAgents: [String] = []
+    package var ignoresBuildCache: Bool = false
+    package var run: Run?
+
+    package init() {}
+
+    func profiles(in root: ComposeValue) -> [String] {
+        namedServices.flatMap { root["services"]?[$0]?["profiles"]?.items.compactMap(\.text) ?? [] }
+    }
+
+    func applied(to root: ComposeValue, ofProject project: String) throws(FileNote) -> ComposeValue {
+        guard let services = root["services"], case .mapping(let entries) = services.content else {
+            return root
+        }
+        if let unknown = counts.keys.sorted().first(where: { services[$0] == nil }) {
+            throw services.note("there is no service \(unknown) to scale", fix: "name one of this file")
+        }
+        var changed: [ComposeValue.Entry] = []
+        for entry in entries {
+            let value: ComposeValue =
+                entry.value.entries.isEmpty ? entry.value : try applied(to: entry, project)
+            changed.append(ComposeValue.Entry(key: entry.key, line: entry.line, value: value))
+        }
+        var whole: ComposeValue = root.setting("services", to: services.with(.mapping(changed)))
+        // `run -v NAME:/DIR` creates a volume that the file doesn't declare.
+        for text in run?.volumes ?? []
+        where text.contains(":") && !["/", ".", "~"].contains(where: text.hasPrefix) {
+            let name: String = String(text.prefix { $0 != ":" })
+            let declared: ComposeValue = whole["volumes"] ?? root.with(.mapping([]))
+            let isDeclared: Bool = declared.entries.contains { $0.key == name }
+            let key: String = name.hasPrefix(project + "_") ? String(name.dropFirst(project.count + 1)) : name
+            if !isDeclared {
+                whole = whole.setting(
+                    "volumes", to: declared.setting(name, to: root.implying(["name": root.implying(key)])))
+            }
+        }
+        return whole
+    }
+
+    private func applied(to entry: ComposeValue.Entry, _ project: String) throws(FileNote) -> ComposeValue {
+        var service: ComposeValue = entry.value
+        var over: ComposeValue = service.with(.mapping([]))
+        func list(_ texts: [String]) -> ComposeValue? {
+            texts.isEmpty ? nil : entry.value.with(.list(texts.map(entry.value.implying)))
+        }
+        func text(_ value: String?) -> ComposeValue? { value.map(entry.value.implying) }
+        if let count = counts[entry.key] {
+            service = service.setting("scale", to: nil)
+            over = over.setting("deploy", to: service.implying(["replicas": service.implying("\(count)")]))
+        }
+        if forbidsPulls { over = over.setting("pull_policy", to: text("never")) }
+        if service["build"] != nil, forbidsBuilds {
+            let built: String = "\(ProgramName.label(project))-\(ProgramName.label(entry.key)):latest"
+            service = service.setting("build", to: nil).setting("image", to: service["image"] ?? text(built))
+        } else if service["build"] != nil {
+            let build: ComposeValue = service.with(.mapping([])).setting("args", to: list(buildArguments))
+                .setting("ssh", to: list(buildAgents)).setting(
+                    "no_cache", to: text(ignoresBuildCache ? "true" : nil))
+            if !build.entries.isEmpty { over = over.setting("build", to: build) }
+        }
+        if let run, run.service == entry.key {
+            over = over.setting("environment", to: list(run.environment)).setting("user", to: text(run.user))
+                .setting("working_dir", to: text(run.directory)).setting(
+                    "entrypoint", to: text(run.entrypoint)
+                )
+                .setting("volumes", to: list(run.volumes)).setting(
+                    "cap_drop", to: list(run.droppedCapabilities))
+            // With docker compose, another entrypoint doesn't get the service's command as its arguments.
+            if run.entrypoint != nil { service = service.setting("command", to: nil) }
+        }
+        return over.entries.isEmpty
+            ? service : try ComposeMerge.merged(service, over, at: ["services", entry.key])
+    }
+}

@@ -1,0 +1,36 @@
+// The two formats of `mesh compose config`. A `$` is doubled in both, so that the output can be read as a file again.
+
+import Applications
+import HostSupport
+import Yams
+
+extension ComposeModel {
+    package var json: JSON {
+        switch self {
+        case .null: .null
+        case .text(let text): .text(text.replacing("$", with: "$$"))
+        case .literal(let text): Bool(text).map(JSON.bool) ?? .number(text)
+        case .list(let items): .list(items.map(\.json))
+        case .mapping(let members): .object(members.map { JSON.Member(key: $0.key, value: $0.value.json) })
+        }
+    }
+
+    package func yaml() throws -> String { try serialize(node: node, width: -1, allowUnicode: true) }
+
+    private var node: Node {
+        switch self {
+        case .null: Node("null")
+        case .text(let text): ComposeModel.string(text.replacing("$", with: "$$"))
+        case .literal(let text): Node(text)
+        case .list(let items): Node(items.map(\.node))
+        case .mapping(let members): Node(members.map { (ComposeModel.string($0.key), $0.value.node) })
+        }
+    }
+
+    /// A text that would be read as another type gets quotes.
+    private static func string(_ text: String) -> Node {
+        Node(
+            text, .implicit,
+            Resolver.default.resolveTag(of: Node(text)) == .str && !text.isEmpty ? .any : .doubleQuoted)
+    }
+}

@@ -1,0 +1,231 @@
+// The part of a compose project that the commands about its existing services need. It travels by ssh in place of the files.
+
+import Applications
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+package struct ProjectOutline {
+    package struct Service {
+        /// As the file has it.
+        package let name: String
+        package let workload: WorkloadName
+        /// Set for a service that shares another one's network, and so its workload.
+        package var program: String?
+        /// False if its profiles aren't chosen, or if the file no longer names it.
+        package var isActive: Bool = true
+        package var isOrphan: Bool = false
+        package var containerName: String?
+        package var needs: [WorkloadName] = []
+        /// The dependencies with `restart: true`.
+        package var follows: [WorkloadName] = []
+        /// The named volumes that aren't external, as `NAMESPACE/NAME`.
+        package var volumes: [String] = []
+        package var anonymousVolumes: [String] = []
+        package var hasState: Bool = false
+        /// False if the file asks for none.
+        package var hasReplicas: Bool = true
+        package var image: String = ""
+        /// Whether the image is built, and named after the service.
+        package var hasUnnamedImage: Bool = false
+        package var isAttached: Bool = true
+    }
+
+    /// As docker compose has it.
+    package let name: String
+    package let namespace: String
+    /// Nil if only a name was given, so that the project's services are those that exist.
+    package private(set) var source: String?
+    package private(set) var services: [Service] = []
+    /// docker's names of the volumes, by `NAMESPACE/NAME`.
+    package private(set) var volumeNames: [String: String] = [:]
+
+    package init(name: String) {
+        self.name = name
+        namespace = ProgramName.label(name)
+    }
+
+    package init(_ compose: AppliedCompose) {
+        let project: ComposeProject = compose.plan.project
+        (name, namespace, source) = (project.dockerName, compose.plan.namespace, compose.source)
+        for volume in project.namedVolumes where !volume.isExternal {
+            volumeNames["\(namespace)/\(volume.meshName)"] = volume.dockerName
+        }
+        var applied: [String: AppliedWorkload] = [:]
+        for workload in compose.workloads {
+            for member in workload.compose?.services ?? [] { applied[member.service] = workload }
+        }
+        let declared = Set(project.namedVolumes.map(\.meshName))
+        for entry in project.root["services"]?.entries ?? [] {
+            let label: String = ProgramName.label(entry.key)
+            guard
+                let workload = applied[entry.key]?.spec.workload
+                    ?? (try? WorkloadName(namespace: namespace, name: label))
+            else { continue }
+            var service = Service(
+                name: entry.key, workload: workload, program: workload.name == label ? nil : label)
+            (service.isActive, service.containerName) = (
+                project.isChosen(entry), entry.value["container_name"]?.text
+            )
+            service.isAttached = entry.value["attach"]?.text != "false"
+            service.follows = (entry.value["depends_on"]?.entries ?? []).filter {
+                $0.value["restart"]?.text == "true"
+            }
+            .compactMap { applied[$0.key]?.spec.workload }
+            if let whole = applied[entry.key],
+                let own = whole.compose?.services.first(where: { $0.service == entry.key })
+            {
+                service.needs = whole.configuration.needs.map(\.workload)
+                service.volumes = own.configuration.namedVolumes().filter { volumeNames[$0] != nil }
+                service.anonymousVolumes = ProjectOutline.anonymousVolumes(
+                    of: own, in: whole, besides: declared)
+                service.hasState = whole.configuration.consistency != .none
+                service.hasReplicas = whole.configuration.placement.count != .number(0)
+                service.image = own.configuration.image.name
+                service.hasUnnamedImage = own.build != nil && entry.value["image"] == nil
+            }
+            services.append(service)
+        }
+    }
+
+    /// A declared volume may have the name that an anonymous one would get, as `web_data` at `/data` has.
+    private static func anonymousVolumes(
+        of service: ComposeWorkload, in whole: AppliedWorkload, besides declared: Set<String>
+    ) -> [String] {
+        let owner: WorkloadName = service.configuration.workload
+        return whole.configuration.images.flatMap(\.volumes).compactMap { volume in
+            let name: String = ComposeWorkload.ImageVolume(owner: owner, target: volume.target).name
+            return volume.source == .named(name) && !declared.contains(name)
+                ? "\(owner.namespace)/\(name)" : nil
+        }
+    }
+
+    /// Adds the workloads that were applied as services of this project, and that its files don't name.
+    package mutating func addExisting(_ specs: [WorkloadName: WorkloadSpec]) {
+        let known = Set(services.map(\.workload))
+        for (name, spec) in specs.sorted(by: { $0.key < $1.key })
+        where name.namespace == namespace && !known.contains(name)
+            && (spec.isOfCompose || spec.source == source)
+        {
+            var service = Service(name: name.name, workload: name)
+            (service.isActive, service.isOrphan) = (source == nil, source != nil)
+            (service.needs, service.image) = (spec.needs.map(\.workload), spec.typed?.image.name ?? "")
+            service.hasReplicas = spec.placement.count != .number(0)
+            services.append(service)
+        }
+    }
+
+    // MARK: Selections
+
+    /// The named services, or the active ones if no name is given. A name may be `NAMESPACE/NAME`.
+    package func selected(_ names: [String]) throws(CommandError) -> [Service] {
+        guard !names.isEmpty else { return services.filter(\.isActive) }
+        return try names.map { (name) throws(CommandError) in
+            guard let service = service(called: name) else {
+                let known: String = services.filter { !$0.isOrphan }.map(\.name).joined(separator: ", ")
+                throw CommandError(
+                    "no such service: \(name)",
+                    fix: known.isEmpty ? "\(self.name) has none" : "use one of: \(known)")
+            }
+            return service
+        }
+    }
+
+    /// Without a file, only the host knows the services. Any name is then taken for one.
+    package func service(called name: String) -> Service? {
+        let found: Service? = services.first {
+            !$0.isOrphan && [$0.name, "\(namespace)/\(ProgramName.label($0.name))"].contains(name)
+        }
+        guard found == nil, source == nil else { return found }
+        return (try? WorkloadName(namespace: namespace, name: ProgramName.label(name))).map {
+            Service(name: name, workload: $0)
+        }
+    }
+
+    package func withNeeds(_ chosen: [Service]) -> [Service] {
+        closure(of: chosen) { found, other in found.needs.contains(other.workload) }
+    }
+
+    /// Adds the active services that restart with these.
+    package func withFollowers(_ chosen: [Service]) -> [Service] {
+        closure(of: chosen) { found, other in other.isActive && other.follows.contains(found.workload) }
+    }
+
+    private func closure(of chosen: [Service], includes: (_ found: Service, _ other: Service) -> Bool)
+        -> [Service]
+    {
+        var (all, names, index): ([Service], Set<String>, Int) = (chosen, Set(chosen.map(\.name)), 0)
+        while index < all.count {
+            all += services.filter { includes(all[index], $0) && names.insert($0.name).inserted }
+            index += 1
+        }
+        return all
+    }
+
+    package func containerName(of service: Service, number: UInt32) -> String {
+        service.containerName ?? "\(name)-\(service.name)-\(UInt64(number) + 1)"
+    }
+}
+
+extension [ProjectOutline.Service] {
+    package var workloads: [WorkloadName] {
+        var seen: Set<WorkloadName> = []
+        return map(\.workload).filter { seen.insert($0).inserted }
+    }
+}
+
+extension WorkloadSpec {
+    /// Earlier releases noted no networks, so the name of the file counts too.
+    package var isOfCompose: Bool {
+        !networks.isEmpty || ComposeDirectory.isNamed(String(source.split(separator: "/").last ?? ""))
+    }
+}
+
+// MARK: - Encoding
+
+extension ProjectOutline {
+    package var item: CBOR {
+        func optional(_ text: String?) -> CBOR { text.map(CBOR.text) ?? .null }
+        let rows: [CBOR] = services.map {
+            .array([
+                .text($0.name), .text($0.workload.name), optional($0.program), .bool($0.isActive),
+                optional($0.containerName),
+                .texts($0.needs.map(\.name)), .texts($0.follows.map(\.name)), .texts($0.volumes),
+                .texts($0.anonymousVolumes),
+                .bool($0.hasState), .text($0.image), .bool($0.hasUnnamedImage), .bool($0.hasReplicas),
+            ])
+        }
+        return .array([
+            .text(name), .text(namespace), optional(source), .array(rows),
+            .members(volumeNames, as: CBOR.text),
+        ])
+    }
+
+    package init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "outline", atLeast: 5)
+        let namespace: String = try fields.text(1)
+        func workload(_ name: String) throws(CBORError) -> WorkloadName {
+            guard let found = try? WorkloadName(namespace: namespace, name: name) else {
+                throw .unexpected(field: "service")
+            }
+            return found
+        }
+        (name, self.namespace, source) = (try fields.text(0), namespace, fields[2]?.asText)
+        volumeNames = try fields.members(4, "volumes", as: \.asText)
+        for item in try fields.array(3) {
+            let row = try CBORFields(array: item, of: "service", atLeast: 13)
+            var service = try Service(
+                name: row.text(0), workload: workload(row.text(1)), program: row[2]?.asText)
+            (service.isActive, service.containerName) = (row.isTrue(3), row[4]?.asText)
+            (service.needs, service.follows) = try (row.texts(5).map(workload), row.texts(6).map(workload))
+            (service.volumes, service.anonymousVolumes) = try (row.texts(7), row.texts(8))
+            (service.hasState, service.image, service.hasUnnamedImage) = (
+                row.isTrue(9), try row.text(10), row.isTrue(11)
+            )
+            service.hasReplicas = row.isTrue(12)
+            services.append(service)
+        }
+    }
+}

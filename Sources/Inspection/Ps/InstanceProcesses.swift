@@ -1,0 +1,93 @@
+// The processes of this host's managed instances, for `mesh compose top` and `mesh compose kill`.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import SystemIO
+import Workloads
+
+package enum InstanceProcesses {
+    /// - Parameter signal: is sent to the program of each running instance.
+    package static func query(about workloads: [WorkloadName], signal: Int32? = nil) -> HostQuery {
+        let details: JSON = .object([
+            "workloads": .list(workloads.map { .text($0.description) }),
+            "signal": signal.map { .number(Int($0)) } ?? .null,
+        ])
+        return HostQuery(kind: .processes, details: details)
+    }
+
+    /// Returns an object for each process: `workload`, `instance`, `user`, `pid`, `parent` and `command`.
+    static func answer(_ query: HostQuery, _ paths: MeshPaths, covers: (String) -> Bool) throws -> JSON {
+        let names = Set(query.details["workloads"].list.compactMap(\.text))
+        guard names.allSatisfy(covers) else {
+            throw CommandError(
+                "the caller has no operator's key for all of \(names.sorted().joined(separator: ", "))",
+                fix: "type this on a host that operates the domain (mesh hosts)")
+        }
+        let instances: [ManagedWorkload] = (try RunnerClient(paths)?.list() ?? []).filter {
+            $0.process != 0 && names.contains($0.workload.description)
+        }
+        if let number = query.details["signal"].integer {
+            // A launcher passes the signals that it receives to its program.
+            for instance in instances
+            where kill(instance.process, Int32(clamping: number)) < 0 && errno != ESRCH {
+                throw CommandError(
+                    "can't send signal \(number) to \(instance.slot): \(errorText(errno))", fix: "see mesh ps"
+                )
+            }
+            return .list([])
+        }
+        let children: [Int32: [ListedProcess]] = Dictionary(grouping: ListedProcess.all(), by: \.parent)
+        return .list(instances.flatMap { rows(of: $0, children) })
+    }
+
+    private static func rows(of instance: ManagedWorkload, _ children: [Int32: [ListedProcess]]) -> [JSON] {
+        var pending: [ListedProcess] = children[instance.process] ?? []
+        var found: [ListedProcess] = []
+        while let process = pending.popLast() {
+            guard process.name != "mesh-sidecar" else { continue }
+            pending += children[process.id] ?? []
+            // The launcher's own children are its init and its helpers.
+            if process.parent != instance.process, process.name != "init" || process.hasOwnExecutable {
+                found.append(process)
+            }
+        }
+        return found.sorted { $0.id < $1.id }.map {
+            .object([
+                "workload": .text(instance.workload.description),
+                "instance": .number(Int(instance.number) + 1),
+                "user": .text($0.user), "pid": .number(Int($0.id)), "parent": .number(Int($0.parent)),
+                "command": .text($0.command),
+            ])
+        }
+    }
+}
+
+private struct ListedProcess {
+    let id: Int32
+    let parent: Int32
+    let name: String
+    let user: String
+
+    static func all() -> [ListedProcess] {
+        FileBytes.names(in: "/proc").compactMap { Int32($0) }.compactMap { id in
+            let lines: [Substring] = (FileBytes.text("/proc/\(id)/status") ?? "").split(separator: "\n")
+            func field(_ name: String) -> String? {
+                lines.first { $0.hasPrefix(name) }?.split(separator: "\t").dropFirst().first.map(String.init)
+            }
+            return field("PPid:").flatMap { Int32($0) }.map {
+                ListedProcess(id: id, parent: $0, name: field("Name:") ?? "", user: field("Uid:") ?? "")
+            }
+        }
+    }
+
+    /// False for a further init of the launcher, which is named like an image's own.
+    var hasOwnExecutable: Bool { !FilePath.resolved("/proc/\(id)/exe").hasSuffix("/mesh-launch") }
+
+    var command: String {
+        let words: [ArraySlice<UInt8>] = (FileBytes.read("/proc/\(id)/cmdline") ?? []).split(separator: 0)
+        return words.isEmpty
+            ? "[\(name)]" : words.map { String(decoding: $0, as: UTF8.self) }.joined(separator: " ")
+    }
+}

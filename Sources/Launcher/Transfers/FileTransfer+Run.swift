@@ -1,0 +1,74 @@
+// Runs a step of `mesh cp` in a process that has entered the workload's files.
+//
+// Each path is opened with `RESOLVE_IN_ROOT`, so that no link leads out of the workload's root, not even one in /proc.
+
+import CLinuxShims
+import Glibc
+import SystemIO
+import Workloads
+
+extension FileTransfer {
+    /// The step for which this launch of a stopped instance was started.
+    static var ofLaunch: FileTransfer? {
+        Directories.environment(variableName).flatMap(FileTransfer.init(variableValue:))
+    }
+
+    /// - Parameter rights: nil for a program of the host.
+    func run(rights: ImageRights?) -> Never {
+        ChildProcess.resetSignals()
+        let root = WorkloadRoot()
+        let top: [UInt8] = Array(directory.utf8)
+        do throws(TransferFailure) {
+            let found: Result<Int32, TransferFailure> = Result { () throws(TransferFailure) in
+                try root.open(top, Int32(MESH_PLACE_ONLY) | O_DIRECTORY)
+            }
+            switch action {
+            case .test: _exit((try? found.get()) == nil ? 1 : 0)
+            case .pack:
+                var packer = TreePacker(root, directory: top)
+                _exit(try packer.pack(Array(name.utf8), followsLink: followsLink) ? 0 : 1)
+            case .unpack:
+                _ = try found.get()
+                let user: ImageUser? = rights?.isAlone == false ? rights?.user : nil
+                var unpacker = TreeUnpacker(root, directory: top) { header in
+                    user.map { keepsOwners ? (header.owner, header.group) : ($0.userID, $0.groupID) }
+                }
+                try unpacker.unpack()
+                _exit(0)
+            }
+        } catch {
+            error.report()
+            _exit(1)
+        }
+    }
+}
+
+struct TransferFailure: Error {
+    private let text: String
+
+    init(_ text: String) { self.text = text }
+
+    init(_ action: String, _ path: [UInt8], _ reason: String = errorText(errno)) {
+        // A workload chooses its file names, and must not send control sequences to the user's terminal.
+        let shown: [UInt8] = path.map { $0 < 0x20 || $0 == 0x7F ? UInt8(ascii: "?") : $0 }
+        text = "can't \(action) \(String(decoding: shown, as: UTF8.self)): \(reason)"
+    }
+
+    func report() { _ = FileBytes.write(Array("mesh: \(text)\n".utf8), to: STDERR_FILENO) }
+}
+
+struct WorkloadRoot {
+    static let slash: UInt8 = UInt8(ascii: "/")
+
+    private let descriptor: Int32 = Glibc.open("/", Int32(MESH_PLACE_ONLY) | O_DIRECTORY)
+
+    static func joined(_ directory: [UInt8], _ name: some Sequence<UInt8>) -> [UInt8] {
+        directory + (directory.last == slash ? [] : [slash]) + name
+    }
+
+    func open(_ path: [UInt8], _ flags: Int32) throws(TransferFailure) -> Int32 {
+        let file: Int32 = mesh_open_inside(descriptor, SystemText(path).terminated, flags)
+        guard file >= 0 else { throw TransferFailure("open", path) }
+        return file
+    }
+}

@@ -1,0 +1,137 @@
+// Parses a command line by docker compose's grammar. Pure.
+
+import HostSupport
+
+struct ComposeArguments {
+    /// Nil if there is none.
+    private(set) var verb: ComposeVerb?
+    /// A flag has no values.
+    private(set) var options: [RequestOption: [String]] = [:]
+    private(set) var operands: [String] = []
+    private(set) var wantsHelp: Bool = false
+
+    init(_ words: [String]) throws(CommandError) {
+        var rest: ArraySlice<String> = words[...]
+        if ["-v", "--version"].contains(rest.first) { rest = ["version"] }
+        try takeOptions(&rest, of: ComposeVerb.leadingOptions)
+        if rest.first == "help" { (wantsHelp, rest) = (true, rest.dropFirst()) }
+        guard let word = rest.popFirst() else { return }
+        if let fix = ComposeVerb.refused[word] {
+            throw CommandError("compose \(word) isn't supported", fix: fix)
+        }
+        guard let verb = ComposeVerb(rawValue: word) else {
+            let near: String? = Spelling.nearest(to: word, among: ComposeVerb.allCases.map(\.rawValue))
+            throw CommandError(
+                "unknown command: compose \(word)",
+                fix: near.map { "did you mean \($0)?" } ?? "see mesh compose --help")
+        }
+        self.verb = verb
+        let known: [ComposeOption] = verb.options
+        while !rest.isEmpty {
+            let hasEnded: Bool = try takeOptions(&rest, of: known)
+            // The words after the service belong to its program.
+            let count: Int = hasEnded || verb == .run || verb == .exec ? rest.count : 1
+            operands += rest.prefix(count)
+            rest = rest.dropFirst(count)
+        }
+    }
+
+    /// Splits off the options that stand before a plain verb, as in `mesh -f prod.yaml up`.
+    init(leading words: inout [String]) throws(CommandError) {
+        var rest: ArraySlice<String> = words[...]
+        try takeOptions(&rest, of: ComposeVerb.leadingOptions)
+        words = Array(rest)
+    }
+
+    /// Takes the options up to the next operand.
+    ///
+    /// - Returns: whether `--` has ended the options.
+    @discardableResult
+    private mutating func takeOptions(_ rest: inout ArraySlice<String>, of known: [ComposeOption])
+        throws(CommandError) -> Bool
+    {
+        while let word = rest.first, word.hasPrefix("-"), word != "-" {
+            rest.removeFirst()
+            if word == "--" { return true }
+            if word.hasPrefix("--") {
+                let name: Substring = word.dropFirst(2).prefix { $0 != "=" }
+                let attached: String? = word.contains("=") ? String(word.dropFirst(name.count + 3)) : nil
+                if let option = try find(String(name), as: "--\(name)", in: known) {
+                    try take(
+                        option, attached ?? (option.takesValue ? rest.popFirst() : "true"), as: "--\(name)")
+                }
+                continue
+            }
+            var letters: Substring = word.dropFirst()
+            while let letter = letters.popFirst() {
+                guard let option = try find(String(letter), as: "-\(letter)", in: known) else { continue }
+                var value: String? = option.takesValue ? nil : "true"
+                if letters.hasPrefix("=") || option.takesValue && !letters.isEmpty {
+                    (value, letters) = (String(letters.dropFirst(letters.hasPrefix("=") ? 1 : 0)), "")
+                }
+                try take(option, value ?? rest.popFirst(), as: "-\(letter)")
+            }
+        }
+        return false
+    }
+
+    /// - Returns: nil for `--help`.
+    private mutating func find(_ name: String, as typed: String, in known: [ComposeOption])
+        throws(CommandError) -> ComposeOption?
+    {
+        let isLetter: Bool = !typed.hasPrefix("--")
+        guard let option = known.first(where: { $0.names.contains(name) }), isLetter == (name.count == 1)
+        else {
+            wantsHelp = ["-h", "--help"].contains(typed)
+            guard !wantsHelp else { return nil }
+            let isLeading: Bool =
+                verb != nil && ComposeVerb.leadingOptions.contains { $0.names.contains(name) }
+            throw CommandError(
+                "unknown flag: \(typed)",
+                fix: isLeading
+                    ? "write it before the verb"
+                    : "see mesh compose \(verb.map { $0.rawValue + " " } ?? "")--help",
+                exitCode: 64)
+        }
+        if let refusal = option.refusal(as: typed) { throw refusal }
+        return option
+    }
+
+    private mutating func take(_ option: ComposeOption, _ given: String?, as typed: String)
+        throws(CommandError)
+    {
+        guard let value = given else {
+            throw CommandError("\(typed) needs a value", fix: "write one after it", exitCode: 64)
+        }
+        func isOn() throws(CommandError) -> Bool {
+            if ["1", "t", "true"].contains(value.lowercased()) { return true }
+            if ["0", "f", "false"].contains(value.lowercased()) { return false }
+            throw CommandError(
+                "\(typed)=\(value) is neither true nor false", fix: "write \(typed) alone", exitCode: 64)
+        }
+        switch option.effect {
+        case .flag(let flag): options[flag] = try isOn() ? [] : nil
+        case .negation(let flag): if try !isOn() { options[flag] = [] }
+        case .value(let name): options[name, default: []].append(value)
+        case .ignored, .refused: break
+        }
+    }
+}
+
+extension ComposeOption {
+    func refusal(as typed: String) -> CommandError? {
+        guard case .refused(let fix) = effect else { return nil }
+        return CommandError("\(typed) isn't supported, and nothing was changed", fix: fix, exitCode: 64)
+    }
+}
+
+extension ComposeVerb {
+    /// Explains an option that a plain verb has just rejected, if it is one of docker compose's that mesh lacks.
+    func refusal(among words: [String]) -> CommandError? {
+        let known: [ComposeOption] = options
+        return words.lazy.filter { $0.hasPrefix("-") && $0 != "-p" }.compactMap { word in
+            let typed: String = String(word.prefix { $0 != "=" })
+            return known.first { $0.names.contains(String(typed.drop { $0 == "-" })) }?.refusal(as: typed)
+        }.first
+    }
+}

@@ -1,0 +1,197 @@
+// `mesh compose`, and `mesh` under the name `docker-compose`: translates docker compose's words into mesh's requests.
+
+import ArgumentParser
+import Deployments
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+struct ComposeCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "compose",
+        abstract: "Run a command with the grammar, defaults and exit codes of docker compose.",
+        discussion: """
+            mesh compose --help lists the verbs. mesh does the same if it is called by a link named docker-compose.
+
+            Exit codes: 0 done; 1 a failure; for exec, run, wait and up --exit-code-from, the program's own.
+            """)
+
+    /// The release of docker compose whose behaviour mesh follows.
+    static let followedVersion: String = "5.5.0"
+
+    @Argument(parsing: .captureForPassthrough, help: "The options and the verb, as for docker compose.")
+    var words: [String] = []
+
+    /// The words for this command; nil if the process is to run another one.
+    static func words(in arguments: [String]) -> [String]? {
+        let rest: [String] = Array(arguments.dropFirst())
+        if rest.first == "compose" { return Array(rest.dropFirst()) }
+        return arguments.first?.split(separator: "/").last == "docker-compose" ? rest : nil
+    }
+
+    func run() throws { try ComposeCommand.run(words) }
+
+    static func run(_ words: [String]) throws {
+        ExitCodes.followCompose = true
+        // docker asks this of a link in its directory of plugins, and then runs it for `docker compose`.
+        guard words != ["docker-cli-plugin-metadata"] else {
+            let answer: JSON = .object([
+                "SchemaVersion": .text("0.1.0"), "Vendor": .text("mesh"),
+                "Version": .text("v" + followedVersion),
+                "ShortDescription": .text("Docker Compose, by mesh"),
+            ])
+            return try CommandOutput(text: "\(answer)\n").say()
+        }
+        let arguments = try ComposeArguments(words)
+        guard let verb = arguments.verb, !arguments.wantsHelp else {
+            return try CommandOutput(text: ComposeHelp.text(of: arguments.verb)).say()
+        }
+        try ComposeTranslation(verb, arguments).run()
+    }
+}
+
+struct ComposeTranslation {
+    private let verb: ComposeVerb
+    private let operands: [String]
+    let request: ProjectRequest
+
+    init(_ verb: ComposeVerb, _ arguments: ComposeArguments) throws {
+        (self.verb, operands) = (verb, arguments.operands)
+        guard ComposeTranslation.operandCounts(of: verb).contains(operands.count) else {
+            throw CommandError(
+                "compose \(verb.rawValue) can't take \(operands.count) arguments",
+                fix: "write compose \(verb.rawValue) [OPTIONS] \(verb.usage.operands)")
+        }
+        var request = ProjectRequest(
+            verb: ComposeTranslation.requestVerb(of: verb), options: arguments.options)
+        request.selection = try request.takeSelection()
+        request.services = operands
+        request.set([.compose: true, .noStart: verb == .create, .deps: verb == .run && !request.has(.noDeps)])
+        switch verb {
+        case .scale:
+            request.set([.scale: operands])
+            request.set([.detach: true])
+            request.services = operands.compactMap { ProjectRequest.count(in: $0)?.service }
+        case .run, .exec, .port:
+            request.services = [operands[0]]
+            request.command = Array(operands.dropFirst(operands.dropFirst().first == "--" ? 2 : 1))
+        case .cp: request.services = operands.compactMap { CopyEnd($0).workload }
+        default: break
+        }
+        try request.validate()
+        self.request = request
+    }
+
+    private static func operandCounts(of verb: ComposeVerb) -> ClosedRange<Int> {
+        switch verb {
+        case .ls, .version: 0...0
+        case .cp, .port: 2...2
+        case .scale, .wait, .run: 1...Int.max
+        case .exec: 2...Int.max
+        default: 0...Int.max
+        }
+    }
+
+    /// The verbs without a request of their own only need the names of the project's services.
+    private static func requestVerb(of verb: ComposeVerb) -> ProjectRequest.Verb {
+        [.up, .create, .scale].contains(verb) ? .apply : ProjectRequest.Verb(rawValue: verb.rawValue) ?? .ps
+    }
+
+    func run() throws {
+        if request.has(.diff), [.run, .exec, .cp].contains(verb) {
+            _ = try ServiceRequest(request).outline.selected(request.services)
+            return Notices.send(
+                Table.visible("dry run: \(verb.rawValue) \(operands.joined(separator: " "))") + "\n")
+        }
+        switch verb {
+        case .up, .create, .scale, .pull, .build, .run: try request.perform()
+        case .version: try version().say()
+        case .config: try ComposeConfig(request).answer().say()
+        case .exec: try MeshProcess.runPlain(try execWords())
+        case .logs: try logs()
+        case .cp: try copy()
+        case .rm where !request.has(.force) && !request.has(.diff):
+            let selection = try ServiceRequest(request)
+            if try ComposeTranslation.confirmsRemoval(selection) { try selection.answer().say() }
+        default: try ServiceRequest(request).answer().say()
+        }
+    }
+
+    private func version() -> CommandOutput {
+        let number: String = ComposeCommand.followedVersion
+        if request.has(.short) { return CommandOutput(text: number + "\n") }
+        return CommandOutput(
+            text: request.value(.format) == "json"
+                ? "\(JSON.object(["version": .text("v" + number)]))\n"
+                : "Docker Compose version v\(number) (mesh \(Release.version))\n")
+    }
+
+    /// As with docker compose, an input without an answer means no.
+    private static func confirmsRemoval(_ selection: ServiceRequest) throws -> Bool {
+        let names: [String] = try selection.outline.selected(selection.request.services).map(\.name)
+        let which: String = selection.request.has(.stop) ? "containers" : "stopped containers"
+        Notices.send(
+            Table.visible(
+                "Remove the \(which) of \(names.isEmpty ? selection.outline.name : names.joined(separator: ", "))? [yN] "
+            ))
+        let isConfirmed: Bool = ["y", "yes"].contains(readLine()?.lowercased())
+        if !isConfirmed { Notices.send("\nNothing was removed; -f doesn't ask.\n") }
+        return isConfirmed
+    }
+
+    // MARK: Verbs that mesh's own commands serve
+
+    /// `NAMESPACE/NAME`, with the number of `--index`.
+    private func instance(of service: ProjectOutline.Service) -> String {
+        service.workload.description + (request.value(.index).flatMap { $0 == "0" ? nil : ".\($0)" } ?? "")
+    }
+
+    private func words(for options: RequestOption...) -> [String] {
+        options.flatMap { option in request.values(option).flatMap { ["--\(option.rawValue)", $0] } }
+    }
+
+    private func execWords() throws -> [String] {
+        let service: ProjectOutline.Service = try ServiceRequest(request).outline.selected(request.services)[
+            0]
+        let hasInput: Bool = !request.has(.noInput) && !request.has(.detach)
+        let hasTerminal: Bool =
+            hasInput && !request.has(.noTerminal) && isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1
+        if request.has(.noInput) { ProjectRequest.closeInput() }
+        let flags: [String] = [("-i", hasInput), ("-t", hasTerminal), ("-d", request.has(.detach))].filter(
+            \.1
+        ).map(\.0)
+        let program: [String] = service.program.map { ["--program", $0] } ?? []
+        return ["exec"] + flags + words(for: .env, .user, .workdir) + program + [instance(of: service), "--"]
+            + request.command
+    }
+
+    private func logs() throws {
+        let outline: ProjectOutline = try ServiceRequest(request).outline
+        let services: [ProjectOutline.Service] = try outline.selected(request.services)
+        let names: [String] =
+            outline.source == nil && services.isEmpty
+            ? [outline.namespace + "/*"] : Set(services.map(instance)).sorted()
+        guard !names.isEmpty else { return }
+        let flags: [String] = [RequestOption.follow, .timestamps].filter(request.has).map {
+            "--" + $0.rawValue
+        }
+        let program: [String] =
+            services.count == 1 ? services[0].program.map { ["--program", $0] } ?? [] : []
+        try MeshProcess.runPlain(
+            ["logs", Logs.composeOption, request.has(.noLogPrefix) ? "--no-prefix" : "--prefix"] + flags
+                + words(for: .tail, .since, .until) + program + names)
+    }
+
+    private func copy() throws {
+        var copy = try FileCopy(from: operands[0], to: operands[1])
+        let selection = try ServiceRequest(request)
+        let service: ProjectOutline.Service = try selection.outline.selected(request.services)[0]
+        (copy.followsLink, copy.keepsOwners) = (request.has(.followLink), !request.has(.archive))
+        copy.execOptions = service.program.map { ["--program", $0] } ?? []
+        let isForAll: Bool = copy.destination.workload != nil && !request.has(.index)
+        try copy.run(at: isForAll ? try selection.instances(of: service) : [instance(of: service)])
+    }
+}

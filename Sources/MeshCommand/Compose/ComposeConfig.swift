@@ -1,0 +1,70 @@
+// `mesh compose config`: checks a project, and prints it or the names of its parts.
+
+import Applications
+import Deployments
+import HostSupport
+import Workloads
+
+struct ComposeConfig {
+    private let request: ProjectRequest
+    private let compose: AppliedCompose
+
+    init(_ request: ProjectRequest) throws {
+        self.request = request
+        compose = try request.readCompose()
+    }
+
+    func answer() throws -> CommandOutput {
+        _ = try ProjectOutline(compose).selected(request.services)
+        let model: ComposeModel
+        do throws(FileNote) { model = try compose.plan.model(of: request.services) } catch {
+            throw CommandError(
+                "\(error.file ?? compose.source):\(error.line): \(error.error.what)", fix: error.error.fix)
+        }
+        let warning: String = compose.plan.project.missing.map {
+            Table.visible("\($0.file ?? ""):\($0.line): note: \($0.error)") + "\n"
+        }.joined()
+        if let names = names(in: model) {
+            return CommandOutput(text: names.map { $0 + "\n" }.joined(), warning: warning)
+        }
+        // Scripts use this verb to check a file, so a key that mesh can't run is an error.
+        try compose.refuse(isForOtherHost: true)
+        let format: String = request.value(.format) ?? "yaml"
+        guard ["yaml", "json"].contains(format) else {
+            throw CommandError("--format \(format) isn't known", fix: "use yaml or json")
+        }
+        let text: String = request.has(.quiet) ? "" : format == "json" ? "\(model.json)\n" : try model.yaml()
+        guard let path = request.value(.output), !text.isEmpty else {
+            return CommandOutput(text: text, warning: warning)
+        }
+        try FileContent.write(Array(text.utf8), to: path)
+        return CommandOutput(text: "", warning: warning)
+    }
+
+    /// Nil if the whole project is asked for.
+    private func names(in model: ComposeModel) -> [String]? {
+        if request.has(.profiles) { return compose.plan.profiles }
+        if request.has(.services) { return ComposeConfig.inStartOrder(model["services"]?.members ?? []) }
+        if request.has(.images) {
+            return model["services"]?.members.map {
+                $0.value["image"]?.text ?? "\(compose.plan.project.dockerName)-\($0.key)"
+            }
+        }
+        guard let section = [RequestOption.volumes, .networks].first(where: request.has) else { return nil }
+        return model[section.rawValue]?.members.map(\.key) ?? []
+    }
+
+    private static func inStartOrder(_ services: [ComposeModel.Member]) -> [String] {
+        let needs: [String: [String]] = Dictionary(
+            services.map { ($0.key, $0.value["depends_on"]?.members.map(\.key) ?? []) }
+        ) { $1 }
+        var (order, seen): ([String], Set<String>) = ([], [])
+        func visit(_ name: String) {
+            guard let needed = needs[name], seen.insert(name).inserted else { return }
+            for other in needed { visit(other) }
+            order.append(name)
+        }
+        for service in services { visit(service.key) }
+        return order
+    }
+}

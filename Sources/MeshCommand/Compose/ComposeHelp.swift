@@ -1,0 +1,36 @@
+// The help of `mesh compose`, which is made from its grammar.
+
+import ArgumentParser
+
+enum ComposeHelp {
+    /// - Parameter verb: nil for the overview.
+    static func text(of verb: ComposeVerb?) -> String {
+        guard let verb else {
+            let verbs: [String] = ComposeVerb.allCases.map { CommandList.row($0.rawValue, $0.usage.summary) }
+            return "Usage: mesh compose [OPTIONS] COMMAND\n\n\(ComposeCommand.configuration.abstract)\n"
+                + sections(ComposeVerb.leadingOptions) + "\nCommands:\n" + verbs.joined()
+                + list("Not supported", ComposeVerb.refused.keys.sorted())
+        }
+        return
+            "Usage: mesh compose \(verb.rawValue) [OPTIONS] \(verb.usage.operands)\n\n\(verb.usage.summary)\n"
+            + sections(verb.options)
+    }
+
+    private static func sections(_ options: [ComposeOption]) -> String {
+        var (rows, ignored, refused): (String, [String], [String]) = ("", [], [])
+        for option in options {
+            switch option.effect {
+            case .flag(let meant), .value(let meant), .negation(let meant):
+                let value: String = option.takesValue ? " <\(meant.help.valueName ?? "value")>" : ""
+                rows += CommandList.row(option.spelling + value, option.help ?? meant.help.abstract)
+            case .ignored: ignored.append(option.spelling)
+            case .refused: refused.append(option.spelling)
+            }
+        }
+        return "\nOptions:\n" + rows + list("Without effect", ignored) + list("Refused", refused)
+    }
+
+    private static func list(_ title: String, _ items: [String]) -> String {
+        items.isEmpty ? "" : "\n" + CommandList.row(title + ":", items.joined(separator: ", "))
+    }
+}

@@ -1,0 +1,122 @@
+// The instances of a compose project on all hosts, as docker would list its containers.
+
+import AgentLogic
+import Deployments
+import HostClient
+import HostSupport
+import Identity
+import Inspection
+import Primitives
+import Workloads
+
+struct ServiceContainer {
+    enum State: String { case created, running, restarting, exited, dead }
+
+    let service: ProjectOutline.Service
+    let spec: WorkloadSpec
+    /// From 0 on.
+    let number: UInt32
+    let state: State
+    /// Nil if no host has an instance.
+    let instance: ManagedWorkload?
+
+    var slot: Slot { Slot(spec.workload, number) }
+    var isAlive: Bool { state == .running || state == .restarting }
+    /// Changes when the service is replaced, as a container's id does.
+    var id: String { SHA256.hash(Array("\(slot) \(service.name) \(spec.launchVersion)".utf8)).hex }
+}
+
+struct RunningProject {
+    private(set) var outline: ProjectOutline
+    let directories: MeshDirectories
+    /// Nil if no workload is managed here.
+    let runner: RunnerClient?
+    /// Those of all projects.
+    let specs: [WorkloadName: WorkloadSpec]
+
+    init(_ given: ProjectOutline, _ directories: MeshDirectories) throws {
+        self.directories = directories
+        runner = try RunnerClient.connectIfWorkloadsExist(directories)
+        try runner.flatMap { try DomainHosts($0) }?.waitUntilHeard()
+        specs = StoredOrders.specs(in: directories.paths)
+        outline = given
+        outline.addExisting(specs)
+    }
+
+    /// The same host with another project's services.
+    func other(_ name: String) -> RunningProject {
+        var project: RunningProject = self
+        project.outline = ProjectOutline(name: name)
+        project.outline.addExisting(specs)
+        return project
+    }
+
+    var orphans: [ProjectOutline.Service] { outline.services.filter(\.isOrphan) }
+
+    func rows() throws -> [WorkloadName: [PsRow]] {
+        Dictionary(grouping: try runner.map(PsReport.rows) ?? [], by: \.kept.workload)
+    }
+
+    func containers(of services: [ProjectOutline.Service], among given: [WorkloadName: [PsRow]]? = nil) throws
+        -> [ServiceContainer]
+    {
+        let rows: [WorkloadName: [PsRow]] = try given ?? rows()
+        return services.flatMap { service -> [ServiceContainer] in
+            let key: String = PlacementOrder.key(of: service.workload)
+            guard
+                let order = OrderScope.allCases.lazy.compactMap({
+                    StoredOrders.order(key, $0, in: directories.paths)
+                }).first(where: { $0.spec != nil }),
+                let spec = order.spec
+            else { return [] }
+            let found: [PsRow] =
+                order.isUnstarted ? [] : (rows[service.workload] ?? []).filter { !$0.isPlaceless }
+            return RunningProject.slots(of: spec, found).map { number, row in
+                ServiceContainer(
+                    service: service, spec: spec, number: number, state: RunningProject.state(of: row),
+                    instance: row?.kept)
+            }
+        }
+    }
+
+    /// A replica that has moved may have a row on each host, of which the running one counts.
+    private static func slots(of spec: WorkloadSpec, _ rows: [PsRow]) -> [(number: UInt32, row: PsRow?)] {
+        guard case .number(let count) = spec.placement.count, spec.placement.range == nil else {
+            return rows.enumerated().map { (UInt32($0.offset), $0.element) }
+        }
+        return (0..<UInt32(clamping: count)).map { number in
+            let own: [PsRow] = rows.filter { $0.kept.number == number }
+            return (
+                number,
+                own.first { state(of: $0) == .running } ?? own.min { $0.kept.duration < $1.kept.duration }
+            )
+        }
+    }
+
+    private static func state(of row: PsRow?) -> ServiceContainer.State {
+        guard let row else { return .created }
+        guard !row.isLost else { return .dead }
+        switch row.kept.state {
+        case .running, .ending: return .running
+        case .waiting: return row.kept.lastEnd.isEmpty ? .created : .restarting
+        case .ended, .stopped: return .exited
+        }
+    }
+
+    /// Asks the hosts that may run these workloads, and fails if one of them doesn't answer.
+    func ask(_ query: HostQuery, about names: [WorkloadName]) throws -> [JSON] {
+        let hosts: Set<String?> = Set(
+            try rows().filter { names.contains($0.key) }.values.joined().filter { $0.kept.state == .running }
+                .map(\.host))
+        return try hosts.sorted { $0 ?? "" < $1 ?? "" }.flatMap { host -> [JSON] in
+            var view = try DomainView(HostSelection(local: host == nil, host: host), directories.paths)
+            let reports: [(host: String?, report: JSON)] = try view.gather(query)
+            guard !reports.isEmpty else {
+                Notices.send(view.warning)
+                throw CommandError(
+                    "\(host ?? "this host") can't be asked about its containers", fix: "see mesh hosts")
+            }
+            return reports.flatMap(\.report.list)
+        }
+    }
+}

@@ -1,0 +1,146 @@
+// `stop`, `start`, `restart`, `kill`, `rm` and `down` with docker compose's defaults: chooses the services, and fills an intent.
+
+import Deployments
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Inspection
+import Planning
+import Primitives
+import Workloads
+
+struct ServiceControl {
+    private let request: ProjectRequest
+    private let project: RunningProject
+    private var outline: ProjectOutline { project.outline }
+
+    init(_ request: ProjectRequest, _ project: RunningProject) {
+        self.request = request
+        self.project = project
+    }
+
+    func answer() throws -> CommandOutput {
+        let chosen: [ProjectOutline.Service] = try outline.selected(request.services)
+        let orphans: [ProjectOutline.Service] = request.has(.removeOrphans) ? project.orphans : []
+        switch request.verb {
+        case .stop: return try change(.stop, chosen, request.lifecycle)
+        case .restart:
+            return try change(
+                .restart, request.has(.noDeps) ? chosen : outline.withFollowers(chosen), request.lifecycle)
+        case .start: return try start(outline.withNeeds(chosen))
+        case .kill: return try kill(chosen + orphans)
+        case .rm: return try remove(chosen)
+        default: return try down(chosen + orphans)
+        }
+    }
+
+    private func run(_ intent: Intent) throws -> CommandOutput {
+        var executor: PlanExecutor = request.executor()
+        guard !request.has(.diff) else { return CommandOutput(text: try executor.preview(intent).changes) }
+        try executor.run(intent)
+        return executor.answer(json: request.isJSON)
+    }
+
+    private func change(
+        _ change: LifecycleChange, _ services: [ProjectOutline.Service], _ options: LifecycleOptions
+    ) throws -> CommandOutput {
+        let names: [WorkloadName] = services.workloads.filter { project.specs[$0] != nil }
+        return names.isEmpty
+            ? CommandOutput(text: "") : try run(.change(change, WorkloadSelection(names), options))
+    }
+
+    private func start(_ services: [ProjectOutline.Service]) throws -> CommandOutput {
+        let existing = Set(try project.containers(of: services).map(\.service.name))
+        if let missing = services.first(where: { $0.hasReplicas && !existing.contains($0.name) }) {
+            throw CommandError(
+                "service \(missing.name) has no container to start; nothing was changed", fix: "use up -d")
+        }
+        return try run(.start(services.workloads, named: Set(services.workloads), request.lifecycle))
+    }
+
+    private func kill(_ services: [ProjectOutline.Service]) throws -> CommandOutput {
+        let text: String = request.value(.signal) ?? "KILL"
+        guard let signal = Int32(text) ?? ImageSettings.signalNumber(text.uppercased()),
+            (1...64).contains(signal), signal != SIGSTOP
+        else {
+            throw CommandError(
+                "the signal \(text) can't be sent", fix: "use a name such as HUP, TERM or USR1, or a number")
+        }
+        let living: [ProjectOutline.Service] = try project.containers(of: services).filter(\.isAlive).map(
+            \.service)
+        guard !living.isEmpty else { return CommandOutput(text: "No container to kill\n") }
+        guard signal != SIGKILL else {
+            // docker doesn't restart a killed container either.
+            var options: LifecycleOptions = request.lifecycle
+            options.stopTimeout = .milliseconds(0)
+            return try change(.stop, living, options)
+        }
+        let names: [WorkloadName] = living.workloads
+        if !request.has(.diff) {
+            _ = try project.ask(InstanceProcesses.query(about: names, signal: signal), about: names)
+        }
+        return CommandOutput(
+            text: names.map { "\(request.has(.diff) ? "dry run: " : "")\($0): signal \(signal) is sent\n" }
+                .joined())
+    }
+
+    private func remove(_ services: [ProjectOutline.Service]) throws -> CommandOutput {
+        let living = Set(
+            request.has(.stop)
+                ? []
+                : try project.containers(of: services).filter { $0.isAlive || $0.state == .dead }.map(
+                    \.spec.workload))
+        let removed: [ProjectOutline.Service] = services.filter {
+            project.specs[$0.workload] != nil && !living.contains($0.workload)
+        }
+        guard !removed.isEmpty else { return CommandOutput(text: "No stopped containers\n") }
+        var data = ServiceData()
+        (data.anonymousVolumes, data.removesAnonymous) = (
+            removed.flatMap(\.anonymousVolumes), request.has(.volumes)
+        )
+        return try run(.discard(removed.workloads, data, request.lifecycle))
+    }
+
+    private func down(_ services: [ProjectOutline.Service]) throws -> CommandOutput {
+        guard outline.source != nil || !request.has(.volumes) else {
+            throw CommandError(
+                "down -v needs the compose file of \(outline.name) to tell external volumes from others; nothing was changed",
+                fix: "name the file with -f, or use mesh volume remove")
+        }
+        var data = ServiceData()
+        data.anonymousVolumes = services.flatMap(\.anonymousVolumes)
+        if request.has(.volumes) {
+            (data.removesAnonymous, data.volumes) = (true, services.flatMap(\.volumes))
+            data.states = services.filter(\.hasState).workloads
+        }
+        var answer: CommandOutput = try run(.discard(services.workloads, data, request.lifecycle))
+        if answer.exitCode == 0, !request.has(.diff) {
+            answer.text += try ServiceControl.removeImages(of: services, request)
+        }
+        return answer
+    }
+
+    /// Removes the images that `--rmi` asks for from this host, unless another workload has them.
+    ///
+    /// - Returns: a line for each.
+    static func removeImages(of services: [ProjectOutline.Service], _ request: ProjectRequest) throws
+        -> String
+    {
+        guard let which = request.value(.rmi) else { return "" }
+        let store = ImageStore(paths: request.paths)
+        let used = Set(StoredOrders.specs(in: request.paths).values.flatMap(\.imageNames))
+        let names: [ImageName] = services.filter { which == "all" || $0.hasUnnamedImage }.compactMap {
+            try? ImageName(parsing: $0.image)
+        }
+        var lines: String = ""
+        for name in names where !used.contains(name) {
+            guard let image = store.image(name) else { continue }
+            try store.remove(image)
+            lines += "\(name.familiar): is removed\n"
+        }
+        if !lines.isEmpty { try store.clean() }
+        return lines
+    }
+}

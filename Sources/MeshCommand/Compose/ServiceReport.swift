@@ -1,0 +1,279 @@
+// `ps`, `port`, `images`, `volumes`, `top` and `ls`, in the forms that scripts for docker compose read.
+
+import AgentLogic
+import Deployments
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Inspection
+import Placement
+import Primitives
+import Volumes
+import Workloads
+
+struct ServiceReport {
+    private let request: ProjectRequest
+    private let project: RunningProject
+    private var outline: ProjectOutline { project.outline }
+
+    init(_ request: ProjectRequest, _ project: RunningProject) {
+        self.request = request
+        self.project = project
+    }
+
+    func answer() throws -> CommandOutput {
+        let services: [ProjectOutline.Service] =
+            request.services.isEmpty
+            ? outline.services.filter { !$0.isOrphan && $0.isActive || !request.has(.noOrphans) }
+            : try outline.selected(request.services)
+        let text: String =
+            switch request.verb {
+            case .ls: try projects()
+            case .volumes: try volumes(of: services)
+            case .port: try port(of: containers(of: services))
+            case .images: try images(of: containers(of: services))
+            case .top: try processes(of: containers(of: services))
+            default: try list(containers(of: services))
+            }
+        return CommandOutput(text: text)
+    }
+
+    private func containers(of services: [ProjectOutline.Service]) throws -> [ServiceContainer] {
+        try project.containers(of: services).sorted {
+            ($0.service.name, $0.number) < ($1.service.name, $1.number)
+        }
+    }
+
+    private func name(of container: ServiceContainer) -> String {
+        outline.containerName(of: container.service, number: container.number)
+    }
+
+    private func lines(_ texts: [String]) -> String { texts.map { $0 + "\n" }.joined() }
+
+    /// The value of `--filter KEY=VALUE`.
+    private func filter(_ key: String) throws(CommandError) -> String? {
+        guard let text = request.value(.filter) else { return nil }
+        guard text.hasPrefix(key + "=") else {
+            throw CommandError("--filter \(text) isn't supported", fix: "write \(key)=VALUE")
+        }
+        return String(text.dropFirst(key.count + 1))
+    }
+
+    // MARK: ps
+
+    private static let containerFields: [String] = [
+        "ID", "Name", "Names", "Image", "Command", "Project", "Service", "Number", "State", "Status",
+        "Health", "ExitCode",
+        "RunningFor", "Ports", "Publishers",
+    ]
+
+    private func list(_ all: [ServiceContainer]) throws -> String {
+        let format = try RecordFormat(request.value(.format), fields: ServiceReport.containerFields)
+        let states: [String] = request.values(.status) + [try filter("status")].compactMap { $0 }
+        let shown: [ServiceContainer] = all.filter {
+            states.isEmpty ? request.has(.all) || $0.isAlive : states.contains($0.state.rawValue)
+        }
+        if request.has(.quiet) { return lines(shown.map(\.id)) }
+        // docker compose prints an empty line for no service.
+        if request.has(.services) {
+            return Set(shown.map(\.service.name)).sorted().joined(separator: "\n") + "\n"
+        }
+        return format.text(
+            of: shown.map(record),
+            columns: [
+                "NAME": "Name", "IMAGE": "Image", "COMMAND": "Command", "SERVICE": "Service",
+                "CREATED": "RunningFor", "STATUS": "Status", "PORTS": "Ports",
+            ])
+    }
+
+    private func record(_ container: ServiceContainer) -> JSON {
+        let configuration: WorkloadConfiguration? = container.spec.typedWithoutPeers
+        let command: String = ((configuration?.image.entrypoint ?? []) + (configuration?.command ?? []))
+            .joined(separator: " ")
+        let health: String =
+            container.state == .running ? container.instance?.health?.state.rawValue ?? "" : ""
+        let code: Int32 = container.state == .running ? 0 : container.instance?.exitCode ?? 0
+        let age: String = ServiceReport.duration(
+            seconds: (container.instance?.duration.milliseconds ?? 0) / 1_000)
+        let status: String =
+            switch container.state {
+            case .running:
+                "Up \(age)"
+                    + (health.isEmpty ? "" : health == "starting" ? " (health: starting)" : " (\(health))")
+            case .exited: "Exited (\(code)) \(age) ago"
+            case .restarting: "Restarting (\(code))"
+            case .created: "Created"
+            case .dead: "Dead"
+            }
+        let ports: [Publication] = publications(of: container)
+        let publishers: [JSON] = ports.map {
+            .object([
+                "URL": .text($0.address?.description ?? "0.0.0.0"), "TargetPort": .number(Int($0.target)),
+                "PublishedPort": .number(Int($0.port.port)), "Protocol": .text($0.protocolName),
+            ])
+        }
+        let values: [JSON] = [
+            .text(String(container.id.prefix(12))), .text(name(of: container)), .text(name(of: container)),
+            .text(image(of: container)),
+            .text("\"\(command.count > 20 ? command.prefix(19) + "…" : command)\""), .text(outline.name),
+            .text(container.service.name),
+            .number(Int(container.number) + 1), .text(container.state.rawValue), .text(status), .text(health),
+            .number(Int(code)),
+            .text(age + " ago"),
+            .text(ports.map { "\($0.hostAddress)->\($0.target)/\($0.protocolName)" }.joined(separator: ", ")),
+            .list(publishers),
+        ]
+        return .object(zip(ServiceReport.containerFields, values).map { JSON.Member(key: $0, value: $1) })
+    }
+
+    private static func duration(seconds: UInt64) -> String {
+        let units: [(seconds: UInt64, name: String)] = [(86_400, "days"), (3_600, "hours"), (60, "minutes")]
+        guard let unit = units.first(where: { seconds >= 2 * $0.seconds }) else {
+            return seconds == 0 ? "Less than a second" : seconds == 1 ? "1 second" : "\(seconds) seconds"
+        }
+        return "\(seconds / unit.seconds) \(unit.name)"
+    }
+
+    /// The image that was applied, which the file may no longer name.
+    private func image(of container: ServiceContainer) -> String {
+        let configuration: WorkloadConfiguration? = container.spec.typedWithoutPeers
+        let program: WorkloadProgram? = configuration?.programs.first {
+            $0.name == container.service.program ?? container.spec.workload.name
+        }
+        return program?.image.name ?? configuration?.image.name ?? container.service.image
+    }
+
+    private func publications(of container: ServiceContainer) -> [Publication] {
+        container.state == .running
+            ? (container.spec.typedWithoutPeers?.publish ?? []) + container.spec.published : []
+    }
+
+    // MARK: The other verbs
+
+    private func port(of all: [ServiceContainer]) throws -> String {
+        let index: UInt32 = request.value(.index).flatMap { UInt32($0) } ?? 0
+        guard
+            let container = all.first(where: {
+                $0.state == .running && (index == 0 || $0.number + 1 == index)
+            })
+        else {
+            throw CommandError("service \(request.services[0]) is not running", fix: "see ps -a")
+        }
+        let parts: [Substring] = (request.command.first ?? "").split(separator: "/")
+        let kind: String = parts.dropFirst().first.map(String.init) ?? request.value(.protocol) ?? "tcp"
+        let ports: [Publication] = publications(of: container)
+        guard
+            let found = ports.first(where: { "\($0.target)"[...] == parts.first && $0.protocolName == kind })
+        else {
+            let known: String = ports.map { "\($0.target)/\($0.protocolName)" }.joined(separator: ", ")
+            throw CommandError(
+                "no port \(parts.first ?? "")/\(kind) for container \(name(of: container))",
+                fix: known.isEmpty ? "it publishes none" : "it publishes \(known)")
+        }
+        return found.hostAddress + "\n"
+    }
+
+    private func images(of all: [ServiceContainer]) throws -> String {
+        let format = try RecordFormat(
+            request.value(.format), fields: ["ID", "ContainerName", "Repository", "Tag", "Size"])
+        let store = ImageStore(paths: request.paths)
+        let records: [JSON] = all.compactMap { container in
+            guard let image = try? ImageName(parsing: image(of: container)),
+                let digest = container.spec.images[image] ?? store.image(image)?.digest
+            else { return nil }
+            let (written, tag): (String, String) = (
+                String(image.familiar.prefix { $0 != "@" }), image.tag ?? ""
+            )
+            return .object([
+                "ID": .text(digest), "ContainerName": .text(name(of: container)),
+                "Repository": .text(
+                    written.hasSuffix(":" + tag) ? String(written.dropLast(tag.count + 1)) : written),
+                "Tag": .text(tag),
+                "Size": store.image(image, digest: digest).map { .number(Int(clamping: $0.bytes)) } ?? .null,
+            ])
+        }
+        if request.has(.quiet) {
+            return lines(
+                Set(records.compactMap { $0["ID"].text?.split(separator: ":").last.map(String.init) })
+                    .sorted())
+        }
+        return format.text(
+            of: records,
+            columns: [
+                "CONTAINER": "ContainerName", "REPOSITORY": "Repository", "TAG": "Tag", "IMAGE ID": "ID",
+                "SIZE": "Size",
+            ], isArray: true)
+    }
+
+    private func volumes(of services: [ProjectOutline.Service]) throws -> String {
+        let format = try RecordFormat(request.value(.format), fields: ["Driver", "Name", "Scope"])
+        let others: [String] =
+            try project.runner.flatMap { try DomainHosts($0) }?.all().flatMap(\.hostStatus.volumes) ?? []
+        let existing = Set(ManagedVolume.all(in: request.paths).map(\.title) + others)
+        let used: [String] = services.flatMap {
+            outline.source == nil
+                ? project.specs[$0.workload]?.typedWithoutPeers?.writtenVolumes ?? [] : $0.volumes
+        }
+        let names: [String] = existing.intersection(used).map {
+            outline.volumeNames[$0] ?? $0.replacing("/", with: "_")
+        }.sorted()
+        if request.has(.quiet) { return lines(names) }
+        let records: [JSON] = names.map {
+            .object(["Driver": .text("local"), "Name": .text($0), "Scope": .text("local")])
+        }
+        return format.text(of: records, columns: ["DRIVER": "Driver", "VOLUME NAME": "Name"])
+    }
+
+    private func processes(of all: [ServiceContainer]) throws -> String {
+        let names: [WorkloadName] = all.filter(\.isAlive).map(\.service).workloads
+        let found: [JSON] = try project.ask(InstanceProcesses.query(about: names), about: names)
+        let records: [JSON] = found.map { process in
+            let owner: ServiceContainer? = all.first {
+                $0.spec.workload.description == process["workload"].text
+            }
+            return process.adding(["service": .text(owner?.service.name ?? "")])
+        }
+        guard !records.isEmpty else { return "" }
+        return try RecordFormat(nil, fields: []).text(
+            of: records,
+            columns: [
+                "SERVICE": "service", "#": "instance", "UID": "user", "PID": "pid", "PPID": "parent",
+                "CMD": "command",
+            ])
+    }
+
+    private func projects() throws -> String {
+        let format = try RecordFormat(request.value(.format), fields: ["Name", "Status", "ConfigFiles"])
+        let (pattern, rows): (String?, [WorkloadName: [PsRow]]) = (try filter("name"), try project.rows())
+        let names: [String] = Set(project.specs.values.filter(\.isOfCompose).map(\.workload.namespace))
+            .sorted()
+        var records: [JSON] = []
+        for name in names where pattern.map({ name.contains($0) }) ?? true {
+            let other: RunningProject = project.other(name)
+            let shown: [ServiceContainer] = try other.containers(of: other.outline.services, among: rows)
+                .filter { request.has(.all) || $0.isAlive }
+            guard let source = shown.first?.spec.source else { continue }
+            let counts: [String] = Dictionary(grouping: shown, by: \.state.rawValue).map {
+                "\($0.key)(\($0.value.count))"
+            }
+            records.append(
+                .object([
+                    "Name": .text(name), "Status": .text(counts.sorted().joined(separator: ", ")),
+                    "ConfigFiles": .text(source),
+                ]))
+        }
+        if request.has(.quiet) { return lines(records.compactMap { $0["Name"].text }) }
+        return format.text(
+            of: records, columns: ["NAME": "Name", "STATUS": "Status", "CONFIG FILES": "ConfigFiles"],
+            isArray: true)
+    }
+}
+
+extension Publication {
+    fileprivate var protocolName: String { port.protocol == .udp ? "udp" : "tcp" }
+
+    fileprivate var hostAddress: String {
+        (address.map { $0.isIPv4 ? "\($0)" : "[\($0)]" } ?? "0.0.0.0") + ":\(port.port)"
+    }
+}

@@ -1,0 +1,77 @@
+// A command about a project's existing services. The machine on which it is typed reads the files, and only their outline travels.
+
+import Applications
+import Deployments
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+
+struct ServiceRequest {
+    /// The hidden subcommand that reads such a request from standard input.
+    static let subcommand: String = "receive-request"
+
+    var request: ProjectRequest
+    let outline: ProjectOutline
+
+    init(_ request: ProjectRequest, _ outline: ProjectOutline) {
+        self.request = request
+        self.outline = outline
+    }
+
+    /// As with docker compose, a project's name is enough if no file is named and none is found, or if `-p` gives it.
+    init(_ given: ProjectRequest) throws {
+        request = try given.withLocalValues()
+        let name: String? =
+            request.selection.projectName ?? ProcessEnvironment.environment()["COMPOSE_PROJECT_NAME"]
+        let hasFile: Bool = (try? ComposeDirectory.named([], request.selection)) != nil
+        if request.verb == .ls {
+            outline = ProjectOutline(name: "")
+        } else if let name, !name.isEmpty, !hasFile {
+            outline = ProjectOutline(name: name)
+        } else {
+            outline = ProjectOutline(try request.readCompose())
+        }
+    }
+
+    /// Runs the request on this host, or on the one that `MESH_HOST` names.
+    func answer() throws -> CommandOutput {
+        guard let host = try SSHHost.named() else { return try answerHere() }
+        let frame: [UInt8] = LengthPrefix.frame(
+            CBOR.array([.bytes(request.encoded()), outline.item]).encoded())
+        let found: (exitCode: Int32, output: [UInt8])? = try host.exchange(
+            ServiceRequest.subcommand, endsWithConnection: true
+        ) {
+            _ = FileBytes.write(frame, to: $0)
+        }
+        guard let (exitCode, output) = found else { throw host.earlierRelease }
+        return CommandOutput(text: String(decoding: output, as: UTF8.self), exitCode: exitCode)
+    }
+
+    static func receive(_ frame: [UInt8]) throws -> ServiceRequest {
+        let fields = try CBORFields(array: CBOR(canonical: frame), of: "request", atLeast: 2)
+        return try ServiceRequest(ProjectRequest(canonical: fields.bytes(0)), ProjectOutline(fields.item(1)))
+    }
+
+    func answerHere() throws -> CommandOutput {
+        let project = try RunningProject(outline, request.directories)
+        switch request.verb {
+        case .ps, .top, .images, .port, .volumes, .ls: return try ServiceReport(request, project).answer()
+        case .wait: return try ServiceWait(request, project).answer()
+        default: return request.inDialect(try ServiceControl(request, project).answer())
+        }
+    }
+
+    /// The names of a service's instances, as `mesh exec` takes them.
+    func instances(of service: ProjectOutline.Service) throws -> [String] {
+        var list = ProjectRequest(verb: .ps, directories: request.directories, services: [service.name])
+        list.set([.all: true])
+        list.set([.format: ["{{.Number}}"]])
+        let answer: CommandOutput = try ServiceRequest(list, outline).answer()
+        guard answer.exitCode == 0, !answer.text.isEmpty else {
+            throw CommandError("no container found for service \(service.name)", fix: "create one with up")
+        }
+        return answer.text.split(separator: "\n").map { "\(service.workload).\($0)" }
+    }
+}

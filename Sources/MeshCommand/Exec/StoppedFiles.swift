@@ -1,0 +1,81 @@
+// `mesh cp` with a stopped service: a launch without a program mounts the instance's files, and performs the transfer.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Inspection
+import Placement
+import Workloads
+
+struct StoppedFiles {
+    private let slot: Slot
+    private let spec: WorkloadSpec
+    private let paths: MeshPaths
+
+    /// Nil if the name isn't that of a managed workload, or if an instance of that name runs on this host.
+    init?(of text: String, _ paths: MeshPaths) throws {
+        guard (try? Instance.named(text, in: paths)) == nil else { return nil }
+        let specs: [WorkloadName: WorkloadSpec] = StoredOrders.specs(in: paths)
+        let names: [WorkloadName] = ManagedNames.called(
+            MeshNames.dashed(text.prefix { $0 != "." }.description), among: Array(specs.keys))
+        guard names.count == 1, let spec = specs[names[0]] else { return nil }
+        (slot, self.spec, self.paths) = (Slot(names[0], InstanceName(text).number ?? 0), spec, paths)
+    }
+
+    /// The other host that has the instance's files; nil for this one.
+    func otherHost() throws -> ProgramTarget? {
+        guard let runner = try RunnerClient(paths), let domain = try DomainHosts(runner),
+            StoredOrders.order(PlacementOrder.key(of: slot.workload), .domain, in: paths)?.spec != nil
+        else { return nil }
+        let (here, hosts): (String, [DomainHosts.Host]) = (try domain.placed().host, try domain.all())
+        let rows: [PsRow] = try PsReport.rows(runner).filter { $0.kept.slot == slot && !$0.isPlaceless }
+        let last: String? = rows.min { $0.kept.duration < $1.kept.duration }.map { $0.host ?? here }
+        guard
+            let name = spec.placement.home.isEmpty
+                ? last ?? (hosts.count > 1 ? nil : here) : spec.placement.home
+        else {
+            throw CommandError("\(slot) has never run, so no host has its files yet", fix: "start it first")
+        }
+        guard name != here else { return nil }
+        guard let host = hosts.first(where: { $0.hostStatus.host == name }), host.isAlive, host.reportsReads
+        else {
+            throw CommandError(
+                "the files of \(slot) are on \(name), which doesn't answer or has an earlier release",
+                fix: "start it first, or see mesh hosts")
+        }
+        return ProgramTarget(
+            host: name, workload: slot.workload.description, instance: "\(slot.workload).\(slot.number + 1)",
+            reportsReads: true)
+    }
+
+    func perform(_ transfer: FileTransfer) throws -> Never {
+        guard let given = spec.typed, !given.image.name.isEmpty, given.programs.isEmpty else {
+            throw CommandError(
+                "\(slot) isn't running, and has no single image whose files could be mounted",
+                fix: "start it first")
+        }
+        if case .number(let count) = spec.placement.count, slot.number >= count, spec.placement.range == nil {
+            throw CommandError("\(slot.workload) has no instance \(slot.number + 1)", fix: "see mesh ps")
+        }
+        var configuration = WorkloadConfiguration(workload: given.workload)
+        (configuration.image, configuration.user, configuration.restart) = (given.image, given.user, .never)
+        configuration.command = ["cp"]
+        var mounts: [Mount] = spec.mounts
+        for index in mounts.indices
+        where mounts[index].files.map({ FileStatus(paths.projectTree($0.digest)) != nil }) == true {
+            mounts[index].files?.path = ""
+        }
+        // The launcher has to see the same image and mounts as at a start, or it would refuse the instance's changes.
+        var ordered: WorkloadSpec = spec
+        ordered.orderImages()
+        let variables: [String] = [
+            mounts.variable, "\(MeshPaths.instanceNumberName)=\(slot.number)",
+            "\(FileTransfer.variableName)=\(transfer.variableValue)",
+        ].compactMap { $0 }
+        for variable in ordered.environment + variables { putenv(strdup(variable)) }
+        try SingleLaunch(paths).execute(
+            configuration, as: "files", in: spec.directory, options: ["--keep-changes"])
+    }
+}

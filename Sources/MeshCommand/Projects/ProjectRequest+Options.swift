@@ -1,0 +1,152 @@
+// Checks the options of a request, and turns them into the settings of the reader and the planner.
+
+import Applications
+import ArgumentParser
+import Deployments
+import Glibc
+import HostSupport
+import Planning
+import Primitives
+import SystemIO
+import Workloads
+
+extension ProjectRequest {
+    private static let secondsMaximum: UInt64 = 1_000_000
+
+    private static let conflicts: [(RequestOption, [RequestOption])] = [
+        (.detach, [.abortOnExit, .abortOnFailure, .exitCodeFrom, .attach, .attachDependencies]),
+        (.wait, [.abortOnExit, .abortOnFailure, .exitCodeFrom, .attach, .attachDependencies, .noStart]),
+        (.noRecreate, [.forceRecreate, .alwaysRecreateDeps, .renewAnonVolumes]),
+        (.noStart, [.abortOnExit, .abortOnFailure, .exitCodeFrom]),
+        (.build, [.noBuild]), (.abortOnExit, [.abortOnFailure]),
+    ]
+
+    private static let choices: [(RequestOption, [String])] = [
+        (.policy, ["always", "missing", "never", "policy", "build", "if_not_present"]),
+        (.rmi, ["local", "all"]),
+        (.protocol, ["tcp", "udp"]),
+        (.status, ["running", "restarting", "created", "exited", "dead", "paused", "removing"]),
+    ]
+
+    func validate() throws(ValidationError) {
+        for (option, others) in ProjectRequest.conflicts where has(option) {
+            guard let other = others.first(where: has) else { continue }
+            throw ValidationError(
+                "--\(option.rawValue) can't be combined with --\(other.rawValue); leave one out")
+        }
+        for (option, words) in ProjectRequest.choices {
+            guard let wrong = values(option).first(where: { !words.contains($0) }) else { continue }
+            let name: String = option == .policy && verb != .pull ? "pull" : option.rawValue
+            throw ValidationError(
+                "--\(name) \(wrong) isn't known; use one of: \(words.joined(separator: ", "))")
+        }
+        for option in [RequestOption.timeout, .waitTimeout, .index] {
+            guard let text = value(option), UInt64(text) ?? .max > ProjectRequest.secondsMaximum else {
+                continue
+            }
+            throw ValidationError(
+                "--\(option.rawValue) \(text) isn't a number from 0 to \(ProjectRequest.secondsMaximum)")
+        }
+        if let wrong = values(.scale).first(where: { ProjectRequest.count(in: $0) == nil }) {
+            throw ValidationError("\"\(wrong)\" isn't a number of replicas; write SERVICE=COUNT")
+        }
+        if let wrong = values(.env).first(where: { $0.isEmpty || $0.hasPrefix("=") }) {
+            throw ValidationError("-e \"\(wrong)\" names no variable; write -e VAR=VALUE")
+        }
+    }
+
+    static func count(in text: String) -> (service: String, count: Int)? {
+        let parts: [Substring] = text.split(separator: "=", omittingEmptySubsequences: false)
+        guard parts.count == 2, !parts[0].isEmpty, let count = UInt32(parts[1]) else { return nil }
+        return (String(parts[0]), Int(count))
+    }
+
+    // MARK: Values of this machine
+
+    /// Reads the variables, files and relative paths that the options name, since another host may run the request.
+    func withLocalValues() throws -> ProjectRequest {
+        var request: ProjectRequest = self
+        let own: [String: String] = ProcessEnvironment.environment()
+        func complete(_ variables: [String]) -> [String] {
+            variables.compactMap { name in name.contains("=") ? name : own[name].map { "\(name)=\($0)" } }
+        }
+        let saved: [String] = try values(.envFromFile).flatMap { try ProjectRequest.variables(in: $0, own) }
+        let isRemote: Bool = try SSHHost.named() != nil
+        let volumes: [String] = values(.volume).map { text in
+            guard text.hasPrefix("."), !isRemote, let colon = text.firstIndex(of: ":") else { return text }
+            return ComposeDirectory.wholePath(String(text[..<colon])) + text[colon...]
+        }
+        request.set([
+            .env: complete(saved + values(.env)), .envFromFile: [], .volume: volumes,
+            .buildArg: complete(values(.buildArg)),
+        ])
+        if ["1", "true"].contains(own["COMPOSE_REMOVE_ORPHANS"]?.lowercased()), has(.compose) {
+            request.set([.removeOrphans: true])
+        }
+        return request
+    }
+
+    private static func variables(in path: String, _ own: [String: String]) throws(CommandError) -> [String] {
+        do throws(FileNote) {
+            guard let text = try ComposeDirectory.text(path) else {
+                throw FileNote(1, "the file can't be read", fix: "check its name and permissions")
+            }
+            return try DotEnv.read(text, outer: { own[$0] }).map { variable in
+                variable.name + (variable.value.map { "=" + $0 } ?? "")
+            }
+        } catch {
+            throw CommandError(
+                "\(path):\(error.line): \(error.error.what)", fix: error.error.fix, exitCode: 2)
+        }
+    }
+
+    // MARK: For the reader and the planner
+
+    /// The selection with the keys that options replace.
+    var fullSelection: ComposeSelection {
+        var full: ComposeSelection = selection
+        full.overrides.namedServices = services
+        for case (let service, let count)? in values(.scale).map(ProjectRequest.count) {
+            full.overrides.counts[service] = count
+        }
+        (full.overrides.forbidsPulls, full.overrides.forbidsBuilds) = (
+            value(.policy) == "never", has(.noBuild)
+        )
+        (full.overrides.buildArguments, full.overrides.buildAgents) = (values(.buildArg), values(.ssh))
+        full.overrides.ignoresBuildCache = has(.noCache)
+        guard verb == .run else { return full }
+        var run = ComposeOverrides.Run(service: String(services[0].split(separator: "/").last ?? ""))
+        (run.environment, run.volumes, run.droppedCapabilities) = (
+            values(.env), values(.volume), values(.capDrop)
+        )
+        (run.user, run.directory, run.entrypoint) = (value(.user), value(.workdir), value(.entrypoint))
+        full.overrides.run = run
+        return full
+    }
+
+    /// Whether options of `run` need a compose file that has the service.
+    var changesService: Bool {
+        [.env, .volume, .capDrop, .user, .workdir, .entrypoint, .deps].contains(where: has)
+    }
+
+    var pulls: Bool { has(.pull) || value(.policy) == "always" }
+    var builds: Bool { has(.build) || value(.policy) == "build" }
+    var abortsOnExit: Bool { [.abortOnExit, .abortOnFailure, .exitCodeFrom].contains(where: has) }
+    /// Whether the command is an `up` that follows the output.
+    var attaches: Bool { verb == .apply && ![.detach, .wait, .json, .noStart, .diff].contains(where: has) }
+
+    var lifecycle: LifecycleOptions {
+        var options = LifecycleOptions()
+        options.stopTimeout = value(.timeout).flatMap { UInt64($0) }.map { .milliseconds($0 * 1_000) }
+        (options.awaitsHealth, options.followsCompose) = (has(.wait), has(.compose) || abortsOnExit)
+        return options
+    }
+
+    func executor(source: (any ProjectSource)? = nil) -> PlanExecutor {
+        var executor = PlanExecutor(directories, source: source)
+        if let seconds = value(.waitTimeout).flatMap({ Int($0) }), seconds > 0 {
+            executor.deadline = monotonicMilliseconds() + seconds * 1_000
+        }
+        return executor
+    }
+}

@@ -1,0 +1,113 @@
+// Separates the output of a command on another machine from that of the login's scripts, which goes to standard error.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import SystemIO
+
+extension SSHHost {
+    /// Precedes the command's own output.
+    static let marker: String = "\u{1}mesh output\n"
+
+    var earlierRelease: CommandError {
+        CommandError(
+            "\(name) has an earlier release, which doesn't know this command; nothing was changed",
+            fix: "use mesh's own verbs with their earlier options, or see mesh upgrade", exitCode: 64)
+    }
+
+    static var startFailure: CommandError {
+        CommandError("ssh can't be started: \(errorText(errno))", fix: "check its permissions")
+    }
+
+    /// Runs a hidden subcommand, and gives it the input that `write` sends to the pipe.
+    ///
+    /// - Returns: the exit code and the output; nil if the host has release 0.3.0, which has then received nothing.
+    func exchange(_ subcommand: String, endsWithConnection: Bool = false, write: (_ pipe: Int32) -> Void)
+        throws -> (exitCode: Int32, output: [UInt8])?
+    {
+        let ends: [Int32] = try SSHHost.pipe()
+        defer { close(ends[0]) }
+        let words: [String] = words(
+            ofMesh: [subcommand],
+            variables: RemoteCommand.variables(endingWithConnection: endsWithConnection),
+            probe: ReceivedCommand.probeOption, marksOutput: true, options: ["-T", "-C"])
+        let started: (process: pid_t, pipe: Int32)? = ChildProcess(
+            words, descriptors: [.copy(ends[1], to: STDOUT_FILENO)]
+        )
+        .spawn(piping: STDIN_FILENO)
+        close(ends[1])
+        guard let (process, input) = started else { throw SSHHost.startFailure }
+        guard SSHHost.skipToMarker(ends[0]) else {
+            close(input)
+            let code: Int32 = exitCode(ofProcess: process)
+            return code == 64 ? nil : (code == 0 ? 1 : code, [])
+        }
+        SSHHost.fill(input, write)
+        let output: [UInt8] = FileBytes.read(ends[0], upTo: 1 << 30) ?? []
+        return (exitCode(ofProcess: process), output)
+    }
+
+    /// Lets `write` fill a pipe whose reader may end early, and closes the pipe.
+    static func fill(_ pipe: Int32, _ write: (Int32) -> Void) {
+        let former: sig_t? = signal(SIGPIPE, SIG_IGN)
+        write(pipe)
+        close(pipe)
+        signal(SIGPIPE, former)
+    }
+
+    func exitCode(ofProcess process: pid_t) -> Int32 {
+        let code: Int32 = SSHHost.exitCode(of: ChildProcess.wait(for: process))
+        if code == SSHHost.failureCode {
+            Notices.send("mesh: ssh to \(name) has failed; typing the command again finishes it\n")
+        }
+        return code
+    }
+
+    /// Runs `body` with a standard output that passes on only the bytes after the marker. Standard output is closed afterwards.
+    static func withoutLoginOutput(_ body: () throws -> Int32) throws -> Int32 {
+        let ends: [Int32] = try pipe()
+        let filter: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) {
+            close(ends[1])
+            close(STDIN_FILENO)
+            guard skipToMarker(ends[0]) else { return 0 }
+            var buffer = [UInt8](repeating: 0, count: 1 << 16)
+            while true {
+                let count: Int = read(ends[0], &buffer, buffer.count)
+                if count < 0, errno == EINTR { continue }
+                guard count > 0 else { return 0 }
+                if ExitCodes.result(of: { try StandardOutput.write(Array(buffer[..<count])) }) != 0 {
+                    return 1
+                }
+            }
+        }
+        guard let filter else { throw startFailure }
+        dup2(ends[1], STDOUT_FILENO)
+        for end in ends { close(end) }
+        let code: Int32 = try body()
+        close(STDOUT_FILENO)
+        // Output that couldn't be written, as on a full disk, must not look like a success.
+        let filterCode: Int32 = exitCode(of: ChildProcess.wait(for: filter))
+        return code == 0 ? filterCode : code
+    }
+
+    private static func pipe() throws(CommandError) -> [Int32] {
+        var ends: [Int32] = [-1, -1]
+        guard mesh_pipe(&ends) == 0 else { throw startFailure }
+        for end in ends { _ = fcntl(end, F_SETFL, 0) }
+        return ends
+    }
+
+    /// - Returns: false if the output ends without the marker.
+    private static func skipToMarker(_ descriptor: Int32) -> Bool {
+        let marker: [UInt8] = Array(marker.utf8)
+        var (skipped, byte): ([UInt8], UInt8) = ([], 0)
+        defer { _ = FileBytes.write(skipped, to: STDERR_FILENO) }
+        while !skipped.suffix(marker.count).elementsEqual(marker) {
+            let count: Int = read(descriptor, &byte, 1)
+            guard count > 0 || count < 0 && errno == EINTR else { return false }
+            if count > 0 { skipped.append(byte) }
+        }
+        skipped.removeLast(marker.count)
+        return true
+    }
+}

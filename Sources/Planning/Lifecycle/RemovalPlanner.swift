@@ -1,0 +1,158 @@
+// Plans `down` and `rm` with docker compose's rules for data: on every host, and for every kind but binds.
+
+import AgentLogic
+import Identity
+import Placement
+import Workloads
+
+/// The data of the services to remove, as their file has it. Volumes are given as `NAMESPACE/NAME`.
+package struct ServiceData {
+    /// Named volumes to delete.
+    package var volumes: [String] = []
+    /// These are set aside, unless they are deleted.
+    package var anonymousVolumes: [String] = []
+    /// Whether the anonymous volumes are deleted, and those that the images declare.
+    package var removesAnonymous: Bool = false
+    /// The services whose replicated state is deleted.
+    package var states: [WorkloadName] = []
+
+    package init() {}
+}
+
+struct RemovalPlanner {
+    private let draft: PlanDraft
+    private let lifecycle: LifecyclePlanner
+    private let names: [WorkloadName]
+    private var facts: DomainFacts { draft.facts }
+    private var otherHosts: [ViewedHost] {
+        facts.domain?.view.hosts.filter { $0.hostStatus.host != facts.domain?.here } ?? []
+    }
+
+    init(_ draft: PlanDraft, _ names: [WorkloadName], _ options: LifecycleOptions) {
+        self.draft = draft
+        self.names = names
+        lifecycle = LifecyclePlanner(draft, options)
+    }
+
+    func plan(_ data: ServiceData) throws(PlanRefusal) {
+        let specs: [WorkloadSpec] = facts.specs.filter { names.contains($0.workload) }
+        var (early, last): (DataDiscard, DataDiscard) = (
+            DataDiscard(owners: names), DataDiscard(owners: names)
+        )
+        if data.removesAnonymous, !specs.isEmpty {
+            early.removesImageVolumes = true
+            early.removedVolumes = unused(
+                specs.flatMap { spec in
+                    spec.mounts.filter { $0.source == .image }.map { spec.title(ofVolume: $0.volume) }
+                })
+        }
+        // A volume with copies or backups counts as a named one, since the file asks to keep it.
+        let protected = Set(specs.filter(\.placement.data.isProtected).flatMap(\.volumes))
+        last.removedVolumes =
+            unused(data.volumes + (data.removesAnonymous ? data.anonymousVolumes : [])) + early.removedVolumes
+        last.retiredVolumes =
+            data.removesAnonymous ? [] : unused(data.anonymousVolumes).filter { !protected.contains($0) }
+        last.removedStates = data.states
+        try refuseUnreachable(last)
+        if data.removesAnonymous || !data.volumes.isEmpty || !data.states.isEmpty {
+            draft.plan.mayRepeat = false
+        }
+
+        // A host sets the volumes of an image aside once their order is removed, so they are deleted before that.
+        if early.removesImageVolumes {
+            let stop: [PlannedOperation] = try draft.collect { () throws(PlanRefusal) in
+                try lifecycle.plan(.stop, WorkloadSelection(specs.filter { !$0.isOutline }.map(\.workload)))
+            }
+            draft.plan.operations += stop.filter { if case .report = $0 { false } else { true } }
+            add(early)
+        }
+        try lifecycle.down(names, volumes: [])
+        if !last.volumes.isEmpty || !last.removedStates.isEmpty { add(last) }
+    }
+
+    /// docker keeps a volume that another container has, even a stopped one.
+    private func unused(_ volumes: [String]) -> [String] {
+        guard !volumes.isEmpty else { return [] }
+        var users: [String: WorkloadName] = [:]
+        for spec in facts.specs where !names.contains(spec.workload) {
+            for title in spec.volumes + (spec.typedWithoutPeers?.namedVolumes() ?? []) {
+                users[title] = spec.workload
+            }
+        }
+        return Set(volumes).sorted().filter { title in
+            if let user = users[title] {
+                draft.plan.notes.append("note: \(title) stays, since \(user) uses it")
+            }
+            return users[title] == nil
+        }
+    }
+
+    // MARK: Hosts
+
+    private func has(_ host: ViewedHost, anyOf volumes: [String]) -> Bool {
+        let status: HostStatus = host.hostStatus
+        return !status.volumes.isDisjoint(with: volumes) || !status.details.copies(of: volumes).isEmpty
+            || facts.domain?.view.list.works.contains {
+                $0.home == status.host && $0.volumes.contains(where: volumes.contains)
+            } == true
+    }
+
+    /// Returns the reason why a host can't be asked, and the way out.
+    private func obstacle(at host: ViewedHost) -> (reason: String, fix: String)? {
+        let name: String = host.hostStatus.host
+        if !host.isAlive {
+            return ("doesn't answer", "bring it back, or remove it: mesh hosts remove \(name)")
+        }
+        if host.hostStatus.details.generation < HostStatus.Details.currentGeneration {
+            return ("has an earlier release", "see mesh upgrade")
+        }
+        return names.allSatisfy(facts.mayOperate)
+            ? nil : ("takes no orders from this host", "type this on a manager (mesh hosts)")
+    }
+
+    /// Data that stayed on one host would come back with the next `up`. Any host may have had a replica of a state.
+    private func refuseUnreachable(_ data: DataDiscard) throws(PlanRefusal) {
+        let states: [WorkloadName] = data.removedStates.filter(facts.mayOperate)
+        for host in otherHosts {
+            let volume: String? = data.removedVolumes.first { has(host, anyOf: [$0]) }
+            guard let (reason, fix) = obstacle(at: host),
+                let subject = volume ?? states.first.map({ "the state of \($0)" })
+            else { continue }
+            throw .invalid(
+                "\(subject) may be on \(host.hostStatus.host), which \(reason); nothing was changed", fix: fix
+            )
+        }
+        // A copy holds all volumes of a group, and may be all that is left of the others.
+        let hosts: [HostStatus] = facts.domain?.view.hosts.map(\.hostStatus) ?? []
+        for host in hosts {
+            let others: [String] = host.details.copies(of: data.removedVolumes).flatMap(\.volumes).filter {
+                title in
+                !data.removedVolumes.contains(title) && !hosts.contains { $0.volumes.contains(title) }
+            }
+            guard let title = others.first else { continue }
+            throw .invalid(
+                "the copy on \(host.host) also has the only data of \(title); nothing was changed",
+                fix: "start the project on it first, or remove it there: mesh volume remove \(title)")
+        }
+    }
+
+    private func add(_ data: DataDiscard) {
+        draft.add(.discardData(data, host: nil))
+        for host in otherHosts {
+            let status: HostStatus = host.hostStatus
+            let hasInstance: Bool =
+                status.details.instances?.contains { names.contains($0.slot.workload) } == true
+            guard
+                has(host, anyOf: data.volumes) || data.removesImageVolumes && hasInstance
+                    || data.removedStates.contains(where: facts.mayOperate)
+            else { continue }
+            if let (reason, _) = obstacle(at: host) {
+                draft.plan.notes.append(
+                    "warning: \(status.host) \(reason), so anonymous volumes there keep their data")
+            } else {
+                draft.add(.discardData(data, host: status.host))
+            }
+        }
+        if !data.volumes.isEmpty, facts.domain != nil { draft.add(.awaitDiscard(data.volumes)) }
+    }
+}

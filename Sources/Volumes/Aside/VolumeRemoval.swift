@@ -1,0 +1,77 @@
+// Deletes volumes of this host, with their copies.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Placement
+import Workloads
+
+package struct VolumeRemoval {
+    package private(set) var outcomes: [(volume: ManagedVolume, text: String)] = []
+    /// A line for each copy that another host keeps.
+    package private(set) var warning: String = ""
+    private let directories: MeshDirectories
+    private var paths: MeshPaths { directories.paths }
+
+    /// A name of which this host has only a copy stands for that copy.
+    package init(of names: [String], _ directories: MeshDirectories) throws {
+        self.directories = directories
+        let records = VolumeRecords(paths: paths)
+        let copied: [String] = names.filter {
+            FileStatus(ManagedVolume($0, in: directories.paths).directory) == nil
+                && !records.copies(of: [$0]).isEmpty
+        }
+        let volumes: [ManagedVolume] = try names.filter { !copied.contains($0) }.map {
+            try ManagedVolume.named($0, in: directories.paths)
+        }
+        for volume in volumes {
+            try volume.refuseRunning(directories)
+            try volume.refuseMounted()
+        }
+        for name in copied {
+            for record in records.copies(of: [name]) {
+                try HeldCopy(of: record.volumes, paths).remove(record)
+            }
+            outcomes.append((ManagedVolume(name, in: paths), "this host's copy is removed"))
+        }
+        for volume in volumes {
+            let target: String? = volume.isUsersDirectory ? volume.linkTarget : nil
+            try VolumeRemoval.removeTrees([volume.directory], of: volume.title)
+            records.forget(volume.title)
+            warning += try removeCopies(of: volume.title)
+            outcomes.append((volume, target.map { "is removed, and \($0) stays as it is" } ?? "is removed"))
+        }
+    }
+
+    static func removeTrees(_ directories: [String], of subject: String) throws(CommandError) {
+        guard !directories.isEmpty else { return }
+        let run: ToolRun = try UserNamespaceRun.removeTrees(directories)
+        guard run.hasSucceeded else {
+            throw CommandError(
+                "\(subject) can't be removed: \(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "try again")
+        }
+    }
+
+    /// Removes the copies that came from this host: a former home's volume has nothing to do with its successor's copies.
+    ///
+    /// - Returns: a line for each one that stays.
+    private func removeCopies(of volume: String) throws -> String {
+        guard let hosts = DomainHosts.ofVolumes(paths), let own = ImageHost.ownName(paths) else { return "" }
+        let group = try hosts.groups().first { $0.volumes.contains(volume) }
+        guard group?.home ?? own == own else { return "" }
+        if let group { try SnapshotStore(.own, of: group.volumes, in: paths).remove() }
+        var left = ""
+        for host in try hosts.all()
+        where host.hostStatus.details.copies(of: [volume]).contains(where: { $0.source == own }) {
+            let name = host.hostStatus.host
+            if host.isAlive, (try? HostLink(to: name, paths).ask(.drop(volume: volume))) != nil { continue }
+            left +=
+                Table.visible("mesh: \(name) keeps its copy; remove it there: mesh volume remove \(volume)")
+                + "\n"
+        }
+        return left
+    }
+}

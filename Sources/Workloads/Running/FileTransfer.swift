@@ -1,0 +1,61 @@
+// A step of `mesh cp`, which the launcher performs inside the workload's files, so that the image needs no tar.
+
+import Primitives
+
+package struct FileTransfer: Hashable, Sendable {
+    package enum Action: UInt64, Sendable {
+        /// Exits with 0 if `directory` is one.
+        case test = 0
+        /// Writes a tar stream of `name` to standard output.
+        case pack = 1
+        /// Reads a tar stream from standard input.
+        case unpack = 2
+    }
+
+    /// Holds a transfer for `mesh exec`, or for a launch of a stopped instance. Earlier releases ignore it, and run `tarWords`.
+    package static let variableName: String = "MESH_FILE_TRANSFER"
+
+    package let action: Action
+    package let directory: String
+    /// An entry of the directory, or `.` for its content.
+    package var name: String = "."
+    /// Whether a link at `name` stands for its target.
+    package var followsLink: Bool = false
+    /// Whether unpacked files get the stream's owners instead of the workload's user.
+    package var keepsOwners: Bool = false
+
+    package init(_ action: Action, in directory: String) {
+        self.action = action
+        self.directory = directory
+    }
+
+    /// The same step as a command of tar.
+    package var tarWords: [String] {
+        switch action {
+        case .test: ["tar", "-cf", "/dev/null", "--no-recursion", directory + "/."]
+        case .pack: ["tar", followsLink ? "-chf" : "-cf", "-", "-C", directory, "./" + name]
+        case .unpack: ["tar", "-xof", "-", "-C", directory]
+        }
+    }
+
+    package var variableValue: String { item.encoded().hex }
+
+    var item: CBOR {
+        .array([
+            .unsigned(action.rawValue), .text(directory), .text(name), .bool(followsLink), .bool(keepsOwners),
+        ])
+    }
+}
+
+extension FileTransfer {
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "file transfer", atLeast: 5)
+        try self.init(fields.choice(0), in: fields.text(1))
+        (name, followsLink, keepsOwners) = (try fields.text(2), fields.isTrue(3), fields.isTrue(4))
+    }
+
+    package init?(variableValue: String) {
+        guard let bytes = [UInt8](hex: variableValue) else { return nil }
+        try? self.init(CBOR(canonical: bytes))
+    }
+}
