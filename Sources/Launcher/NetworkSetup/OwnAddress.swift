@@ -1,5 +1,6 @@
 import Glibc
 import Identity
+import Primitives
 import SystemIO
 import Workloads
 
@@ -44,7 +45,9 @@ package struct OwnAddress: Equatable, Sendable {
         _ workload: WorkloadName, in paths: MeshPaths, waits: Bool
     ) throws(LaunchFailure) -> OwnAddress {
         let file = paths.trustBundleFile
-        var attempt: Int = 0
+        // The clock decides, because an attempt may wait for systemd for much longer than it sleeps.
+        let start: UInt64 = MonotonicTime.current().nanoseconds
+        var (attempt, elapsed, timeout): (Int, Int, Int) = (0, 0, firstUseMillisecondsMaximum)
         repeat {
             attempt += 1
             if let bytes = FileBytes.read(file) {
@@ -64,15 +67,18 @@ package struct OwnAddress: Equatable, Sendable {
             guard waits else { return .unknown }
             usleep(2_000)
             try NodeStart.again(attempt, paths)
-        } while mayWait(after: 2 * attempt, paths)
+            elapsed = Int((MonotonicTime.current().nanoseconds - start) / 1_000_000)
+            if elapsed >= timeout, mayWait(after: elapsed, paths) {
+                timeout = elapsed + firstUseMillisecondsMaximum
+            }
+        } while elapsed < timeout
         throw LaunchFailure(
-            "the node made no trust domain within \(attempt / 500) s",
+            "the node made no trust domain within \(elapsed / 1_000) s",
             fix: HostLoad.explaining("read \(paths.state)/node.log"))
     }
 
     private static func mayWait(after milliseconds: Int, _ paths: MeshPaths) -> Bool {
-        guard milliseconds % firstUseMillisecondsMaximum == 0 else { return true }
-        return milliseconds < runningNodeMillisecondsMaximum
+        milliseconds < runningNodeMillisecondsMaximum
             && (NodeStart.answering(paths.topicsSocket) != nil || HostLoad.remark != nil)
     }
 }
