@@ -208,10 +208,13 @@ struct RemoteCommand {
         unsetenv(tiedVariable)
         guard isatty(STDOUT_FILENO) == 0 else { return }
         let parent: pid_t = getpid()
-        _ = ChildProcess.fork(parentDeathSignal: SIGKILL) {
-            if Poll.wait(for: Poll.Source(STDOUT_FILENO, events: 0), milliseconds: -1) == .ready {
-                kill(parent, SIGHUP)
-            }
+        let end: Int32 = mesh_pidfd_open(parent)
+        guard end >= 0 else { return }
+        defer { close(end) }
+        // The watcher mustn't be a child, because `run` becomes a launcher, which waits for all its children.
+        ChildProcess.forkDetached {
+            var sources: [Poll.Source] = [Poll.Source(STDOUT_FILENO, events: 0), .input(end)]
+            if Poll.wait(for: &sources) == .ready, Poll.events(of: .input(end)) == 0 { kill(parent, SIGHUP) }
             return 0
         }
     }
