@@ -23,6 +23,10 @@ package struct TarFilter {
         package var dropsPrivileges: Bool = false
         /// Whether the receiver has this directory already. Its entry is left out then, so that it keeps its mode.
         package var hasDirectory: (Path) -> Bool = { _ in false }
+        /// Whether the receiver has a file at this path. tar would delete the file to create a directory, so that is refused.
+        package var hasFile: (Path) -> Bool = { _ in false }
+        /// Whether names are written without `./`, as docker writes them.
+        package var hasBareNames: Bool = false
         /// Whether the top entry may be a link with this target.
         package var allowsTopLink: ([UInt8]) -> Bool = { _ in true }
 
@@ -104,6 +108,9 @@ package struct TarFilter {
         case .directory:
             let isParentThere: Bool = path.isEmpty || directories[Array(path.dropLast())] == true
             let exists: Bool = isParentThere && options.hasDirectory(received(path))
+            guard exists || !isParentThere || !options.hasFile(received(path)) else {
+                throw Refusal(reason: "a directory would replace the file \(TarFilter.text(name(of: path)))")
+            }
             directories[path] = exists
             guard !exists else { return }
         case .link:
@@ -149,6 +156,7 @@ package struct TarFilter {
     }
 
     private func name(of path: Path) -> [UInt8] {
-        Array(([TarFilter.dot] + received(path)).joined(separator: [TarFilter.slash]))
+        let start: Path = options.hasBareNames && options.name != nil ? [] : [TarFilter.dot]
+        return Array((start + received(path)).joined(separator: [TarFilter.slash]))
     }
 }

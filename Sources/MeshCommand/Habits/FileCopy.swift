@@ -40,6 +40,8 @@ struct FileCopy {
     private let title: (source: String, destination: String)
     var followsLink: Bool = false
     var keepsOwners: Bool = false
+    /// See `TarFilter.Options`.
+    var hasBareNames: Bool = false
     var execOptions: [String] = []
 
     init(from source: String, to destination: String) throws(CommandError) {
@@ -74,6 +76,12 @@ struct FileCopy {
             followsLink && named.workload == nil && named.name != nil
             ? CopyEnd(FilePath.resolved(named.path)) : named
         var options = TarFilter.Options(name: from.name.map { Array($0.utf8) })
+        options.hasBareNames = hasBareNames && to.isStream
+        guard try !named.path.hasSuffix("/") || self.isDirectory(from.path, at: from) else {
+            throw CommandError(
+                "\(title.source) isn't a readable directory",
+                fix: "check the name; a file's name has no final /")
+        }
         guard !to.isStream else { return try copy(from, options, to: nil) }
         let isDirectory: Bool = try self.isDirectory(to.path, at: to)
         guard
@@ -97,13 +105,14 @@ struct FileCopy {
     /// Sets the rules for files that arrive in a directory of this machine.
     private static func protect(_ directory: String, _ options: inout TarFilter.Options) {
         options.dropsPrivileges = true
-        options.hasDirectory = { path in
+        func kind(of path: TarFilter.Path) -> mode_t? {
             let bytes: [UInt8] = Array(([Array(directory.utf8)] + path).joined(separator: "/".utf8))
             var status = stat()
-            return path.isEmpty
-                || lstat(bytes.map { CChar(truncatingIfNeeded: $0) } + [0], &status) == 0
-                    && status.st_mode & S_IFMT == S_IFDIR
+            let exists: Bool = lstat(bytes.map { CChar(truncatingIfNeeded: $0) } + [0], &status) == 0
+            return exists ? status.st_mode & S_IFMT : nil
         }
+        options.hasDirectory = { $0.isEmpty || kind(of: $0) == S_IFDIR }
+        options.hasFile = { kind(of: $0) == S_IFREG }
         // The next copy to the same destination would go into that directory.
         options.allowsTopLink = { bytes in
             let target = String(decoding: bytes, as: UTF8.self)
@@ -147,7 +156,7 @@ struct FileCopy {
         if let refusal {
             throw CommandError(
                 Table.visible("\(title.source) wasn't copied whole: \(refusal.reason)"),
-                fix: "add /. to copy a directory's content; -L copies the target of a link")
+                fix: "check both paths; add /. to copy a directory's content; -L copies the target of a link")
         }
         try check(statuses + [isWritten && end != nil ? 0 : -1])
         if let device = filter.skipped.first {
