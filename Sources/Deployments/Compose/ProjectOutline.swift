@@ -31,20 +31,25 @@ package struct ProjectOutline {
         /// Whether the image is built, and named after the service.
         package var hasUnnamedImage: Bool = false
         package var isAttached: Bool = true
+        /// The labels in the file, as `NAME=value`.
+        package var labels: [String] = []
     }
 
     /// As docker compose has it.
     package let name: String
     package let namespace: String
-    /// Nil if only a name was given, so that the project's services are those that exist.
+    /// Nil if no file was read.
     package private(set) var source: String?
+    /// Whether a command covers all existing services of the project, whatever the file and the profiles say.
+    package private(set) var isChosenByName: Bool = false
     package private(set) var services: [Service] = []
     /// docker's names of the volumes, by `NAMESPACE/NAME`.
-    package private(set) var volumeNames: [String: String] = [:]
+    private var volumeNames: [String: String] = [:]
 
     package init(name: String) {
         self.name = name
         namespace = ProgramName.label(name)
+        isChosenByName = true
     }
 
     package init(_ compose: AppliedCompose) {
@@ -70,6 +75,10 @@ package struct ProjectOutline {
                 project.isChosen(entry), entry.value["container_name"]?.text
             )
             service.isAttached = entry.value["attach"]?.text != "false"
+            if let labels = entry.value["labels"] {
+                service.labels = labels.entries.map { "\($0.key)=\($0.value.text ?? "")" }
+                if case .list(let items) = labels.content { service.labels = items.compactMap(\.text) }
+            }
             service.follows = (entry.value["depends_on"]?.entries ?? []).filter {
                 $0.value["restart"]?.text == "true"
             }
@@ -102,6 +111,11 @@ package struct ProjectOutline {
         }
     }
 
+    package mutating func chooseByName() {
+        isChosenByName = true
+        for index in services.indices { services[index].isActive = true }
+    }
+
     /// Adds the workloads that were applied as services of this project, and that its files don't name.
     package mutating func addExisting(_ specs: [WorkloadName: WorkloadSpec]) {
         let known = Set(services.map(\.workload))
@@ -109,8 +123,10 @@ package struct ProjectOutline {
         where name.namespace == namespace && !known.contains(name)
             && (spec.isOfCompose || spec.source == source)
         {
-            var service = Service(name: name.name, workload: name)
-            (service.isActive, service.isOrphan) = (source == nil, source != nil)
+            // A workload's name has lost its capitals and underscores, but the aliases have the file's spelling.
+            let written: String? = spec.networks.first?.aliases.first { ProgramName.label($0) == name.name }
+            var service = Service(name: written ?? name.name, workload: name)
+            (service.isActive, service.isOrphan) = (isChosenByName, source != nil)
             (service.needs, service.image) = (spec.needs.map(\.workload), spec.typed?.image.name ?? "")
             service.hasReplicas = spec.placement.count != .number(0)
             services.append(service)
@@ -133,12 +149,12 @@ package struct ProjectOutline {
         }
     }
 
-    /// Without a file, only the host knows the services. Any name is then taken for one.
+    /// If the project is chosen by name, only the host knows its services, so any name is accepted.
     package func service(called name: String) -> Service? {
         let found: Service? = services.first {
             !$0.isOrphan && [$0.name, "\(namespace)/\(ProgramName.label($0.name))"].contains(name)
         }
-        guard found == nil, source == nil else { return found }
+        guard found == nil, isChosenByName else { return found }
         return (try? WorkloadName(namespace: namespace, name: ProgramName.label(name))).map {
             Service(name: name, workload: $0)
         }
@@ -162,6 +178,10 @@ package struct ProjectOutline {
             index += 1
         }
         return all
+    }
+
+    package func dockerName(ofVolume title: String) -> String {
+        volumeNames[title] ?? title.replacing("/", with: "_")
     }
 
     package func containerName(of service: Service, number: UInt32) -> String {
@@ -195,16 +215,17 @@ extension ProjectOutline {
                 .texts($0.needs.map(\.name)), .texts($0.follows.map(\.name)), .texts($0.volumes),
                 .texts($0.anonymousVolumes),
                 .bool($0.hasState), .text($0.image), .bool($0.hasUnnamedImage), .bool($0.hasReplicas),
+                .texts($0.labels),
             ])
         }
         return .array([
             .text(name), .text(namespace), optional(source), .array(rows),
-            .members(volumeNames, as: CBOR.text),
+            .members(volumeNames, as: CBOR.text), .bool(isChosenByName),
         ])
     }
 
     package init(_ item: CBOR) throws(CBORError) {
-        let fields = try CBORFields(array: item, of: "outline", atLeast: 5)
+        let fields = try CBORFields(array: item, of: "outline", atLeast: 6)
         let namespace: String = try fields.text(1)
         func workload(_ name: String) throws(CBORError) -> WorkloadName {
             guard let found = try? WorkloadName(namespace: namespace, name: name) else {
@@ -214,8 +235,9 @@ extension ProjectOutline {
         }
         (name, self.namespace, source) = (try fields.text(0), namespace, fields[2]?.asText)
         volumeNames = try fields.members(4, "volumes", as: \.asText)
+        isChosenByName = fields.isTrue(5)
         for item in try fields.array(3) {
-            let row = try CBORFields(array: item, of: "service", atLeast: 13)
+            let row = try CBORFields(array: item, of: "service", atLeast: 14)
             var service = try Service(
                 name: row.text(0), workload: workload(row.text(1)), program: row[2]?.asText)
             (service.isActive, service.containerName) = (row.isTrue(3), row[4]?.asText)
@@ -224,7 +246,7 @@ extension ProjectOutline {
             (service.hasState, service.image, service.hasUnnamedImage) = (
                 row.isTrue(9), try row.text(10), row.isTrue(11)
             )
-            service.hasReplicas = row.isTrue(12)
+            (service.hasReplicas, service.labels) = (row.isTrue(12), try row.texts(13))
             services.append(service)
         }
     }

@@ -91,8 +91,9 @@ package struct LogOrigin: Equatable {
     }
 
     /// `web-1`, as docker compose has it.
-    var containerLabel: String {
-        "\(program ?? String(workload.drop { $0 != "/" }.dropFirst()))-\(UInt64(number) + 1)"
+    func containerLabel(among labels: [String: String]) -> String {
+        let name: String = program ?? String(workload.drop { $0 != "/" }.dropFirst())
+        return (labels[name] ?? name + "-#").replacing("#", with: "\(UInt64(number) + 1)")
     }
 
     func members(withWorkload: Bool) -> [JSON.Member] {

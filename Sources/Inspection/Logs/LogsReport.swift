@@ -17,6 +17,8 @@ package struct LogsReport {
     package var namesWorkloads: Bool?
     /// Whether the lines have docker compose's prefixes, and a missing log is no error.
     package var followsCompose: Bool = false
+    /// docker compose's prefixes, by the name of the workload or program. `#` stands for the replica's number.
+    package var containerLabels: [String: String] = [:]
     /// See `LogNames`.
     package var workloadsOfFile: (String?) -> [String] = { _ in [] }
 
@@ -44,7 +46,7 @@ package struct LogsReport {
         }
         var printer = OutputPrinter(
             form, isTerminal: isTerminal, namesWorkloads: namesWorkloads ?? names.isGroup)
-        printer.followsCompose = followsCompose
+        (printer.followsCompose, printer.containerLabels) = (followsCompose, containerLabels)
         let logs = try DomainLogs(selection, view, printer)
         var managed = ManagedWatch(
             selection, paths, isActive: selection.follows && (names.isGroup || !view.hosts.isEmpty))

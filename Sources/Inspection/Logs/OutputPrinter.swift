@@ -31,6 +31,7 @@ package struct OutputPrinter {
     private var prefixes: [[UInt8]] = []
     /// Whether lines start as those of docker compose do: with the container, and then the time.
     var followsCompose: Bool = false
+    var containerLabels: [String: String] = [:]
 
     package init(_ form: Form, isTerminal: Bool = false, namesWorkloads: Bool = false) {
         self.form = form
@@ -53,7 +54,9 @@ package struct OutputPrinter {
             let isOneProject = Set(origins.map { $0.workload.prefix { $0 != "/" } }).count == 1
             let names: [String] = origins.map {
                 Table.visible(
-                    followsCompose ? $0.containerLabel + " " : $0.label(withNamespace: !isOneProject))
+                    followsCompose
+                        ? $0.containerLabel(among: containerLabels) + " "
+                        : $0.label(withNamespace: !isOneProject))
             }
             let width = names.map(\.count).max() ?? 0
             let hasPrograms = !followsCompose && Set(origins.compactMap(\.program)).count > 1

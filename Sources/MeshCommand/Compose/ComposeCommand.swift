@@ -68,6 +68,7 @@ struct ComposeTranslation {
         var request = ProjectRequest(
             verb: ComposeTranslation.requestVerb(of: verb), options: arguments.options)
         request.selection = try request.takeSelection()
+        try request.selection.projectName.map(ComposeTranslation.check(projectName:))
         request.services = operands
         request.set([.compose: true, .noStart: verb == .create, .deps: verb == .run && !request.has(.noDeps)])
         switch verb {
@@ -77,12 +78,22 @@ struct ComposeTranslation {
             request.services = operands.compactMap { ProjectRequest.count(in: $0)?.service }
         case .run, .exec, .port:
             request.services = [operands[0]]
-            request.command = Array(operands.dropFirst(operands.dropFirst().first == "--" ? 2 : 1))
+            request.command = Array(operands.dropFirst())
         case .cp: request.services = operands.compactMap { CopyEnd($0).workload }
         default: break
         }
         try request.validate()
         self.request = request
+    }
+
+    private static func check(projectName name: String) throws {
+        let isValid: Bool = name.allSatisfy {
+            $0.isASCII && ($0.isLowercase || $0.isNumber || "-_".contains($0))
+        }
+        guard !isValid || name.hasPrefix("-") || name.hasPrefix("_") else { return }
+        throw CommandError(
+            "invalid project name \"\(name)\"",
+            fix: "use lowercase letters, digits, - and _, and start with a letter or digit")
     }
 
     private static func operandCounts(of verb: ComposeVerb) -> ClosedRange<Int> {
@@ -154,8 +165,10 @@ struct ComposeTranslation {
     }
 
     private func execWords() throws -> [String] {
-        let service: ProjectOutline.Service = try ServiceRequest(request).outline.selected(request.services)[
-            0]
+        // docker compose also enters a service that the file no longer names.
+        var outline: ProjectOutline = try ServiceRequest(request).outline
+        outline.chooseByName()
+        let service: ProjectOutline.Service = try outline.selected(request.services)[0]
         let hasInput: Bool = !request.has(.noInput) && !request.has(.detach)
         let hasTerminal: Bool =
             hasInput && !request.has(.noTerminal) && isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1
@@ -172,7 +185,7 @@ struct ComposeTranslation {
         let outline: ProjectOutline = try ServiceRequest(request).outline
         let services: [ProjectOutline.Service] = try outline.selected(request.services)
         let names: [String] =
-            outline.source == nil && services.isEmpty
+            outline.isChosenByName && request.services.isEmpty
             ? [outline.namespace + "/*"] : Set(services.map(instance)).sorted()
         guard !names.isEmpty else { return }
         let flags: [String] = [RequestOption.follow, .timestamps].filter(request.has).map {
@@ -180,9 +193,11 @@ struct ComposeTranslation {
         }
         let program: [String] =
             services.count == 1 ? services[0].program.map { ["--program", $0] } ?? [] : []
+        let form: [String] =
+            Logs.composeOptions(for: services) + [request.has(.noLogPrefix) ? "--no-prefix" : "--prefix"]
+        let range: [String] = words(for: .tail) + words(for: .since, .until).map(LogTime.fromLocalZone)
         try MeshProcess.runPlain(
-            ["logs", Logs.composeOption, request.has(.noLogPrefix) ? "--no-prefix" : "--prefix"] + flags
-                + words(for: .tail, .since, .until) + program + names)
+            ["logs"] + form + flags + range + program + names)
     }
 
     private func copy() throws {
@@ -190,6 +205,7 @@ struct ComposeTranslation {
         let selection = try ServiceRequest(request)
         let service: ProjectOutline.Service = try selection.outline.selected(request.services)[0]
         (copy.followsLink, copy.keepsOwners) = (request.has(.followLink), !request.has(.archive))
+        copy.hasBareNames = true
         copy.execOptions = service.program.map { ["--program", $0] } ?? []
         let isForAll: Bool = copy.destination.workload != nil && !request.has(.index)
         try copy.run(at: isForAll ? try selection.instances(of: service) : [instance(of: service)])

@@ -164,7 +164,7 @@ enum ComposeVerb: String, CaseIterable {
             [
                 .flag(.all, "a"), .flag(.quiet, "q"), .flag(.services), .value(.status), .value(.filter),
                 .value(.format),
-                .negation(.noOrphans, "orphans"), .ignored("no-trunc"),
+                .negation(.noOrphans, "orphans"), .flag(.noTrunc),
             ]
         case .logs:
             [

@@ -1,56 +1,81 @@
-// The values of `--format` for lists: a table, JSON, or a template of plain fields such as `{{.Service}} {{.State}}`.
+// The values of `--format` for lists: a table, JSON, or a template of fields such as `table {{.Service}}\t{{.State}}`.
 
 import HostSupport
 
 struct RecordFormat {
     private enum Part {
         case text(String)
-        case field(String)
+        case field(String, isJSON: Bool)
     }
 
+    /// docker's column titles, if they aren't the field's name in capitals.
+    private static let titles: [String: String] = [
+        "ID": "CONTAINER ID", "CreatedAt": "CREATED AT",
+    ]
+
     private let isJSON: Bool
-    /// Nil for the usual table.
-    private var parts: [Part]?
+    private var isTable: Bool = false
+    /// The template's parts between its tabs; nil for the usual table.
+    private var cells: [[Part]]?
 
     /// - Parameter fields: the names that a template may use.
     init(_ text: String?, fields: [String]) throws(CommandError) {
         isJSON = text == "json" || text?.filter { $0 != " " } == "{{json.}}"
         guard let text, !isJSON, !["", "table", "pretty"].contains(text) else { return }
-        let refusal = CommandError(
-            "--format \(text) isn't supported",
-            fix: "use json, or plain fields such as {{.Name}}; there are \(fields.joined(separator: ", "))")
-        let pieces: [Substring] = text.replacing("\\t", with: "\t").replacing("\\n", with: "\n").split(
-            separator: "{{", omittingEmptySubsequences: false)
-        guard pieces.count > 1, !text.hasPrefix("table") else { throw refusal }
-        var found: [Part] = [.text(String(pieces[0]))]
+        isTable = text.hasPrefix("table")
+        let template: String = isTable ? String(text.dropFirst("table".count).drop { $0 == " " }) : text
+        let found: [[Part]?] = template.replacing("\\t", with: "\t").replacing("\\n", with: "\n")
+            .split(separator: "\t", omittingEmptySubsequences: false)
+            .map { RecordFormat.parts(of: $0, fields: fields) }
+        guard template.contains("{{"), found.allSatisfy({ $0 != nil }) else {
+            throw CommandError(
+                "--format \(text) isn't supported",
+                fix: "use json, or fields such as {{.Name}}; the fields are \(fields.joined(separator: ", "))"
+            )
+        }
+        cells = found.compactMap { $0 }
+    }
+
+    /// - Returns: nil if an action is neither `.FIELD` nor `json .FIELD`.
+    private static func parts(of template: Substring, fields: [String]) -> [Part]? {
+        let pieces: [Substring] = template.split(separator: "{{", omittingEmptySubsequences: false)
+        var parts: [Part] = [.text(String(pieces.first ?? ""))]
         for piece in pieces.dropFirst() {
             guard let end = piece.firstRange(of: "}}"),
-                case let name = piece[..<end.lowerBound].filter({ $0 != " " }),
-                name.hasPrefix("."), fields.contains(String(name.dropFirst()))
-            else { throw refusal }
-            found += [.field(String(name.dropFirst())), .text(String(piece[end.upperBound...]))]
+                case let words = piece[..<end.lowerBound].split(separator: " "),
+                words.count == (words.first == "json" ? 2 : 1),
+                let field = fields.first(where: { words.last == ".\($0)" })
+            else { return nil }
+            parts += [.field(field, isJSON: words.count == 2), .text(String(piece[end.upperBound...]))]
         }
-        parts = found
+        return parts
     }
 
     /// - Parameters:
-    ///   - columns: the title and the field of each column of the table.
+    ///   - columns: the title and the field of each column of the usual table.
     ///   - isArray: whether JSON is one array, instead of an object on each line.
     func text(of records: [JSON], columns: KeyValuePairs<String, String>, isArray: Bool = false) -> String {
-        func cell(_ value: JSON) -> String { value.text ?? value.description }
         if isJSON { return (isArray ? [.list(records)] : records).map { "\($0)\n" }.joined() }
-        guard let parts else {
-            var table = Table(columns.map(\.key))
-            for record in records { table.add(columns.map { cell(record[$0.value]) }) }
-            return table.text
+        let shown: [[Part]] = cells ?? columns.map { [.field($0.value, isJSON: false)] }
+        func row(_ value: (_ field: String, _ isJSON: Bool) -> String) -> [String] {
+            shown.map { cell in
+                cell.map { part -> String in
+                    switch part {
+                    case .text(let text): text
+                    case .field(let name, let isJSON): value(name, isJSON)
+                    }
+                }.joined()
+            }
         }
-        return records.map { record in
-            parts.map { part -> String in
-                switch part {
-                case .text(let text): text
-                case .field(let name): cell(record[name])
-                }
-            }.joined() + "\n"
-        }.joined()
+        let rows: [[String]] = records.map { record in
+            row { name, isJSON in (isJSON ? nil : record[name].text) ?? record[name].description }
+        }
+        guard isTable || cells == nil else { return rows.map { $0.joined(separator: "\t") + "\n" }.joined() }
+        var table = Table(
+            row { name, _ in
+                columns.first { $0.value == name }?.key ?? RecordFormat.titles[name] ?? name.uppercased()
+            })
+        for cells in rows { table.add(cells) }
+        return table.text
     }
 }

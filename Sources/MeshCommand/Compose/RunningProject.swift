@@ -24,6 +24,19 @@ struct ServiceContainer {
     var isAlive: Bool { state == .running || state == .restarting }
     /// Changes when the service is replaced, as a container's id does.
     var id: String { SHA256.hash(Array("\(slot) \(service.name) \(spec.launchVersion)".utf8)).hex }
+
+    /// The image that was applied, which the file may no longer name.
+    var image: String {
+        let configuration: WorkloadConfiguration? = spec.typedWithoutPeers
+        let program: WorkloadProgram? = configuration?.programs.first {
+            $0.name == service.program ?? spec.workload.name
+        }
+        return program?.image.name ?? configuration?.image.name ?? service.image
+    }
+
+    var publications: [Publication] {
+        state == .running ? (spec.typedWithoutPeers?.publish ?? []) + spec.published : []
+    }
 }
 
 struct RunningProject {

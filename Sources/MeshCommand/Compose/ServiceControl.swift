@@ -29,6 +29,8 @@ struct ServiceControl {
         case .restart:
             return try change(
                 .restart, request.has(.noDeps) ? chosen : outline.withFollowers(chosen), request.lifecycle)
+        case .start where outline.isChosenByName && request.services.isEmpty:
+            return try start(chosen.filter { project.specs[$0.workload] != nil })
         case .start: return try start(outline.withNeeds(chosen))
         case .kill: return try kill(chosen + orphans)
         case .rm: return try remove(chosen)
@@ -109,6 +111,7 @@ struct ServiceControl {
                 "down -v needs the compose file of \(outline.name) to tell external volumes from others; nothing was changed",
                 fix: "name the file with -f, or use mesh volume remove")
         }
+        if outline.isChosenByName, request.has(.volumes) { try refuseUnknownVolumes(of: services) }
         var data = ServiceData()
         data.anonymousVolumes = services.flatMap(\.anonymousVolumes)
         if request.has(.volumes) {
@@ -120,6 +123,18 @@ struct ServiceControl {
             answer.text += try ServiceControl.removeImages(of: services, request)
         }
         return answer
+    }
+
+    /// For a project that is chosen by name, docker compose also removes the volumes that the file doesn't list.
+    private func refuseUnknownVolumes(of services: [ProjectOutline.Service]) throws(CommandError) {
+        let known = Set(services.flatMap { $0.volumes + $0.anonymousVolumes })
+        for service in services where service.isOrphan {
+            let volumes: [String] = project.specs[service.workload]?.typedWithoutPeers?.namedVolumes() ?? []
+            guard let title = volumes.first(where: { !known.contains($0) }) else { continue }
+            throw CommandError(
+                "down -v can't tell whether \(title) is external, since the file has no service \(service.name); nothing was changed",
+                fix: "name all of the project's files with -f, or use down and then mesh volume remove")
+        }
     }
 
     /// Removes the images that `--rmi` asks for from this host, unless another workload has them.

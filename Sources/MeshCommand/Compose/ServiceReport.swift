@@ -40,9 +40,7 @@ struct ServiceReport {
     }
 
     private func containers(of services: [ProjectOutline.Service]) throws -> [ServiceContainer] {
-        try project.containers(of: services).sorted {
-            ($0.service.name, $0.number) < ($1.service.name, $1.number)
-        }
+        try project.containers(of: services).sorted { name(of: $0) < name(of: $1) }
     }
 
     private func name(of container: ServiceContainer) -> String {
@@ -62,14 +60,8 @@ struct ServiceReport {
 
     // MARK: ps
 
-    private static let containerFields: [String] = [
-        "ID", "Name", "Names", "Image", "Command", "Project", "Service", "Number", "State", "Status",
-        "Health", "ExitCode",
-        "RunningFor", "Ports", "Publishers",
-    ]
-
     private func list(_ all: [ServiceContainer]) throws -> String {
-        let format = try RecordFormat(request.value(.format), fields: ServiceReport.containerFields)
+        let format = try RecordFormat(request.value(.format), fields: ContainerRecord.fields)
         let states: [String] = request.values(.status) + [try filter("status")].compactMap { $0 }
         let shown: [ServiceContainer] = all.filter {
             states.isEmpty ? request.has(.all) || $0.isAlive : states.contains($0.state.rawValue)
@@ -77,76 +69,18 @@ struct ServiceReport {
         if request.has(.quiet) { return lines(shown.map(\.id)) }
         // docker compose prints an empty line for no service.
         if request.has(.services) {
-            return Set(shown.map(\.service.name)).sorted().joined(separator: "\n") + "\n"
+            var seen: Set<String> = []
+            return shown.map(\.service.name).filter { seen.insert($0).inserted }.joined(separator: "\n")
+                + "\n"
         }
         return format.text(
-            of: shown.map(record),
+            of: shown.map {
+                ContainerRecord(container: $0, outline: outline, isTruncated: !request.has(.noTrunc)).json
+            },
             columns: [
                 "NAME": "Name", "IMAGE": "Image", "COMMAND": "Command", "SERVICE": "Service",
                 "CREATED": "RunningFor", "STATUS": "Status", "PORTS": "Ports",
             ])
-    }
-
-    private func record(_ container: ServiceContainer) -> JSON {
-        let configuration: WorkloadConfiguration? = container.spec.typedWithoutPeers
-        let command: String = ((configuration?.image.entrypoint ?? []) + (configuration?.command ?? []))
-            .joined(separator: " ")
-        let health: String =
-            container.state == .running ? container.instance?.health?.state.rawValue ?? "" : ""
-        let code: Int32 = container.state == .running ? 0 : container.instance?.exitCode ?? 0
-        let age: String = ServiceReport.duration(
-            seconds: (container.instance?.duration.milliseconds ?? 0) / 1_000)
-        let status: String =
-            switch container.state {
-            case .running:
-                "Up \(age)"
-                    + (health.isEmpty ? "" : health == "starting" ? " (health: starting)" : " (\(health))")
-            case .exited: "Exited (\(code)) \(age) ago"
-            case .restarting: "Restarting (\(code))"
-            case .created: "Created"
-            case .dead: "Dead"
-            }
-        let ports: [Publication] = publications(of: container)
-        let publishers: [JSON] = ports.map {
-            .object([
-                "URL": .text($0.address?.description ?? "0.0.0.0"), "TargetPort": .number(Int($0.target)),
-                "PublishedPort": .number(Int($0.port.port)), "Protocol": .text($0.protocolName),
-            ])
-        }
-        let values: [JSON] = [
-            .text(String(container.id.prefix(12))), .text(name(of: container)), .text(name(of: container)),
-            .text(image(of: container)),
-            .text("\"\(command.count > 20 ? command.prefix(19) + "…" : command)\""), .text(outline.name),
-            .text(container.service.name),
-            .number(Int(container.number) + 1), .text(container.state.rawValue), .text(status), .text(health),
-            .number(Int(code)),
-            .text(age + " ago"),
-            .text(ports.map { "\($0.hostAddress)->\($0.target)/\($0.protocolName)" }.joined(separator: ", ")),
-            .list(publishers),
-        ]
-        return .object(zip(ServiceReport.containerFields, values).map { JSON.Member(key: $0, value: $1) })
-    }
-
-    private static func duration(seconds: UInt64) -> String {
-        let units: [(seconds: UInt64, name: String)] = [(86_400, "days"), (3_600, "hours"), (60, "minutes")]
-        guard let unit = units.first(where: { seconds >= 2 * $0.seconds }) else {
-            return seconds == 0 ? "Less than a second" : seconds == 1 ? "1 second" : "\(seconds) seconds"
-        }
-        return "\(seconds / unit.seconds) \(unit.name)"
-    }
-
-    /// The image that was applied, which the file may no longer name.
-    private func image(of container: ServiceContainer) -> String {
-        let configuration: WorkloadConfiguration? = container.spec.typedWithoutPeers
-        let program: WorkloadProgram? = configuration?.programs.first {
-            $0.name == container.service.program ?? container.spec.workload.name
-        }
-        return program?.image.name ?? configuration?.image.name ?? container.service.image
-    }
-
-    private func publications(of container: ServiceContainer) -> [Publication] {
-        container.state == .running
-            ? (container.spec.typedWithoutPeers?.publish ?? []) + container.spec.published : []
     }
 
     // MARK: The other verbs
@@ -162,7 +96,7 @@ struct ServiceReport {
         }
         let parts: [Substring] = (request.command.first ?? "").split(separator: "/")
         let kind: String = parts.dropFirst().first.map(String.init) ?? request.value(.protocol) ?? "tcp"
-        let ports: [Publication] = publications(of: container)
+        let ports: [Publication] = container.publications
         guard
             let found = ports.first(where: { "\($0.target)"[...] == parts.first && $0.protocolName == kind })
         else {
@@ -179,7 +113,7 @@ struct ServiceReport {
             request.value(.format), fields: ["ID", "ContainerName", "Repository", "Tag", "Size"])
         let store = ImageStore(paths: request.paths)
         let records: [JSON] = all.compactMap { container in
-            guard let image = try? ImageName(parsing: image(of: container)),
+            guard let image = try? ImageName(parsing: container.image),
                 let digest = container.spec.images[image] ?? store.image(image)?.digest
             else { return nil }
             let (written, tag): (String, String) = (
@@ -215,9 +149,7 @@ struct ServiceReport {
             outline.source == nil
                 ? project.specs[$0.workload]?.typedWithoutPeers?.writtenVolumes ?? [] : $0.volumes
         }
-        let names: [String] = existing.intersection(used).map {
-            outline.volumeNames[$0] ?? $0.replacing("/", with: "_")
-        }.sorted()
+        let names: [String] = existing.intersection(used).map(outline.dockerName(ofVolume:)).sorted()
         if request.has(.quiet) { return lines(names) }
         let records: [JSON] = names.map {
             .object(["Driver": .text("local"), "Name": .text($0), "Scope": .text("local")])
@@ -267,13 +199,5 @@ struct ServiceReport {
         return format.text(
             of: records, columns: ["NAME": "Name", "STATUS": "Status", "CONFIG FILES": "ConfigFiles"],
             isArray: true)
-    }
-}
-
-extension Publication {
-    fileprivate var protocolName: String { port.protocol == .udp ? "udp" : "tcp" }
-
-    fileprivate var hostAddress: String {
-        (address.map { $0.isIPv4 ? "\($0)" : "[\($0)]" } ?? "0.0.0.0") + ":\(port.port)"
     }
 }

@@ -28,11 +28,25 @@ struct ServiceRequest {
         let hasFile: Bool = (try? ComposeDirectory.named([], request.selection)) != nil
         if request.verb == .ls {
             outline = ProjectOutline(name: "")
+        } else if let typed = request.selection.projectName, !typed.isEmpty, request.selection.file.isEmpty {
+            outline = ServiceRequest.wholeProject(called: typed, request)
         } else if let name, !name.isEmpty, !hasFile {
             outline = ProjectOutline(name: name)
         } else {
             outline = ProjectOutline(try request.readCompose())
         }
+    }
+
+    /// docker compose reads no file for `-p` without `-f`. A readable file still tells mesh which volumes aren't external.
+    private static func wholeProject(called name: String, _ request: ProjectRequest) -> ProjectOutline {
+        var whole: ProjectRequest = request
+        whole.selection.profile = ["*"]
+        guard let compose = (try? whole.readCompose()) ?? (try? request.readCompose()) else {
+            return ProjectOutline(name: name)
+        }
+        var outline = ProjectOutline(compose)
+        outline.chooseByName()
+        return outline
     }
 
     /// Runs the request on this host, or on the one that `MESH_HOST` names.

@@ -2,6 +2,8 @@ import ArgumentParser
 import HostSupport
 import Inspection
 import Placement
+import Primitives
+import SystemIO
 import Workloads
 
 struct History: Command {
@@ -35,7 +37,7 @@ struct History: Command {
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
-        if let since { _ = try Logs.time(since, now: 0) }
+        if let since { _ = try LogTime.prefix(since, now: .current()) }
         let kinds = HistoryEntry.Kind.allCases.map(\.rawValue)
         if let wrong = kind.first(where: { !kinds.contains($0) }) {
             throw ValidationError("--kind \(wrong) isn't known; use one of: \(kinds.joined(separator: ", "))")
@@ -46,9 +48,7 @@ struct History: Command {
     }
 
     func answer() throws -> CommandOutput {
-        let begin = try since.map { (text) throws(ValidationError) in
-            String(decoding: try Logs.time(text, now: WallClock.now()), as: UTF8.self)
-        }
+        let begin: String? = try since.map { try LogTime.prefix($0, now: .current()) }
         let report = HistoryReport(
             names: names, since: begin, kinds: kind, host: host, last: last.map { Int($0) ?? .max })
         return try report.answer(options.directories.paths, isJSON: options.json)

@@ -1,6 +1,5 @@
 import Applications
 import ArgumentParser
-import ConfigFiles
 import Deployments
 import Glibc
 import HostClient
@@ -8,6 +7,7 @@ import HostSupport
 import Identity
 import Inspection
 import Primitives
+import SystemIO
 import Workloads
 
 struct Logs: ParsableCommand {
@@ -68,10 +68,17 @@ struct Logs: ParsableCommand {
         help: "Begin each line with name and host; the default for several workloads.")
     var prefix: Bool?
 
-    /// Selects the prefixes of docker compose, and only the output of the current containers.
-    static let composeOption: String = "--as-compose"
+    /// Returns the options that select docker compose's prefixes, and only the output of the current containers.
+    static func composeOptions(for services: [ProjectOutline.Service]) -> [String] {
+        ["--as-compose"]
+            + services.map {
+                "--container=\(ProgramName.label($0.name))=\($0.containerName ?? $0.name + "-#")"
+            }
+    }
 
     @Flag(help: .hidden) var asCompose: Bool = false
+    /// `NAME=LABEL`, for `LogsReport.containerLabels`.
+    @Option(help: .hidden) var container: [String] = []
     @Flag(help: .hidden) var noLogPrefix: Bool = false
     @Flag(name: .ignored("no-color"), help: .hidden) var ignored: Int
     @OptionGroup var hosts: ViewOptions
@@ -81,14 +88,12 @@ struct Logs: ParsableCommand {
         if let tail, tail != "all", last ?? -1 < 0 {
             throw ValidationError("-n \(tail) is not possible; use 0 or more")
         }
-        for case let text? in [since, until] { _ = try Logs.time(text, now: 0) }
+        for case let text? in [since, until] { _ = try LogTime.prefix(text, now: .current()) }
     }
 
     func run() throws {
         _ = try grep.map { try LogFilter($0, ignoresCase: ignoreCase) }
-        func time(_ text: String) throws -> String {
-            String(decoding: try Logs.time(text, now: WallClock.now()), as: UTF8.self)
-        }
+        func time(_ text: String) throws -> String { try LogTime.prefix(text, now: .current()) }
         var selection = LogSelection(
             patterns: workloads.map { name in index.map { "\(name).\($0)" } ?? name }, last: last,
             since: try since.map(time),
@@ -100,6 +105,9 @@ struct Logs: ParsableCommand {
             selection, hosts: hosts.value, as: options.json ? .json : timestamps ? .timestamps : .text)
         report.isTerminal = isatty(STDOUT_FILENO) == 1 && isatty(STDERR_FILENO) == 1
         (report.namesWorkloads, report.followsCompose) = (noLogPrefix ? false : prefix, asCompose)
+        for pair in container.map({ $0.split(separator: "=", maxSplits: 1) }) where pair.count == 2 {
+            report.containerLabels[String(pair[0])] = String(pair[1])
+        }
         report.workloadsOfFile = Logs.workloads(ofFile:)
         let exitCode: Int32 = try report.write(options.directories.paths) { text, remarks in
             try StandardOutput.write(text)
@@ -113,26 +121,5 @@ struct Logs: ParsableCommand {
             let files = try? ComposeDirectory.named([file].compactMap { $0 }, nil)
         else { return [] }
         return (try? AppliedFiles(files, trustDomain: nil))?.workloads.map(\.spec.workload.description) ?? []
-    }
-
-    /// The prefix of log timestamps for a given time, or for a duration before now.
-    static func time(_ text: String, now: Int) throws(ValidationError) -> [UInt8] {
-        let seconds: Int
-        if text.count >= 9, let time = UInt32(text) {
-            seconds = Int(time)
-        } else if let duration = (try? PolicyGrammar.duration(text))
-            ?? (try? ConfigurationGrammar.duration(text))
-        {
-            seconds = now - Int(duration.seconds)
-        } else if let time = WallClock.seconds(rfc3339: text)
-            ?? WallClock.seconds(rfc3339: text + "T00:00:00Z") ?? WallClock.seconds(rfc3339: text + "Z")
-        {
-            seconds = time
-        } else {
-            throw ValidationError(
-                "\(text) is no time for --since or --until; write 90s, 10m, 2h or 7d, 2026-03-01 or 2026-03-01T12:30:00Z"
-            )
-        }
-        return Array(WallClock.rfc3339(seconds).utf8.dropLast())
     }
 }

@@ -34,14 +34,15 @@ struct Ps: Command, ServiceCommand {
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
-    @Flag(name: .ignored("no-trunc", "orphans"), help: .hidden) var ignored: Int
+    @Flag(help: .hidden) var noTrunc: Bool = false
+    @Flag(name: .ignored("orphans"), help: .hidden) var ignored: Int
 
     var serviceRequest: ProjectRequest? {
         var request = ProjectRequest(verb: .ps, directories: options.directories.value, services: names)
         request.set([.quiet: quiet, .services: services])
         request.set([.status: status, .filter: filter.list, .format: format.list])
         guard !request.options.isEmpty || !names.isEmpty else { return nil }
-        request.set([.all: all])
+        request.set([.all: all, .noTrunc: noTrunc])
         return request
     }
 

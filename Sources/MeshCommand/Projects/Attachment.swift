@@ -9,6 +9,7 @@ import HostClient
 import HostSupport
 import Identity
 import Planning
+import Primitives
 import SystemIO
 import Workloads
 
@@ -22,6 +23,7 @@ struct Attachment {
     private let watched: [AppliedWorkload]
     private let shown: [WorkloadName]
     private let begin: Int = monotonicMilliseconds()
+    private let startTime: WallTime = .current()
 
     /// Checks the services that the options name, so call it before anything changes.
     init(_ request: ProjectRequest, _ files: AppliedFiles) throws(CommandError) {
@@ -75,11 +77,15 @@ struct Attachment {
     }
 
     private func followLogs() throws -> pid_t {
-        let since: String = "\((monotonicMilliseconds() - begin) / 1_000 + 1)s"
+        // Another machine's clock may differ, so that machine gets a duration, with a margin for the login.
+        let since: String =
+            try SSHHost.named() == nil
+            ? startTime.rfc3339 : "\((monotonicMilliseconds() - begin) / 1_000 + 1)s"
         let form: [String] =
             [request.has(.noLogPrefix) ? "--no-prefix" : "--prefix"]
             + (request.has(.timestamps) ? ["--timestamps"] : [])
-            + (request.has(.compose) ? [Logs.composeOption] : [])
+            + (request.has(.compose)
+                ? Logs.composeOptions(for: files.compose.map { ProjectOutline($0).services } ?? []) : [])
         var logs = ChildProcess(
             [try ProgramSearch.installed(), "logs", "--follow", "--since", since] + form
                 + request.directories.arguments

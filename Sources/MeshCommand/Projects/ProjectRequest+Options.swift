@@ -4,6 +4,7 @@ import Applications
 import ArgumentParser
 import Deployments
 import Glibc
+import HostClient
 import HostSupport
 import Planning
 import Primitives
@@ -72,6 +73,7 @@ extension ProjectRequest {
         }
         let saved: [String] = try values(.envFromFile).flatMap { try ProjectRequest.variables(in: $0, own) }
         let isRemote: Bool = try SSHHost.named() != nil
+        if isRemote { try values(.volume).forEach(ProjectRequest.refuseWritableBind) }
         let volumes: [String] = values(.volume).map { text in
             guard text.hasPrefix("."), !isRemote, let colon = text.firstIndex(of: ":") else { return text }
             return ComposeDirectory.wholePath(String(text[..<colon])) + text[colon...]
@@ -84,6 +86,18 @@ extension ProjectRequest {
             request.set([.removeOrphans: true])
         }
         return request
+    }
+
+    /// The server keeps its own copy of a writable bind, so the run would read outdated files, and its output would stay there.
+    private static func refuseWritableBind(_ text: String) throws {
+        let options: [Substring] = text.split(separator: ":").dropFirst(2).flatMap {
+            $0.split(separator: ",")
+        }
+        guard text.hasPrefix("."), !options.contains("ro") else { return }
+        throw CommandError(
+            "-v \(text) would write to this machine, but the run is on MESH_HOST; nothing was changed",
+            fix: "add :ro to send the files, or use an absolute path on that host",
+            exitCode: OrderedRun.ownFailure)
     }
 
     private static func variables(in path: String, _ own: [String: String]) throws(CommandError) -> [String] {

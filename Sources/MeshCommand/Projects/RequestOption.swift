@@ -28,6 +28,7 @@ enum RequestOption: String, CaseIterable {
     case noTerminal = "no-tty"
     case noInput = "no-input"
     case noOrphans = "no-orphans"
+    case noTrunc = "no-trunc"
     case noCache = "no-cache"
     case includeDeps = "include-deps"
     case ignoreBuildable = "ignore-buildable"
@@ -73,6 +74,7 @@ enum RequestOption: String, CaseIterable {
         .forceRecreate: ("Replace the services' containers, even if nothing has changed.", nil),
         .alwaysRecreateDeps: ("Replace the containers of their dependencies.", nil),
         .noRecreate: ("Start existing services as they are, even if the file has changed.", nil),
+        .noTrunc: ("Don't shorten ids, commands and mounts.", nil),
         .noStart: ("Create the services, and don't start them.", nil),
         .removeOrphans: ("Include the services that the file no longer names, and remove them.", nil),
         .scale: ("Run this many replicas of a service, whatever the file says.", "service=count"),

@@ -101,7 +101,9 @@ import Testing
         let records: [JSON] = [.object(["Name": .text("a {{.Name}}"), "Code": .number(3)])]
         let format = try RecordFormat("{{ .Name }}\\t{{.Code}}!", fields: ["Name", "Code"])
         #expect(format.text(of: records, columns: [:]) == "a {{.Name}}\t3!\n")
-        for text in ["{{.Other}}", "{{upper .Name}}", "table {{.Name}}", "{{.Name", "yaml"] {
+        let table = try RecordFormat("table {{.Code}}\t{{json .Name}}", fields: ["Name", "Code"])
+        #expect(table.text(of: records, columns: [:]) == "CODE  NAME\n3     \"a {{.Name}}\"\n")
+        for text in ["{{.Other}}", "{{upper .Name}}", "{{json}}", "{{.Name", "yaml"] {
             #expect(throws: CommandError.self) { try RecordFormat(text, fields: ["Name"]) }
         }
     }

@@ -32,7 +32,9 @@ import Workloads
         last: Int? = nil, since: String? = nil, _ form: OutputPrinter.Form = .text
     ) throws -> (text: String, remarks: String) {
         let directories = try LogsReport.directories(of: "web", in: mesh.paths)
-        var output = MergedOutput(directories, last: last, since: try since.map { try Logs.time($0, now: 0) })
+        var output = MergedOutput(
+            directories, last: last,
+            since: try since.map { Array(try LogTime.prefix($0, now: WallTime(seconds: 0)).utf8) })
         var printer = OutputPrinter(form)
         while let (line, directory) = output.next() { printer.add(line, from: directory) }
         printer.flush()

@@ -1,0 +1,60 @@
+// The values of `--since` and `--until`.
+
+import ArgumentParser
+import ConfigFiles
+import Glibc
+import HostSupport
+import Primitives
+import Workloads
+
+enum LogTime {
+    /// Returns the prefix of a log's timestamps for a time, or for a duration before `now`.
+    static func prefix(_ text: String, now: WallTime) throws(ValidationError) -> String {
+        let time: WallTime
+        if text.count >= 9, let seconds = UInt32(text) {
+            time = WallTime(seconds: Int64(seconds))
+        } else if let duration = (try? PolicyGrammar.duration(text))
+            ?? (try? ConfigurationGrammar.duration(text))
+        {
+            time = WallTime(milliseconds: now.milliseconds - Int64(duration.milliseconds))
+        } else if let milliseconds = WallClock.milliseconds(rfc3339: text) {
+            time = WallTime(milliseconds: Int64(milliseconds))
+        } else if let (seconds, offset) = date(text) {
+            time = WallTime(seconds: Int64(seconds - (offset ?? 0)))
+        } else {
+            throw ValidationError(
+                "\(text) is no time for --since or --until; write 90s, 10m, 2h or 7d, 2026-03-01 or 2026-03-01T12:30:00Z"
+            )
+        }
+        return String(WallTime(milliseconds: max(0, time.milliseconds)).rfc3339.dropLast())
+    }
+
+    /// Converts a date without a zone from this machine's zone to UTC, as docker does. Other values stay unchanged.
+    static func fromLocalZone(_ text: String) -> String {
+        guard let (seconds, offset) = date(text), offset == nil else { return text }
+        var (time, parts): (time_t, tm) = (seconds, tm())
+        gmtime_r(&time, &parts)
+        parts.tm_isdst = -1
+        return WallClock.rfc3339(mktime(&parts))
+    }
+
+    /// Parses `2026-03-01`, followed by any part of `T12:30:00`, and by an optional `Z` or `+02:00`.
+    ///
+    /// - Returns: the date's seconds as if it were in UTC, and the zone's offset in seconds.
+    private static func date(_ text: String) -> (seconds: Int, offset: Int?)? {
+        let zone: Substring = text.dropFirst("2026-03-01".count).drop { !"Z+-".contains($0) }
+        let written: String = String(text.dropLast(zone.count))
+        let fraction: Substring = written.dropFirst(19)
+        guard
+            [10, 13, 16, 19].contains(written.count)
+                || fraction.first == "." && fraction.dropFirst().allSatisfy(\.isNumber),
+            let seconds = WallClock.seconds(
+                rfc3339: written + String("T00:00:00".dropFirst(written.count - 10)) + "Z")
+        else { return nil }
+        guard !zone.isEmpty, zone != "Z" else { return (seconds, zone.isEmpty ? nil : 0) }
+        let digits: Substring = zone.dropFirst().filter { $0 != ":" }[...]
+        guard zone.first != "Z", digits.count == 4, let number = UInt16(digits) else { return nil }
+        let minutes: Int = Int(number / 100) * 60 + Int(number % 100)
+        return (seconds, minutes * (zone.first == "-" ? -60 : 60))
+    }
+}
