@@ -139,9 +139,9 @@ extension ProjectRequest {
     /// The names of the files are left out, since they travel with the project.
     func encoded() -> [UInt8] {
         func optional(_ text: String?) -> CBOR { text.map(CBOR.text) ?? .null }
+        let rows: [CBOR] = RequestOption.allCases.filter(has).map { .texts([$0.rawValue] + values($0)) }
         return CBOR.array([
-            .text(verb.rawValue), .array(options.map { .texts([$0.key.rawValue] + $0.value) }),
-            .texts(services), .texts(command),
+            .text(verb.rawValue), .array(rows), .texts(services), .texts(command),
             .texts(selection.profile), optional(selection.projectName),
             optional(directories.runtimeDirectory),
             optional(directories.stateDirectory), optional(givenTrustDomain), optional(host),
