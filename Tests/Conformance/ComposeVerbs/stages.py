@@ -20,7 +20,7 @@ EXECUTABLES = Path(os.environ.get("MESH_TEST_BIN", f"{CHECKOUT}/.build/debug")).
 COMMAND_TIMEOUT = 120
 ROUTES = ("lone", "three", "ssh")
 ISOLATED = ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--uts", "--pid", "--mount-proc", "--kill-child"]
-APPLETS = "sh cat sleep rm test kill ln readlink mkfifo id true".split()
+APPLETS = ["sh", "cat", "sleep", "rm", "test", "kill", "ln", "readlink", "mkfifo", "id", "true"]
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
@@ -37,7 +37,7 @@ def execute(words: list[str], directory: Path | None = None) -> str:
 
 
 def run_isolated(script: str, words: list[str]) -> int:
-    """Runs the script in namespaces of its own with `--inside DIRECTORY`, and returns the count that it leaves there."""
+    """Runs the script in its own namespaces with `--inside DIRECTORY`, and returns the count that it leaves there."""
     with tempfile.TemporaryDirectory(prefix="verbs.") as name:
         # As the first process of the namespaces, sh collects the daemons that have ended.
         subprocess.run([*ISOLATED, "sh", "-c", '"$@"; exit', "sh", sys.executable, script, "--inside", name, *words],
