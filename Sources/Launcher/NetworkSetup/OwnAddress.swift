@@ -68,13 +68,25 @@ package struct OwnAddress: Equatable, Sendable {
             usleep(2_000)
             try NodeStart.again(attempt, paths)
             elapsed = Int((MonotonicTime.current().nanoseconds - start) / 1_000_000)
-            if elapsed >= timeout, mayWait(after: elapsed, paths) {
-                timeout = elapsed + firstUseMillisecondsMaximum
+            guard elapsed >= timeout else { continue }
+            guard !hasIssuerStarted(paths) || Directories.exists(file) else {
+                throw LaunchFailure(
+                    "the node is running, but the trust bundle \(file) is missing",
+                    fix: "read \(paths.state)/node.log")
             }
+            if mayWait(after: elapsed, paths) { timeout = elapsed + firstUseMillisecondsMaximum }
         } while elapsed < timeout
         throw LaunchFailure(
             "the node made no trust domain within \(elapsed / 1_000) s",
             fix: HostLoad.explaining("read \(paths.state)/node.log"))
+    }
+
+    /// The issuer serves connections only after it has tried to create the domain, so a longer wait can't help then.
+    private static func hasIssuerStarted(_ paths: MeshPaths) -> Bool {
+        guard let socket = Socket.connected(to: paths.issuerSocket, isBlocking: false) else { return false }
+        defer { close(socket) }
+        shutdown(socket, Int32(SHUT_WR))
+        return Poll.wait(for: .input(socket), milliseconds: 1_000) == .ready
     }
 
     private static func mayWait(after milliseconds: Int, _ paths: MeshPaths) -> Bool {
