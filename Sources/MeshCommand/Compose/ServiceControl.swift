@@ -27,6 +27,11 @@ struct ServiceControl {
         switch request.verb {
         case .stop: return try change(.stop, chosen, request.lifecycle)
         case .restart:
+            if outline.isChosenByName, !request.services.isEmpty,
+                let missing = chosen.first(where: { project.specs[$0.workload] == nil })
+            {
+                throw CommandError("no such service: \(missing.name)", fix: "ps -a lists the services")
+            }
             return try change(
                 .restart, request.has(.noDeps) ? chosen : outline.withFollowers(chosen), request.lifecycle)
         case .start where outline.isChosenByName && request.services.isEmpty:

@@ -28,6 +28,7 @@ compose cp db:/data/shop.db/ saved || ls saved
 compose stop
 compose ps -a --format '{{.Service}} {{.State}}'
 compose start
+compose restart unknown || echo "an unknown service: $?"
 mv compose.override.yaml unused
 COMPOSE_PROJECT_NAME=job_7 docker-compose exec -T web_2 sh -c 'echo "an orphan can be entered"'
 echo 'broken: [' >compose.override.yaml
