@@ -39,8 +39,8 @@ struct FaultTests {
             let server = try mesh.peer(Peer.readsThenAnswers)
             try await server.listens(on: 7000)
             let client = try mesh.start(
-                [
-                    "faketime", "-f", "+2h", "mesh-launch", "--datapath", setting.datapath.rawValue, "--name",
+                FakeClock.wrapper("-f", "+2h") + [
+                    "mesh-launch", "--datapath", setting.datapath.rawValue, "--name",
                     "client", "--call", "server", "--", "nc", "-w", "5", "server.mesh", "7000",
                 ], as: "client", environment: ["MESH_ENVIRONMENT": FakeClock.variables])
             let outcome = try await client.outcome(within: .seconds(60))

@@ -15,6 +15,17 @@ struct FakeClock {
         "FAKETIME_TIMESTAMP_FILE", "FAKETIME_NO_CACHE", "FAKETIME_FORCE_MONOTONIC_FIX",
     ].joined(separator: ",")
 
+    /// The command `faketime` with these options, made safe for programs that kill their children.
+    ///
+    /// All processes below `faketime` share a semaphore, and a process that is killed while holding it would block the others.
+    /// Plain offsets need no lock, so the semaphore's count, which is the start of its file, is raised. The files are named
+    /// after a process id, and `faketime` fails if a killed predecessor with the same id has left them behind.
+    static func wrapper(_ options: String...) -> [String] {
+        let clean = #"rm -f /dev/shm/sem.faketime_sem_$$ /dev/shm/faketime_shm_$$; exec faketime "$@""#
+        let unlock = #"printf '\377\377' 1<>/dev/shm/sem.faketime_sem_$PPID && exec "$@""#
+        return ["sh", "-c", clean, "sh"] + options + ["sh", "-c", unlock, "sh"]
+    }
+
     /// A clock that is right.
     init(_ mesh: Mesh, named name: String = "clock") throws {
         self.mesh = mesh
@@ -26,8 +37,8 @@ struct FakeClock {
     /// libfaketime moves unless `faketime` has prepared it; and its correction of monotonic waits ends them
     /// at once where that clock isn't faked.
     func behind(_ words: [String]) -> [String] {
-        [
-            "faketime", "-m", "--exclude-monotonic", "-f", "+0", "env", "-u", "FAKETIME",
+        FakeClock.wrapper("-m", "--exclude-monotonic", "-f", "+0") + [
+            "env", "-u", "FAKETIME",
             "FAKETIME_TIMESTAMP_FILE=\(file)", "FAKETIME_NO_CACHE=1", "FAKETIME_FORCE_MONOTONIC_FIX=0",
             "MESH_ENVIRONMENT=\(FakeClock.variables)",
         ] + words
