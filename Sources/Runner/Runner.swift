@@ -104,6 +104,7 @@ final class Runner {
     var handsOverUntil: MonotonicTime?
     /// Nil until the hand-over is finished.
     var closing: ShutdownStep?
+    var announcement: ShutdownAnnouncement?
     /// When an idle runner exits; nil while it manages a workload or serves a client.
     private var idleUntil: MonotonicTime?
     /// When the memory for work that is done is given back; nil once it was.
@@ -212,6 +213,7 @@ final class Runner {
             nextHistory(at: now), hostAgent.next(at: now), placing?.leases.next, gateway.nextCheckAt,
             draining.values.compactMap(\.next).min(), recovery.next,
             admissions.values.compactMap(\.retryAt).min(), clock.next(for: supervisor, at: now),
+            handsOverUntil.map { _ in now + .milliseconds(250) },
         ]
         return times.compactMap { $0 }.min()
     }

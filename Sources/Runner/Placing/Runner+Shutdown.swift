@@ -49,7 +49,7 @@ extension Runner {
         ]
     }
 
-    /// The heartbeat has this called each second.
+    /// Called several times a second during a shutdown.
     func advanceShutdown(at now: MonotonicTime) {
         guard let handsOverUntil else { return }
         switch closing {
@@ -65,7 +65,7 @@ extension Runner {
             placing?.isShuttingDown = true
             closing = nil
         case nil:
-            guard isHandedOver(at: now) else { return }
+            guard announceShutdown(at: now), isHandedOver(at: now) else { return }
             guard hasCopiedVolumes else { return finishShutdown(at: now) }
             closing = .endingPrograms
             carryOut(supervisor.close(sparing: .domainStore, at: now))
@@ -99,6 +99,23 @@ extension Runner {
         return placing.works.values.contains {
             $0.home == placing.host && ($0.placement.data.copies > 1 || $0.placement.data.takesOver)
         }
+    }
+
+    /// Returns whether the wait for the other hosts to learn of the shutdown is over.
+    private func announceShutdown(at now: MonotonicTime) -> Bool {
+        let hasMovableWork: Bool = supervisor.kept.values.contains {
+            $0.placement.scope == .domain && $0.isRunning && $0.spec.placement.home.isEmpty
+        }
+        guard let placing, hasMovableWork else { return true }
+        let placer: HostPlacer = placing.placer
+        let isLoaded: Bool = placing.isHeard(at: now)
+        var current: ShutdownAnnouncement = announcement ?? ShutdownAnnouncement(at: now)
+        defer { announcement = current }
+        return current.advance(
+            isWritten: isLoaded && placer.hostStatus.duty == .drained && !placing.isStatusUnshown,
+            isAlone: isLoaded && placer.hasCaughtUp(at: now)
+                && !placer.others.contains { placer.isAlive($0.host, at: now) },
+            lastHeartbeat: placing.store?.otherHostHeardAt, at: now)
     }
 
     /// Whether no other host will take anything more.

@@ -14,6 +14,9 @@ struct OwnFilesTests {
                 ((try? FileManager.default.contentsOfDirectory(atPath: host.mesh.state + "/volumes/p")) ?? [])
                     .filter { $0.hasPrefix("app_files@") }
             }
+            // On a busy machine the new runner may take so long that a running service would be replaced.
+            let runner = try await b.runAsUnit()
+            try await site.awaitAll()
             try await site.type(a, "hosts", "cordon", "a")
             try await site.apply("services:\n  app: {\(DataHosts.idle)}", on: a)
             try await site.type(a, "hosts", "uncordon", "a")
@@ -23,8 +26,6 @@ struct OwnFilesTests {
                 line["state"].text == "note" && line["fix"].text?.hasSuffix(":/var/lib/app") == true,
                 "\(line)")
 
-            let runner = try await b.runAsUnit()
-            try await site.awaitAll()
             #expect(try await runner.end().isSuccess)
             await b.stopHard()
             _ = try await site.screen(a, with: "p/app waits")
