@@ -42,7 +42,7 @@ final class HostAgent {
     private var troubles = DomainTroubles()
 
     static func run() -> Never {
-        do { try HostAgent().serve() } catch { log("the agent has ended", error) }
+        do { try HostAgent().serve() } catch { log("agent exiting", error) }
         exit(1)
     }
 
@@ -61,7 +61,7 @@ final class HostAgent {
             var polled = sources.map(Poll.Source.input)
             Poll.wait(for: &polled, milliseconds: max(0, nextCheckAt - monotonicMilliseconds()))
             guard !polled[1].isReady else {
-                throw CommandError("mesh/agent-\(host) has ended", fix: "it is started again")
+                throw CommandError("mesh/agent-\(host) exited", fix: "it will be restarted")
             }
             reap()
             if polled[0].isReady { accept() }
@@ -103,7 +103,7 @@ final class HostAgent {
         defer { close(connection) }
         guard connections.count < RequestSlots.connectionsMaximum else { return }
         if let child = fork(
-            "a call of another host", { try RequestRouter(connection, paths).serve(in: slots) })
+            "request from another host", { try RequestRouter(connection, paths).serve(in: slots) })
         {
             connections.insert(child)
         }

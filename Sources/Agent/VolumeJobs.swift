@@ -31,7 +31,9 @@ package struct VolumeJobs {
         guard let view else { return jobs }
         for group in groups where view.hosts.count > 1 && BackupKey.isMissing(for: group, paths) {
             jobs.append(
-                AgentJob("the key of \(group.title)") { [paths] in try BackupKey.needed(for: group, paths) })
+                AgentJob("the backup key of \(group.title)") { [paths] in
+                    try BackupKey.needed(for: group, paths)
+                })
         }
         return jobs + cleanups(besides: groups.filter { !$0.home.isEmpty })
     }
@@ -98,8 +100,8 @@ package struct VolumeJobs {
         case .examine: "the volumes of \(group.title)"
         case .renewCopies: "copies of \(group.title) in epoch \(group.epoch)"
         case .sendLog(let host, _): "the log of \(group.title) for \(host)"
-        case .dropCopies: "former copies of \(group.title)"
-        case .retire: "the former data of \(group.title)"
+        case .dropCopies: "old copies of \(group.title)"
+        case .retire: "the old data of \(group.title)"
         case .backUp: "the backup of \(group.title)"
         }
     }

@@ -73,8 +73,8 @@ package struct SiteController {
                 !(isEarlier && held.contains(port))
             {
                 blocked[port] = ConfigurationError(
-                    "port \(port) can't be opened: \(holder) publishes it",
-                    fix: "give that one a site in place of the port, or remove it")
+                    "cannot open port \(port): \(holder) publishes it",
+                    fix: "give that workload a site instead of the port, or remove it")
             } else if !held.contains(port) {
                 blocked[port] = obstacle(port)
             }

@@ -105,7 +105,8 @@ package struct SitePlan {
             guard calls.count + own.count(where: { !calls.contains($0) }) <= Limits.configurationListMaximum
             else {
                 refuse(
-                    route, route.workload, "sites lead to \(calls.count) ports already", fix: "remove some")
+                    route, route.workload, "too many site backends: \(calls.count) ports",
+                    fix: "remove some sites")
                 continue
             }
             calls.formUnion(own)
@@ -148,15 +149,15 @@ package struct SitePlan {
         for other in byName[name] ?? [] {
             if other.site.claim(as: name) == route.site.claim(as: name) {
                 refuse(
-                    route, other.workload, "\(name)\(route.site.path) is a site of \(other.workload) already",
-                    fix: "choose another name or path, or take it away there")
+                    route, other.workload, "\(name)\(route.site.path) is already a site of \(other.workload)",
+                    fix: "choose another name or path, or remove the site from that workload")
                 return false
             }
             if other.ports != route.ports || other.site.issuer(of: name) != route.site.issuer(of: name) {
                 refuse(
                     route, other.workload,
-                    "\(other.workload) has \(name) with other ports or another authority",
-                    fix: "write the same http, https, authority and certificate for all paths of a name")
+                    "\(other.workload) serves \(name) with different ports or a different authority",
+                    fix: "use the same http, https, authority and certificate for all paths of a name")
                 return false
             }
         }

@@ -51,7 +51,8 @@ package struct StaleDirectory {
         let move: String = "mesh volume move \(volume) \(view.list.host)"
         let hasOrder: Bool = view.list.works.contains { $0.volumes.contains(volume) }
         return (
-            "\(directory) is outdated: its data has continued in the volume \(volume) on \(host); nothing was changed",
+            "\(directory) is outdated: the current data is in the volume \(volume) on \(host); "
+                + "nothing was changed",
             (hasOrder
                 ? "undo the change, and bring the data back first: \(move)"
                 : "start the project as it was last applied, and bring the data back first: \(move)")

@@ -46,8 +46,9 @@ extension VolumeSplit {
             "on \(host) for \((users[host] ?? []).map(\.description).joined(separator: ", "))"
         }
         return (
-            "the volume \(volume) has several homes, each with its own data: \(halves.joined(separator: "; "))",
-            "choose the data to keep, and the rest is set aside: mesh volume accept \(volume) --on HOST"
+            "the volume \(volume) has several home hosts, each with its own data: "
+                + halves.joined(separator: "; "),
+            "choose the data to keep (the rest is set aside): mesh volume accept \(volume) --on HOST"
         )
     }
 }

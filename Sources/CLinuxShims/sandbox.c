@@ -38,14 +38,14 @@ static int write_file(const char *path, const char *text) {
 /// A mount namespace: of the caller's user namespace where it may, else of a new one that maps the caller
 /// to itself.
 static int enter_mount_namespace(const char **step) {
-    *step = "make a mount namespace";
+    *step = "create a mount namespace";
     if (unshare(CLONE_NEWNS) == 0) {
         return 0;
     }
     if (errno != EPERM) {
         return -1;
     }
-    *step = "make a user namespace";
+    *step = "create a user namespace";
     char users[64];
     char groups[64];
     snprintf(users, sizeof users, "%u %u 1", geteuid(), geteuid());
@@ -66,7 +66,7 @@ static int change_root(int is_empty, const char **step) {
     if (mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) < 0) {
         return -1;
     }
-    *step = is_empty ? "mount an empty root" : "mount its folder as the root";
+    *step = is_empty ? "mount an empty root" : "mount the sandbox directory as the root";
     static const char *const folders[] = {"/tmp", "/run", "/proc", "/dev", "/etc"};
     const char *directory = NULL;
     for (size_t index = 0; index < sizeof folders / sizeof *folders && directory == NULL; index++) {
@@ -123,12 +123,12 @@ static void restrict_scope(uint64_t denied) {
 }
 
 static int give_up_rights(unsigned descriptors, uint64_t denied, const char **step) {
-    *step = "make a user namespace without capabilities";
+    *step = "create a user namespace without capabilities";
     // The root is the namespace's own now, so that the kernel doesn't take the process for chrooted.
     if (unshare(CLONE_NEWUSER) < 0 || mesh_drop_capabilities() < 0) {
         return -1;
     }
-    *step = "set the limits of the process";
+    *step = "set resource limits";
     struct rlimit files = {.rlim_cur = descriptors, .rlim_max = descriptors};
     struct rlimit none = {0, 0};
     if (setrlimit(RLIMIT_NOFILE, &files) < 0 || setrlimit(RLIMIT_CORE, &none) < 0) {
@@ -159,7 +159,7 @@ int mesh_sandbox(unsigned descriptors, const char *socket_name, int *listener, c
 
 int mesh_sandbox_in_directory(unsigned descriptors, int directory, const char **step) {
     // The working directory moves into the new namespace. The descriptor doesn't: `..` would lead out from it.
-    *step = "enter its folder";
+    *step = "enter the sandbox directory";
     if (fchdir(directory) < 0 || close(directory) < 0) {
         return -1;
     }
@@ -167,6 +167,6 @@ int mesh_sandbox_in_directory(unsigned descriptors, int directory, const char **
         give_up_rights(descriptors, ALL_FILES & ~REGULAR_FILES, step) < 0) {
         return -1;
     }
-    *step = "open its folder";
+    *step = "open the sandbox directory";
     return open("/", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 }

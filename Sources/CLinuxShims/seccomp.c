@@ -17,11 +17,11 @@
 #define OWN_ARCHITECTURE AUDIT_ARCH_AARCH64
 #define NUMBER_LIMIT 0xFFFFFFFFu
 #else
-#error "seccomp.c knows no audit architecture for this processor"
+#error "seccomp.c has no audit architecture for this processor"
 #endif
 
 #if __BYTE_ORDER__ != __ORDER_LITTLE_ENDIAN__
-#error "seccomp.c reads the lower half of arguments as a little-endian machine lays it"
+#error "seccomp.c requires a little-endian processor to read the low half of arguments"
 #endif
 
 #define FIELD(name) ((uint32_t)offsetof(struct seccomp_data, name))

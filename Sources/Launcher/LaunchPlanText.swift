@@ -10,7 +10,8 @@ extension LaunchPlan {
         let network = NetworkPlan(
             datapath: datapath, own: ownAddress, hasTAP: true, hasPortProxy: configuration.hasPortProxy)
         var lines = [
-            "workload    \(configuration.workload)\(configuration.isNamed ? "" : " (made up: it may not serve)")",
+            "workload    \(configuration.workload)"
+                + (configuration.isNamed ? "" : " (generated name; cannot serve ports)"),
             "command     \(command.map(\.description).joined(separator: " "))",
             "user        \(account.name), \(identity.isKept ? "kept" : "root inside")",
         ]
@@ -24,8 +25,8 @@ extension LaunchPlan {
         lines += [
             "address     "
                 + (ownAddress.v6 == nil
-                    ? "the trust domain, made by the first launch, decides" : ownAddress.text),
-            "directories     \(paths.runtime), \(paths.state), \(paths.config), \(paths.cache)",
+                    ? "depends on the trust domain, which the first launch creates" : ownAddress.text),
+            "directories \(paths.runtime), \(paths.state), \(paths.config), \(paths.cache)",
             "sidecar     \(sidecar)",
             "namespace A ids \(LaunchPlan.line(identity.users)) groups \(LaunchPlan.line(identity.groups))",
             "namespace B ids \(LaunchPlan.line(identity.innerUsers)) "

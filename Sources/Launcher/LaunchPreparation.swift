@@ -26,9 +26,9 @@ struct LaunchPreparation {
         let told = ReportedCommand.of(givenCommand)
         if arguments.action == .printConfiguration, told != arguments.command {
             throw LaunchFailure(
-                "the command can't stand in a config file: it has more than "
-                    + "\(Limits.toldCommandBytesMaximum) bytes, or some that aren't UTF-8",
-                fix: "give it after -- at each launch, and leave it out here")
+                "cannot write the command to a config file: it exceeds "
+                    + "\(Limits.toldCommandBytesMaximum) bytes or is not valid UTF-8",
+                fix: "omit the command here, and pass it after -- at each launch")
         }
         var configuration = try arguments.overrides.configuration(
             over: file, command: told, suffix: LaunchPreparation.randomSuffix(),
@@ -211,8 +211,8 @@ struct LaunchPreparation {
         }
         let directory = configuration.image.directory
         if !directory.isEmpty {
-            try checked(chdir(directory), "can't begin in the directory \(directory)") { _ in
-                "make it, or name another by the key `folder`"
+            try checked(chdir(directory), "cannot change to the directory \(directory)") { _ in
+                "create it, or set the key `folder` to another directory"
             }
         }
         let path = configuration.image.environment.last { $0.hasPrefix("PATH=") }
@@ -231,7 +231,7 @@ struct LaunchPreparation {
         for name in MeshPaths.ownVariables {
             guard let directory = Directories.environment(name), !directory.hasPrefix("/") else { continue }
             throw LaunchFailure(
-                "\(name) is \(directory), which isn't a whole path", fix: "name the directory from / on")
+                "\(name)=\(directory) is not an absolute path", fix: "use a path that starts with /")
         }
     }
 
@@ -259,11 +259,11 @@ struct LaunchPreparation {
         case .found(let path): return path
         case .notExecutable(let path):
             throw LaunchFailure(
-                "\(path) can't be executed", fix: "chmod +x it, or name a program",
+                "\(path) is not executable", fix: "run chmod +x on it, or use another command",
                 exitCode: ExitCode.notExecutable)
         case .notFound:
             throw LaunchFailure(
-                "the command \(name) isn't found", fix: "install it, or give its path",
+                "the command \(name) was not found", fix: "install it, or specify its path",
                 exitCode: ExitCode.notFound)
         }
     }
@@ -273,8 +273,8 @@ struct LaunchPreparation {
         guard let count = Directories.environment("LISTEN_FDS"), count != "0" else { return }
         if let owner = Directories.environment("LISTEN_PID"), owner != String(getpid()) { return }
         throw LaunchFailure(
-            "LISTEN_FDS=\(count) hands over sockets of the host's network, which a workload can't have",
-            fix: "take the socket unit away, and let the program listen itself (--serve)")
+            "LISTEN_FDS=\(count) passes host network sockets, which a workload cannot use",
+            fix: "remove the socket unit, and let the program listen itself (--serve)")
     }
 
     /// A launch can't run inside a workload, which lacks both its kernel interfaces and mesh's own directories.
@@ -283,13 +283,13 @@ struct LaunchPreparation {
             return
         }
         throw LaunchFailure(
-            "this is inside a workload already, which can't have others in it",
-            fix: "run the command without mesh-launch, as a part of this workload, or start it outside")
+            "cannot start a workload inside another workload",
+            fix: "run the command without mesh-launch, as part of this workload, or start it on the host")
     }
 
     private static func realPath(_ path: String) throws(LaunchFailure) -> String {
         guard let real = realpath(path, nil) else {
-            throw LaunchFailure("can't find the config file \(path): \(errorText(errno))", fix: "")
+            throw LaunchFailure("cannot find the config file \(path): \(errorText(errno))", fix: "")
         }
         defer { free(real) }
         return String(cString: real)
@@ -328,8 +328,8 @@ extension LaunchPlan {
             }
             if let inside = notify?.inside, !masks.hides(inside), inside != notify?.relay {
                 throw LaunchFailure(
-                    "the runtime directory \(paths.runtime) is too long for the socket that stands in for NOTIFY_SOCKET",
-                    fix: "name a shorter one in MESH_RUNTIME_DIR")
+                    "the runtime directory \(paths.runtime) is too long for the NOTIFY_SOCKET proxy",
+                    fix: "set MESH_RUNTIME_DIR to a shorter path")
             }
             addNameFiles()
             var variables = WorkloadEnvironment(SystemText.environment())

@@ -148,7 +148,7 @@ struct Launched {
             ]
                 + plan.published + (docker.map { [$0.listener] } ?? [])
                 + (log?.descriptors ?? []) + (plan.exitNotice.map { [$0.descriptor] } ?? []))
-        self.builder = try Spawn.fork("the builder") { builder.run() }
+        self.builder = try Spawn.fork("the namespace setup process") { builder.run() }
         // The handed-on descriptors too, so that a process that waits for their close waits for the program alone.
         for descriptor in [buildersEnd, initsEnd, start[0]] + plan.handed + plan.output
             + (plan.limited?.entries ?? [])

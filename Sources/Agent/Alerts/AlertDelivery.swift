@@ -69,7 +69,7 @@ package enum AlertDelivery {
             default: [401, 403, 530, 535].contains(answer) ? .login : answer >= 300 ? .refused : .other
             }
         throw Failure(
-            kind: kind, detail: answer >= 300 ? "status \(answer)" : "curl's exit code \(code)",
+            kind: kind, detail: answer >= 300 ? "status \(answer)" : "curl exit code \(code)",
             retryAfter: figures[2])
     }
 

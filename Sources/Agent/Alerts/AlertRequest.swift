@@ -16,7 +16,7 @@ struct AlertRequest {
     /// - Parameter isTest: for `mesh alerts test`; the message's trouble isn't told.
     init(_ message: AlertMessage, isTest: Bool = false, at now: WallTime) {
         receiver = message.receiver
-        title = isTest ? "Test of mesh's alerts" : Table.visible(message.title)
+        title = isTest ? "mesh test alert" : Table.visible(message.title)
         text = isTest ? "Alerts from \(message.sender) arrive here." : AlertRequest.text(of: message)
         options = [
             ("url", receiver.address), ("proto", "=http,https,smtp,smtps"), ("noproxy", "*"),

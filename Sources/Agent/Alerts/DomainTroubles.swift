@@ -24,7 +24,7 @@ struct DomainTroubles {
             troubles += try PendingWorkload.all(domain).map {
                 Trouble(
                     .waiting, "\($0.workload)", on: "",
-                    "no host runs it; mesh ps has the reason, and the commands")
+                    "not running on any host; see mesh ps for the reason and the fix")
             }
         }
         let protected: [VolumeGroup] = groups.filter { $0.home == own.host && $0.copies > 1 }
@@ -33,7 +33,7 @@ struct DomainTroubles {
             troubles.append(
                 Trouble(
                     unmet == .takeover ? .takeover : .copy, "\(line.workload)", on: "",
-                    "it wouldn't outlive \(own.host) as its file asks; mesh check has the reason"))
+                    "not protected as configured against the loss of \(own.host); see mesh check"))
         }
         StoredAlerts.write(troubles, to: domain.runner.paths.domainTroublesFile, domain.runner.paths)
     }

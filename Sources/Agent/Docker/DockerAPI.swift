@@ -83,7 +83,7 @@ package struct DockerAPI {
 
     private static let unknown = failure(
         .notFound,
-        "mesh's Docker API has containers with their logs and stats, events, images and networks alone")
+        "mesh's Docker API supports only containers (with logs and stats), events, images and networks")
 
     private func route(
         _ path: [String], _ request: DockerRequest, _ all: [DockerContainer], _ connection: Int32

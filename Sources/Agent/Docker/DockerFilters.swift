@@ -16,12 +16,12 @@ struct DockerFilters: Equatable {
     init(_ text: String?, known: Set<String>) throws(CommandError) {
         guard let text, !text.isEmpty else { return }
         guard case .object(let members)? = JSON(parsing: Array(text.utf8)) else {
-            throw CommandError("the filters aren't a JSON object", fix: "write {\"label\": [\"a=b\"]}")
+            throw CommandError("the filters aren't a JSON object", fix: "use the form {\"label\": [\"a=b\"]}")
         }
         for member in members {
             guard known.contains(member.key) else {
                 throw CommandError(
-                    "the filter \(member.key) isn't known",
+                    "unknown filter \(member.key)",
                     fix: "use \(known.sorted().joined(separator: ", "))")
             }
             var wanted = member.value.list.compactMap(\.text)

@@ -23,7 +23,7 @@ struct DockerLogs {
         hasSiblings = container.siblings(among: all).count > 1
         streams = ["stdout", "stderr"].filter(request.flags.contains)
         guard !streams.isEmpty else {
-            throw CommandError("no stream is chosen", fix: "add stdout=1 or stderr=1")
+            throw CommandError("no stream selected", fix: "add stdout=1 or stderr=1")
         }
         since = request.since
         until = request.until
@@ -58,7 +58,7 @@ struct DockerLogs {
         }
         if exitCode != 0, !hasSent, let host = container.host {
             let why =
-                "the log of \(container.name) is on \(host), which doesn't answer or doesn't let this host read it"
+                "the log of \(container.name) is on \(host), which is unreachable or denied access"
             _ = stream.send(DockerLogs.frame(3, Array(why.utf8)))
         }
         stream.end()

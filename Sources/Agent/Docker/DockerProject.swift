@@ -24,7 +24,7 @@ struct DockerProject {
             if let found = try? containers(needsDomain: waited < 5_000) { return found }
             usleep(100_000)
         }
-        throw CommandError("mesh-runner doesn't answer", fix: "try again, or see mesh ps on the host")
+        throw CommandError("mesh-runner is not responding", fix: "try again, or see mesh ps on the host")
     }
 
     /// Nil while no runner can tell.

@@ -82,7 +82,9 @@ extension HTTPRequest {
         guard let text = query[name], !text.isEmpty else { return nil }
         guard let seconds = Double(text) ?? WallClock.seconds(rfc3339: text).map(Double.init),
             abs(seconds) < Double(DockerRequest.timeMaximum / 1_000)
-        else { throw CommandError("\(name)=\(text) is no time", fix: "give seconds since 1970") }
+        else {
+            throw CommandError("\(name)=\(text) is not a valid time", fix: "use a Unix timestamp in seconds")
+        }
         return seconds > 0 ? Int((seconds * 1_000).rounded(.up)) : nil
     }
 }

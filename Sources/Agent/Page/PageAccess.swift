@@ -28,7 +28,7 @@ package struct PageAccess {
         let first = try PageAccess.secret()
         guard word.update({ $0 = Array(first.utf8) }) != nil else {
             throw CommandError(
-                "the page's token can't be saved: \(errorText(errno))", fix: "free some memory")
+                "cannot save the page's token: \(errorText(errno))", fix: "free some memory")
         }
         announce(first, true)
     }

@@ -34,7 +34,7 @@ extension PageFiles {
               source.values = lines.flatMap(line => { try { return [JSON.parse(line)]; } catch { return []; } });
             }
           } catch {
-            session.trouble = 'mesh page has ended, or can’t be reached. This is the last that it showed.';
+            session.trouble = 'mesh page has stopped or is unreachable. Showing the last known state.';
           }
           // A slow question is asked less often, so that the page never keeps a host busy.
           source.due = Date.now() + Math.max(pauses[route.split('?')[0]] * 1000, (Date.now() - began) * 4);
@@ -69,7 +69,7 @@ extension PageFiles {
               if (hasFailed) return ['bad', 'failed'];
               return ['idle', entry.next_run ? 'scheduled' : 'completed'];
             case 'stopped': case 'completed': return ['idle', entry.state];
-            case 'unknown': return ['bad', 'host is silent'];
+            case 'unknown': return ['bad', 'host unreachable'];
             default: return ['warn', entry.state];
           }
         }
@@ -85,8 +85,8 @@ extension PageFiles {
           const silent = new Set(hosts.filter(host => !host.here).map(host => host.host));
           const services = (ps.workloads ?? []).map(entry => {
             const host = entry.host ?? (entry.state === 'stopped' ? '' : own);
-            const [tone, state] = silent.has(host) ? ['bad', 'host is silent'] : condition(entry);
-            const isTimed = entry.state !== 'waiting' && state !== 'host is silent' && entry.span_ms > 0;
+            const [tone, state] = silent.has(host) ? ['bad', 'host unreachable'] : condition(entry);
+            const isTimed = entry.state !== 'waiting' && state !== 'host unreachable' && entry.span_ms > 0;
             return {
               name: entry.workload, label: entry.workload + (entry.instance > 1 ? `.${entry.instance}` : ''),
               runs: entry.state === 'running' && !silent.has(host),

@@ -69,7 +69,7 @@ extension PageFiles {
 
         function empty(route, text) {
           const complaint = sources.get(route)?.errors;
-          return element('p.empty', !isLoaded(route) ? 'Loading…' : complaint || (filter.value ? 'Nothing fits the filter.' : text));
+          return element('p.empty', !isLoaded(route) ? 'Loading…' : complaint || (filter.value ? 'Nothing matches the filter.' : text));
         }
 
         // A column is [title, classes, cell, label on a phone].
@@ -87,14 +87,14 @@ extension PageFiles {
         function hostCard(host, services, limit) {
           const own = services.filter(service => service.host === host.host);
           const roles = [host.own && 'this host', host.manager && 'manager', host.version].filter(Boolean);
-          const [tone, state] = !host.here ? ['bad', 'silent'] : host.pressure ? ['warn', `short of ${host.pressure}`] : ['ok', 'up'];
+          const [tone, state] = !host.here ? ['bad', 'unreachable'] : host.pressure ? ['warn', `low on ${host.pressure}`] : ['ok', 'up'];
           const shown = troubledFirst(own).slice(0, limit);
           return element(`div.card.host.${tone}`,
             element('div.title', element('b', host.host), badge(tone, state)),
             element('p.faint', roles.concat(host.addresses?.slice(0, 1) ?? []).join(' · ')),
             !host.here && element('p.tinted', 'last seen ', ago(host.last_seen)),
             Math.abs(host.clock_ahead_seconds) >= 5 && element('p.warn.tinted',
-              `its clock is ${span(Math.abs(host.clock_ahead_seconds) * 1000)} ${host.clock_ahead_seconds > 0 ? 'ahead' : 'behind'}`),
+              `clock is ${span(Math.abs(host.clock_ahead_seconds) * 1000)} ${host.clock_ahead_seconds > 0 ? 'ahead' : 'behind'}`),
             element('div.chips',
               shown.map(service => element(`a.chip.dot.${service.tone}`, {href: '#' + service.name, title: service.state}, service.label)),
               own.length > shown.length && element('span.chip.idle', `${own.length - shown.length} more`),
@@ -102,7 +102,7 @@ extension PageFiles {
         }
 
         function serviceTable(services) {
-          return element('div.card', !services.length ? empty('ps', 'Nothing runs yet. mesh apply FILE starts something.')
+          return element('div.card', !services.length ? empty('ps', 'No services yet. Deploy with mesh apply FILE.')
             : table('services', services.length > 30 ? troubledFirst(services) : services, 30, [
               ['Service', 'name', service => link(service.label)],
               ['State', 'short', service => badge(service.tone, service.state)],
@@ -164,7 +164,7 @@ extension PageFiles {
 
         function callSection(calls, services, command) {
           const recent = new Set(calls.toSorted((a, b) => b.last.localeCompare(a.last)).slice(0, 40));
-          return section('Connections', command, element('div.card', !calls.length ? empty('edges', 'No connection is on record.') : [
+          return section('Connections', command, element('div.card', !calls.length ? empty('edges', 'No connections recorded.') : [
             map(calls.filter(call => recent.has(call)), services),
             table('calls', calls, 8, [
               ['Caller and callee', 'long', call => [link(call.from), ' → ', link(call.to)]],
@@ -174,7 +174,7 @@ extension PageFiles {
               ['Refused', 'short.number.bad.tinted', call => call.denied || '', 'refused'],
               ['Last', 'short.number.faint', call => ago(call.last)],
             ]),
-            recent.size < calls.length && element('p.more.faint', `The map has the ${recent.size} most recent. The filter shows others.`),
+            recent.size < calls.length && element('p.more.faint', `The map shows the ${recent.size} most recent connections. Use the filter to see others.`),
           ]));
         }
 
@@ -186,7 +186,7 @@ extension PageFiles {
           const losses = worstFirst(forecast.filter(row => fits(row.workload, row.lost, row.text)));
           const protections = worstFirst(findings.filter(row => fits(row.subject, row.text)));
           return [
-            section('If a host is lost', 'mesh check', element('div.card', !losses.length ? empty('check', 'No data is at stake.')
+            section('If a host is lost', 'mesh check', element('div.card', !losses.length ? empty('check', 'No data is at risk.')
               : table('losses', losses, 8, [
                 ['Host', 'short', row => badge(findingTones[row.state], row.lost)],
                 ['Service', 'name', row => link(row.workload)],
@@ -214,7 +214,7 @@ extension PageFiles {
           const remarks = sources.get(route)?.errors;
           const tones = {start: 'ok', refusal: 'bad', trouble: 'warn', alert: 'warn', health: 'warn', move: 'warn'};
           const tone = event => event.details?.exit_code ? 'bad' : tones[event.kind] ?? 'idle';
-          return section('History', command, element('div.card', !events.length ? empty(route, 'Nothing has happened yet.') : [
+          return section('History', command, element('div.card', !events.length ? empty(route, 'No events yet.') : [
             table('history', events, 10, [
               ['When', 'short.faint', event => ago(event.time)],
               ['Service', 'name', event => link(event.name ?? '')],
@@ -237,7 +237,7 @@ extension PageFiles {
         }
 
         function troubles(services, hosts) {
-          const all = hosts.filter(host => !host.here).map(host => [element('b', host.host), ' doesn’t answer; last seen ', ago(host.last_seen)])
+          const all = hosts.filter(host => !host.here).map(host => [element('b', host.host), ' is unreachable; last seen ', ago(host.last_seen)])
             .concat(services.filter(service => service.tone === 'bad').map(service => [
               element('b', link(service.label)), `: ${service.state}`, service.note && ` · ${service.note}`,
               (service.advice ?? []).map(line => element('p.fix', line))]));
@@ -259,13 +259,13 @@ extension PageFiles {
           const check = values('check')[0] ?? {}, atRisk = is => new Set((check.forecast ?? []).filter(is).map(row => row.workload)).size;
           const failing = atRisk(row => row.state === 'bad') || (check.findings ?? []).filter(row => row.state === 'bad').length;
           const exposed = atRisk(row => row.outcome === 'data-lost');
-          const faults = [silent && `${count(silent, 'host')} silent`, bad && `${count(bad, 'service')} in trouble`,
-            !silent && failing && `${count(failing, 'service')} not protected as asked`].filter(Boolean);
-          const [tone, headline] = session.trouble || !values('ps').length ? ['idle', 'The state isn’t known']
-            : faults.length ? ['bad', faults.join(', ')] : unsettled ? ['warn', `${count(unsettled, 'service')} not settled`]
+          const faults = [silent && `${count(silent, 'host')} unreachable`, bad && `${count(bad, 'service')} in trouble`,
+            !silent && failing && `${count(failing, 'service')} not protected as configured`].filter(Boolean);
+          const [tone, headline] = session.trouble || !values('ps').length ? ['idle', 'Status unknown']
+            : faults.length ? ['bad', faults.join(', ')] : unsettled ? ['warn', `${count(unsettled, 'service')} not yet stable`]
             : exposed ? ['warn', `The data of ${count(exposed, 'service')} is on one disk`]
-            : services.length && !values('check').length ? ['idle', 'All services run']
-            : services.length ? ['ok', 'All is well'] : ['idle', 'Nothing runs yet'];
+            : services.length && !values('check').length ? ['idle', 'All services running']
+            : services.length ? ['ok', 'All is well'] : ['idle', 'No services yet'];
           const shown = services.filter(service => fits(service.label, service.host, service.state));
           document.title = `${headline} · mesh`;
           return [

@@ -19,7 +19,7 @@ enum PageFiles {
           <input id="filter" type="search" placeholder="Filter" aria-label="Filter" autocomplete="off">
         </header>
         <main id="view"></main>
-        <noscript>The page needs JavaScript. mesh ps, mesh edges and mesh why show the same.</noscript>
+        <noscript>The page needs JavaScript. mesh ps, mesh edges and mesh why show the same information.</noscript>
         </html>
         """#
 

@@ -21,7 +21,7 @@ package struct PageSite {
         "Cross-Origin-Resource-Policy: same-origin", "Cross-Origin-Opener-Policy: same-origin",
     ]
     private static let refusal = HTTPResponse.text(
-        .forbidden, "This address is used up, or wrong. Open the last one that mesh page has printed.")
+        .forbidden, "This link is invalid or was already used. Open the latest link from mesh page.")
 
     package func respond(to request: HTTPRequest) -> HTTPResponse {
         var response = route(request)
@@ -38,7 +38,7 @@ package struct PageSite {
             let isVisit = request.method == "GET" && request.headers["sec-purpose"] == nil
             return (isVisit && request.path.count == 1 ? access.redeem(first) : nil) ?? PageSite.refusal
         }
-        guard request.isReading else { return .text(.notAllowed, "the page changes nothing; use GET") }
+        guard request.isReading else { return .text(.notAllowed, "the page is read-only; use GET") }
         func file(_ type: String, _ text: String) -> HTTPResponse {
             HTTPResponse(type: "text/\(type); charset=utf-8", body: Array(text.utf8))
         }
@@ -61,7 +61,7 @@ package struct PageSite {
             PageSite.body(report.answer(directories))
         }
         let late: String =
-            "mesh \(name) didn't answer within \(PageSite.timeoutSeconds) s; try it on the host"
+            "mesh \(name) timed out after \(PageSite.timeoutSeconds) s; run it on the host"
         return HTTPResponse(
             type: "text/plain; charset=utf-8",
             body: body ?? PageSite.body(CommandOutput(text: "", warning: late)))

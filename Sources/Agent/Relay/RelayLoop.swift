@@ -73,7 +73,7 @@ final class RelayLoop {
         guard count == 1 else { return true }
         let text = String(decoding: bytes[..<size], as: UTF8.self)
         guard let callee = ResolvedAddress(service: text) else {
-            StandardError.write("the name of \(text) doesn't resolve\n")
+            StandardError.write("cannot resolve \(text)\n")
             exit(1)
         }
         callees[descriptors[0]] = callee

@@ -11,14 +11,14 @@ package enum StateRelay {
     /// - Parameter targets: `NAME:PORT`.
     package static func run(_ targets: [String]) -> Never {
         guard let ends = Socket.pair(.packets, isBlocking: true) else {
-            StandardError.write("no socket can be made: \(errorText(errno))\n")
+            StandardError.write("cannot create a socket: \(errorText(errno))\n")
             exit(1)
         }
         for target in targets.isEmpty ? ["state.mesh:6379"] : targets {
             guard let port = target.split(separator: ":").last.flatMap({ UInt16($0) }),
                 let listener = listener(port)
             else {
-                StandardError.write("the port of \(target) can't be served: \(errorText(errno))\n")
+                StandardError.write("cannot listen on the port of \(target): \(errorText(errno))\n")
                 exit(1)
             }
             mesh_send(ends.1, Array(target.utf8), target.utf8.count, [listener], 1)

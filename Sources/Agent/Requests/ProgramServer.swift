@@ -44,9 +44,9 @@ final class ProgramServer {
                 ws_row: UInt16(clamping: query.details["rows"].integer ?? 0),
                 ws_col: UInt16(clamping: query.details["columns"].integer ?? 0), ws_xpixel: 0, ws_ypixel: 0))
         // Arguments and variables may be secrets.
-        let program = order.words.first.map { String(decoding: $0, as: UTF8.self) } ?? "its own command"
+        let program = order.words.first.map { String(decoding: $0, as: UTF8.self) } ?? "the default command"
         AgentLog.write(
-            "\(server.link.peer.host) runs \(program) in \(workload) by mesh \(query.kind.rawValue)")
+            "\(server.link.peer.host) runs \(program) in \(workload) using mesh \(query.kind.rawValue)")
         try start(query, order, in: instance)
     }
 
@@ -92,7 +92,8 @@ final class ProgramServer {
             execute(words, variables, streams)
         }
         guard let child else {
-            throw CommandError("no process can be started: \(errorText(errno))", fix: "see mesh check there")
+            throw CommandError(
+                "cannot start a process: \(errorText(errno))", fix: "run mesh check on that host")
         }
         process = child
         signal(SIGPIPE, SIG_IGN)

@@ -73,8 +73,8 @@ final class QueryServer {
 
     func refusal(of workload: String? = nil) -> CommandError {
         CommandError(
-            "\(link.peer.host) has no valid operator's key\(workload.map { " for \($0)" } ?? "")",
-            fix: "type this on a host that operates the domain (mesh hosts)")
+            "\(link.peer.host) has no valid operator key\(workload.map { " for \($0)" } ?? "")",
+            fix: "run this command on a manager (see mesh hosts)")
     }
 
     func send(_ bytes: [UInt8]) throws {

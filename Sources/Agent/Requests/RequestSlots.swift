@@ -27,8 +27,8 @@ package struct RequestSlots {
         fileprivate var title: String {
             switch self {
             case .work: "requests"
-            case .program: "programs of mesh exec and mesh run"
-            case .stream: "streams, such as followed logs,"
+            case .program: "mesh exec and mesh run sessions"
+            case .stream: "streams (such as followed logs)"
             }
         }
     }
@@ -54,8 +54,8 @@ package struct RequestSlots {
             return
         }
         throw CommandError(
-            "it serves \(kind.maximum) \(kind.title) for other hosts already, which is its limit",
-            fix: "end some of them, and try again")
+            "the host is at its limit of \(kind.maximum) \(kind.title) from other hosts",
+            fix: "stop some of them, and try again")
     }
 }
 

@@ -24,7 +24,7 @@ final class VolumeRequests {
 
     init(_ link: HostLink, _ paths: MeshPaths) throws {
         guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths) else {
-            throw CommandError("it doesn't hear the other hosts yet", fix: "try again")
+            throw CommandError("the host is not connected to the other hosts yet", fix: "try again")
         }
         self.link = link
         self.paths = paths
@@ -47,15 +47,16 @@ final class VolumeRequests {
         let group = try hosts.group(withVolume: volume)
         guard link.peer.mayOperate(group.workloads) || link.peer.host == own.host else {
             throw CommandError(
-                "\(link.peer.host) has no operator's key for \(group.title)",
-                fix: "type this on a host that operates the domain (mesh hosts)")
+                "\(link.peer.host) has no operator key for \(group.title)",
+                fix: "run this command on a manager (see mesh hosts)")
         }
         return group
     }
 
     private func refuseUninvited(_ group: VolumeGroup) throws {
         guard own.mayRun(group.workloads) else {
-            throw CommandError("it wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
+            throw CommandError(
+                "the host wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
         }
     }
 
@@ -78,7 +79,8 @@ final class VolumeRequests {
             record.volumes.allSatisfy(group.volumes.contains), record.workloads == group.workloads
         else {
             throw CommandError(
-                "its order has \(group.title) on \(group.home)", fix: "see mesh ps --wide there")
+                "the host's deployment order places \(group.title) on \(group.home)",
+                fix: "run mesh ps --wide on that host")
         }
         try refuseUninvited(group)
         return record
@@ -89,16 +91,16 @@ final class VolumeRequests {
         let peer: HostPeer = link.peer
         guard processor == CopySender.processor else {
             throw CommandError(
-                "its processor is \(CopySender.processor), and the data was written on \(processor)",
-                fix: "add a host of the same kind")
+                "the host's architecture is \(CopySender.processor), but the data is from \(processor)",
+                fix: "add a host with the same architecture")
         }
         let records = VolumeRecords(paths: paths)
         if let newer = records.copies(of: record.volumes).first(where: {
             CopyRules.verdict(on: record, over: $0) == .refuse
         }) {
             throw CommandError(
-                "it has a copy of newer data, from \(newer.source)",
-                fix: "if that isn't needed, remove it there: mesh volume remove \(newer.volumes[0])")
+                "the host has a copy of newer data, from \(newer.source)",
+                fix: "if that copy isn't needed, run on that host: mesh volume remove \(newer.volumes[0])")
         }
         do {
             let copy = try HeldCopy(of: record.volumes, paths)
@@ -127,14 +129,14 @@ final class VolumeRequests {
             let failure =
                 described.isEmpty ? "" : DeviceCatalog(paths.deviceDirectories).edits(of: described).failure
             guard failure.isEmpty else {
-                throw CommandError(failure, fix: "\(member.spec.workload) needs it")
+                throw CommandError(failure, fix: "\(member.spec.workload) needs this device")
             }
             if let path = member.spec.paths.first(where: {
                 $0.hasPrefix("/") && member.spec.needs(path: $0) && FileStatus($0) == nil
             }) {
                 throw CommandError(
-                    "\(path) isn't there, which \(member.spec.workload) mounts",
-                    fix: "copy it there: mesh moves only the mounts that hold data")
+                    "\(path) does not exist, but \(member.spec.workload) mounts it",
+                    fix: "copy it to that host: mesh moves only the mounts that hold data")
             }
             try StandbyImages.fetch(for: member.spec, paths)
         }
@@ -152,7 +154,7 @@ final class VolumeRequests {
                 return
             }
             throw CommandError(
-                "it no longer has that copy of \(group.title)'s data", fix: "see mesh volume list")
+                "the host no longer has that copy of \(group.title)'s data", fix: "see mesh volume list")
         }
         // The adoption ends the copy, which may be the only one of services that were in this group until a moment ago.
         let wanted: [String] =
@@ -168,8 +170,8 @@ final class VolumeRequests {
     func find(_ paths: [String]) throws -> [UInt8] {
         guard !link.peer.operates.isEmpty else {
             throw CommandError(
-                "\(link.peer.host) has no operator's key",
-                fix: "type this on a host that operates the domain (mesh hosts)")
+                "\(link.peer.host) has no operator key",
+                fix: "run this command on a manager (see mesh hosts)")
         }
         return paths.map { FileStatus($0) == nil ? 0 : 1 }
     }
@@ -189,8 +191,8 @@ final class VolumeRequests {
                     || peer.mayRun(record.workloads) && peer.host == home ?? record.source
             else {
                 throw CommandError(
-                    "its copy of \(volume) isn't \(peer.host)'s",
-                    fix: "remove it there: mesh volume remove \(volume)")
+                    "the host's copy of \(volume) is not from \(peer.host)",
+                    fix: "remove the copy on that host: mesh volume remove \(volume)")
             }
             let copy = try HeldCopy(of: record.volumes, paths)
             if lineages.isEmpty {
@@ -206,7 +208,8 @@ final class VolumeRequests {
     func useAside(_ title: String) throws -> [String] {
         let group: VolumeGroup = try operated(String(title.prefix { $0 != "@" }))
         guard group.home == own.host else {
-            throw CommandError("its order has \(group.title) on \(group.home)", fix: "try again")
+            throw CommandError(
+                "the host's deployment order places \(group.title) on \(group.home)", fix: "try again")
         }
         try ManagedVolume(title, in: paths).replaceOriginal(paths)
         return OriginDirectory.returnData(of: group, paths)
@@ -219,22 +222,24 @@ final class VolumeRequests {
             (try? ConfigurationGrammar.volumeName(managed.name)) != nil
         else {
             throw CommandError(
-                "\(link.peer.host) has no operator's key for \(workload)",
-                fix: "type this on a host that operates the domain (mesh hosts)")
+                "\(link.peer.host) has no operator key for \(workload)",
+                fix: "run this command on a manager (see mesh hosts)")
         }
         return try EditWriter.run(edits, on: managed, paths)
     }
 
     func renew(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> HostMessage {
         guard group.home == own.host else {
-            throw CommandError("its order has \(group.title) on \(group.home)", fix: "try again")
+            throw CommandError(
+                "the host's deployment order places \(group.title) on \(group.home)", fix: "try again")
         }
         guard !host.isEmpty else {
             return try CopySender.renew(group, in: try hosts.volumeView(), tries: 5, paths)
         }
         if isLast, !VolumeWriters(of: group.volumes, in: paths).launches.isEmpty {
             throw CommandError(
-                "a program there still writes to the volume", fix: "see mesh status there, and end it")
+                "a program is still writing to the volume",
+                fix: "find it with mesh status on the volume's host, and stop it")
         }
         let paths = paths
         let link =
@@ -243,7 +248,7 @@ final class VolumeRequests {
         let sender = try CopySender(group, tries: 5, paths, move: move)
         target = sender.isDraft ? nil : link
         guard !isLast || !sender.isDraft else {
-            throw CommandError("a program there has begun to write to the volume", fix: "try again")
+            throw CommandError("a program has started writing to the volume", fix: "try again")
         }
         try CommandError.at(host) { try sender.send(over: link) }
         if isLast {

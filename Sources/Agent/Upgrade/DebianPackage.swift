@@ -26,7 +26,8 @@ package struct DebianPackage: Equatable {
     init(file: String) throws(CommandError) {
         let run: ToolRun = try Self.run(["dpkg-deb", "--show", "--showformat=" + Self.format, "--", file])
         guard run.hasSucceeded, let read = DebianPackage(fields: run.outputLines) else {
-            throw CommandError("\(file) can't be read: \(run.lastFailure)", fix: "name mesh's Debian package")
+            throw CommandError(
+                "cannot read \(file): \(run.lastFailure)", fix: "specify mesh's Debian package")
         }
         self = read
     }
@@ -47,8 +48,8 @@ package struct DebianPackage: Equatable {
         let own: String = try Self.run(["dpkg", "--print-architecture"]).outputLines[0]
         guard [own, "all"].contains(architecture) else {
             throw CommandError(
-                "the package is for \(architecture), and this host is \(own)",
-                fix: "upgrade each kind of host by --host NAME, with its own package")
+                "the package is for \(architecture), but this host is \(own)",
+                fix: "upgrade each architecture separately, with --host NAME and a matching package")
         }
         // apt does nothing beside an unfinished installation, which only dpkg can replace.
         guard let installed = Self.installed, installed.dependencies != dependencies else { return [] }
@@ -79,8 +80,8 @@ package struct DebianPackage: Equatable {
         let unmet: [String] = run.outputLines.filter { $0.hasPrefix(" ") && $0.contains(":") }
         let said: [Substring] = (unmet.prefix(3) + [run.lastFailure]).flatMap { $0.split(separator: " ") }
         throw CommandError(
-            "apt can't install what the package needs: \(said.joined(separator: " "))",
-            fix: "run apt update on that host, or name a package that was built for its system")
+            "apt cannot install the package's dependencies: \(said.joined(separator: " "))",
+            fix: "run apt update on that host, or use a package built for its system")
     }
 
     // MARK: Installation
@@ -92,7 +93,7 @@ package struct DebianPackage: Equatable {
         let run: ToolRun = try run(["DPKG_FRONTEND_LOCKED=1", "MESH_UPGRADE=1", "dpkg", "--install", file])
         guard run.hasSucceeded else {
             let said: String = run.errorOutput.split(separator: "\n").prefix(3).joined(separator: " ")
-            throw CommandError("dpkg has failed: \(said)", fix: "see /var/log/dpkg.log on that host")
+            throw CommandError("dpkg failed: \(said)", fix: "see /var/log/dpkg.log on that host")
         }
     }
 
@@ -100,14 +101,14 @@ package struct DebianPackage: Equatable {
     private static func lock(say: (String) -> Void) throws(CommandError) -> Int32 {
         let file: Int32 = open(lockFile, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o640)
         guard file >= 0 else {
-            throw CommandError("\(lockFile) can't be opened: \(errorText(errno))", fix: "upgrade as root")
+            throw CommandError("cannot open \(lockFile): \(errorText(errno))", fix: "upgrade as root")
         }
         if lockf(file, F_TLOCK, 0) == 0 { return file }
         say("waiting for apt's lock, which another program holds")
         if waitUntil(seconds: lockSeconds, { lockf(file, F_TLOCK, 0) == 0 }) { return file }
         close(file)
         throw CommandError(
-            "another program has held \(lockFile) for \(lockSeconds) s", fix: "try again once it has ended")
+            "another program has held \(lockFile) for \(lockSeconds) s", fix: "try again when it finishes")
     }
 
     /// Packs the installed files, scripts and description again. apt keeps no copy of a package that came as a file.
@@ -118,8 +119,8 @@ package struct DebianPackage: Equatable {
         let run: ToolRun = try run(["sh", "-ec", packingScript, "sh", name, tree, file])
         guard run.hasSucceeded else {
             throw CommandError(
-                "the installed package can't be kept as \(file): \(run.lastFailure)",
-                fix: "check that directory's room")
+                "cannot save the installed package as \(file): \(run.lastFailure)",
+                fix: "check the directory's free space")
         }
     }
 

@@ -86,7 +86,7 @@ package final class HostUpgrade {
             running: running, takesLeaders: request.takesLeaders)
         while let step = controller.step {
             if step == .restoreExecutables, case .wentBack(let failure) = controller.end {
-                say("going back: \(failure.what)")
+                say("rolling back: \(failure.what)")
             }
             do { controller.take(try carryOut(step, isGoingBack: controller.isGoingBack)) } catch {
                 controller.take(.failed(CommandError(error)))
@@ -95,13 +95,13 @@ package final class HostUpgrade {
         switch controller.end {
         case .upgraded(let leaders): return leaders
         case .unchanged(let failure):
-            throw CommandError("\(failure.what), so mesh stays as it is", fix: failure.fix)
+            throw CommandError("\(failure.what), so nothing was upgraded", fix: failure.fix)
         case .wentBack(let failure):
-            throw CommandError("\(failure.what), so the former executables run again", fix: failure.fix)
+            throw CommandError("\(failure.what), so the upgrade was rolled back", fix: failure.fix)
         case .stuck(let failure, let next):
             throw CommandError(
-                "\(failure.what), and going back has failed: \(next.what)",
-                fix: "install the former release again, which \(paths.formerReleaseDirectory) holds")
+                "\(failure.what), and the rollback failed: \(next.what)",
+                fix: "reinstall the previous release from \(paths.formerReleaseDirectory)")
         }
     }
 
@@ -119,7 +119,7 @@ package final class HostUpgrade {
             let runs: Bool = try sidecars[index].replace(
                 waitSeconds: isGoingBack ? 0 : request.waitSeconds,
                 readySeconds: isGoingBack ? RunningSidecar.recoverySeconds : request.readySeconds)
-            say("\(sidecars[index].name) \(runs ? "is replaced" : "has ended meanwhile")")
+            say("\(sidecars[index].name) \(runs ? "is replaced" : "has already stopped")")
         case .restoreExecutables: try restoreExecutables()
         case .start(let daemon):
             if installation.process(of: HostUpgrade.file(of: daemon)) == nil { try start(daemon) }
@@ -169,7 +169,7 @@ package final class HostUpgrade {
     private func nextPackage() throws(CommandError) -> String {
         let path: String = ReleaseFile.package.path(in: paths.nextReleaseDirectory)
         guard installation.digests.of(path) == request.digests[.package] else {
-            throw CommandError("the package has changed during the upgrade", fix: "try again")
+            throw CommandError("the package changed during the upgrade", fix: "try again")
         }
         return path
     }
@@ -193,7 +193,7 @@ package final class HostUpgrade {
         }
         if let file = installation.outdatedFiles.first {
             throw CommandError(
-                "\(file.path(in: installation.directory)) isn't the new one after the installation",
+                "\(file.path(in: installation.directory)) was not updated by the installation",
                 fix: "see dpkg --verify mesh")
         }
         say("installed in \(installation.directory)")
@@ -247,7 +247,7 @@ package final class HostUpgrade {
         let file: ReleaseFile = HostUpgrade.file(of: daemon)
         let isLinked = daemon == .node && (try? RunningNode(directories).status().neighbours > 0) == true
         if let process = installation.process(of: file), !Installation.end(process) {
-            throw CommandError("\(file.rawValue) doesn't end", fix: "look at process \(process)")
+            throw CommandError("\(file.rawValue) did not stop", fix: "check process \(process)")
         }
         try start(daemon)
         // New sidecars have to hear of their callees, and the next host's work needs this one's heartbeat.

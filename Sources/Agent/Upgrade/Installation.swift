@@ -45,14 +45,14 @@ struct Installation {
         guard !outdated.isEmpty || isMisrecorded else { return [] }
         guard isWritable else {
             throw CommandError(
-                "\(directory) holds another release, and this user can't write there",
-                fix: "have root install the new one there, and repeat this command")
+                "\(directory) contains another release and is not writable by this user",
+                fix: "install the new release there as root, then run this command again")
         }
         guard isPackaged else { return outdated }
         guard wanted[.package] != nil else {
             throw CommandError(
-                "\(directory) holds another release, which belongs to a package",
-                fix: "name the new package: mesh upgrade ./mesh_VERSION.deb")
+                "\(directory) contains another release, installed from a package",
+                fix: "specify the new package: mesh upgrade ./mesh_VERSION.deb")
         }
         return [.package]
     }
@@ -128,13 +128,14 @@ struct Installation {
                 let home = Installation.directory(of: process)
             else {
                 if case .failure = instance.status {
-                    survey.notes.append("\(name) doesn't answer, and stays")
+                    survey.notes.append("\(name) is skipped: not responding")
                 }
                 continue
             }
             guard isOutdated(process, .sidecar) else { continue }
             if home != directory {
-                survey.notes.append("\(name) stays, since it runs from \(home); upgrade with the mesh there")
+                survey.notes.append(
+                    "\(name) is skipped: it runs from \(home); run mesh upgrade from that installation")
             } else if HostSocket.isCarrier(instance.workload)
                 || instance.workload == WorkloadName.domainStore.description
             {
@@ -170,7 +171,7 @@ struct Installation {
         let files = try neededFiles()
         let survey = try survey()
         let isCurrent = files.isEmpty && survey.isCurrent
-        var lines: [String] = isCurrent ? ["nothing is to be replaced"] : []
+        var lines: [String] = isCurrent ? ["nothing to upgrade"] : []
         if files == [.package], let missing = try debianPackage?.missingDependencies(), !missing.isEmpty {
             lines.append("installs \(missing.joined(separator: ", ")), which the package needs")
         }
@@ -179,7 +180,7 @@ struct Installation {
             lines.append("installs \(names) in \(directory)")
         }
         if !isCurrent, !isWritable {
-            lines.append("can't go back, since this user can't write to \(directory)")
+            lines.append("cannot roll back: this user cannot write to \(directory)")
         }
         if survey.needsNewNode { lines.append("mesh-node restarts") }
         lines += survey.sidecars.map { "\($0.name): \($0.forecast(waitSeconds))" }

@@ -37,7 +37,7 @@ package enum ReleaseFile: String, CaseIterable {
             while case let piece = try next(), !piece.isEmpty {
                 count += piece.count
                 guard count <= ReleaseFile.bytesMaximum else {
-                    throw CommandError("\(rawValue) has more than 1 GiB", fix: "name a release of mesh")
+                    throw CommandError("\(rawValue) exceeds 1 GiB", fix: "specify a mesh release")
                 }
                 piece.withUnsafeBytes { hash.update($0) }
                 guard FileBytes.write(piece, to: file) else { throw unwritten(in: directory) }
@@ -45,7 +45,7 @@ package enum ReleaseFile: String, CaseIterable {
             guard fchmod(file, 0o755) == 0, fsync(file) == 0 else { throw unwritten(in: directory) }
             let found = hash.finalize()
             guard digest ?? found == found else {
-                throw CommandError("\(rawValue) has changed during the upgrade", fix: "try again")
+                throw CommandError("\(rawValue) changed during the upgrade", fix: "try again")
             }
         } catch {
             unlink(fresh)
@@ -81,8 +81,8 @@ package enum ReleaseFile: String, CaseIterable {
 
     private func unwritten(in directory: String) -> CommandError {
         CommandError(
-            "\(path(in: directory)) can't be written: \(errorText(errno))",
-            fix: "check that directory's room and permissions")
+            "cannot write \(path(in: directory)): \(errorText(errno))",
+            fix: "check the directory's free space and permissions")
     }
 }
 
@@ -95,9 +95,9 @@ package final class HeldFile {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
         var status = stat()
         guard descriptor >= 0, fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
-            let reason = descriptor < 0 ? errorText(errno) : "it is no plain file"
+            let reason = descriptor < 0 ? errorText(errno) : "not a regular file"
             if descriptor >= 0 { close(descriptor) }
-            throw CommandError("\(path) can't be read: \(reason)", fix: "check its name and permissions")
+            throw CommandError("cannot read \(path): \(reason)", fix: "check the path and its permissions")
         }
         self.descriptor = descriptor
         self.path = path
@@ -112,7 +112,7 @@ package final class HeldFile {
             let piece = try [UInt8](unsafeUninitializedCapacity: 1 << 18) { buffer, filled in
                 let count = pread(descriptor, buffer.baseAddress, buffer.count, offset)
                 guard count >= 0 else {
-                    throw CommandError("\(path) can't be read: \(errorText(errno))", fix: "check its disk")
+                    throw CommandError("cannot read \(path): \(errorText(errno))", fix: "check the disk")
                 }
                 filled = count
             }
@@ -159,8 +159,8 @@ package struct ReleaseSource {
         let unpacked = try? ToolRun.run(["dpkg-deb", "--extract", "--", path, directory])
         guard unpacked?.hasSucceeded == true else {
             throw CommandError(
-                "\(path) can't be unpacked: \(unpacked?.lastFailure ?? "dpkg-deb isn't installed")",
-                fix: "name mesh's Debian package, or the directory of an unpacked archive")
+                "cannot unpack \(path): \(unpacked?.lastFailure ?? "dpkg-deb isn't installed")",
+                fix: "specify mesh's Debian package, or the directory of an unpacked archive")
         }
         try openExecutables(below: directory, of: path)
         debianPackage = try DebianPackage(file: path)
@@ -173,7 +173,7 @@ package struct ReleaseSource {
         guard let directory else {
             let names = ReleaseFile.executables.map(\.rawValue).sorted().joined(separator: ", ")
             throw CommandError(
-                "\(given) holds no release of mesh", fix: "name a directory with all of \(names)")
+                "\(given) does not contain a mesh release", fix: "specify a directory that contains \(names)")
         }
         for file in ReleaseFile.executables { files[file] = try HeldFile(file.path(in: directory)) }
     }
@@ -198,6 +198,6 @@ extension MeshPaths {
 
 extension ToolRun {
     var lastFailure: String {
-        errorOutput.split(separator: "\n").last.map(String.init) ?? "it ended with wait status \(status)"
+        errorOutput.split(separator: "\n").last.map(String.init) ?? "failed with wait status \(status)"
     }
 }

@@ -40,7 +40,7 @@ package struct ReleaseParcel {
         guard let architecture = facts["architecture"] else {
             throw CommandError(
                 "\(machine) has no apt",
-                fix: "install mesh there by make install, and use mesh invite and mesh join")
+                fix: "install mesh there with make install, then use mesh invite and mesh join")
         }
         var own = utsname()
         uname(&own)
@@ -50,15 +50,16 @@ package struct ReleaseParcel {
         guard debianPackage.map({ $0.architecture == architecture }) ?? (facts["processor"] == processor)
         else {
             throw CommandError(
-                "\(machine) is \(architecture), and this release is for \(debianPackage?.architecture ?? processor)",
-                fix: "add --package FILE, with the package that make deb has built on such a machine")
+                "\(machine) is \(architecture), but this release is for "
+                    + "\(debianPackage?.architecture ?? processor)",
+                fix: "add --package FILE, with a package built by make deb on that architecture")
         }
         guard debianPackage != nil || prefix == "/usr/local" && facts["digest"] == nil else {
             throw CommandError(
                 facts["digest"] == nil
-                    ? "this mesh is installed neither by its package nor in /usr/local"
-                    : "\(machine) has another mesh",
-                fix: "add --package FILE, which make deb builds")
+                    ? "this mesh was not installed from a package or in /usr/local"
+                    : "\(machine) has a different build of mesh",
+                fix: "build a package with make deb, and add --package FILE")
         }
     }
 
@@ -72,7 +73,7 @@ package struct ReleaseParcel {
                 prefix + "/share/mesh/installed",
             ])
             guard run.hasSucceeded else {
-                throw CommandError("\(prefix) can't be packed: \(run.lastFailure)", fix: "add --package FILE")
+                throw CommandError("cannot archive \(prefix): \(run.lastFailure)", fix: "add --package FILE")
             }
         } else {
             try DebianPackage.packInstalled(into: path)

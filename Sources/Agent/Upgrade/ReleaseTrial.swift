@@ -51,8 +51,9 @@ struct ReleaseTrial {
             guard !run.hasSucceeded else { continue }
             let said: String = run.errorOutput.split(separator: "\n").joined(separator: " ")
             throw CommandError(
-                "the new release can't start a workload (\(said.isEmpty ? "\(file.rawValue): \(run.lastFailure)" : said))",
-                fix: "name a release that was built for this host")
+                "the new release cannot start a workload "
+                    + "(\(said.isEmpty ? "\(file.rawValue): \(run.lastFailure)" : said))",
+                fix: "use a release built for this host")
         }
     }
 }

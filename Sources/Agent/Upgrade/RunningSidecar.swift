@@ -68,18 +68,18 @@ struct RunningSidecar {
     func forecast(_ waitSeconds: Int) -> String {
         let open = connections.all
         let counted = "\(open) open connection\(open == 1 ? "" : "s")"
-        guard !handsOver else { return "the old gateway goes on serving its \(counted)" }
+        guard !handsOver else { return "the old gateway keeps serving its \(counted)" }
         var parts: [String] = []
         if hasOthers, waitSeconds > 0 {
-            parts.append("leaves the balancing, and waits up to \(waitSeconds) s for its callers")
+            parts.append("leaves load balancing and waits up to \(waitSeconds) s for its callers")
         }
         parts.append("resets \(parts.isEmpty ? "" : "at most ")\(counted)")
         if instance.configuration?.hasState == true { parts[parts.count - 1] += ", and those to state.mesh" }
         if facts?["keeps_listeners"].bool != true {
             parts.append(
-                "may refuse its program's calls for a moment, since an earlier release has started it")
+                "may briefly refuse its program's connections, because an earlier release started it")
         }
-        if leads { parts.append("goes last, as the leader of its state") }
+        if leads { parts.append("is upgraded last, as the state leader") }
         return parts.joined(separator: "; ")
     }
 

@@ -48,13 +48,13 @@ package struct UpgradeService {
             usleep(10_000)
         }
         close(lock)
-        throw CommandError("another upgrade is under way", fix: "try again once it has ended")
+        throw CommandError("another upgrade is in progress", fix: "try again when it finishes")
     }
 
     private func create(_ path: String) throws(CommandError) -> Int32 {
         let file = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else {
-            throw CommandError("\(path) can't be made: \(errorText(errno))", fix: "check that directory")
+            throw CommandError("cannot create \(path): \(errorText(errno))", fix: "check that directory")
         }
         return file
     }
@@ -77,7 +77,7 @@ package struct UpgradeService {
         setenv("MESH_STATE_DIR", paths.state, 1)
         guard start.spawn() != nil else {
             throw CommandError(
-                "\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
+                "cannot start \(program): \(errorText(errno))", fix: "check its permissions")
         }
     }
 
@@ -101,7 +101,7 @@ package struct UpgradeService {
             guard !isOver else {
                 return try send(
                     HostUpgrade.failure(
-                        CommandError("the upgrade was interrupted", fix: "repeat this command")))
+                        CommandError("the upgrade was interrupted", fix: "run this command again")))
             }
             if monotonicMilliseconds() - sentAt > 1_000 {
                 try send(.null)

@@ -85,7 +85,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         }
         guard !program.isEmpty || !runs || made.isGateway else {
             throw LaunchFailure(
-                "there is no command to run", fix: "add it after --, or \"command:\" to the config file")
+                "no command specified", fix: "add a command after --, or set \"command:\" in the config file")
         }
         return made
     }
@@ -98,12 +98,12 @@ package struct ConfigurationOverrides: Equatable, Sendable {
             let parts = name.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
             guard parts.count <= 2 else {
                 throw ConfigurationError(
-                    "--name: \"\(name)\" has \(parts.count) parts", fix: "write namespace/name")
+                    "--name: \"\(name)\" has \(parts.count) parts", fix: "use the form namespace/name")
             }
             if parts.count == 2, let namespace, namespace != parts[0] {
                 throw ConfigurationError(
-                    "--name \(name) and --namespace \(namespace) contradict each other",
-                    fix: "keep one of them")
+                    "--name \(name) conflicts with --namespace \(namespace)",
+                    fix: "specify the namespace only once")
             }
             return (
                 try ConfigurationGrammar.workload(
@@ -154,21 +154,21 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         if let contradiction = configuration.contradictions().first { throw contradiction.error }
         guard configuration.isNamed || !configuration.hasState else {
             throw ConfigurationError(
-                "a workload without a name of its own can't keep state",
-                fix: "name it with --name, or with workload in its config file")
+                "state requires a workload name",
+                fix: "add --name NAME, or set \"workload:\" in the config file")
         }
         guard configuration.isNamed || configuration.log == nil else {
             throw ConfigurationError(
-                "nobody finds the log of a workload without a name of its own",
-                fix: "name it with --name, or with workload in its config file")
+                "logging requires a workload name",
+                fix: "add --name NAME, or set \"workload:\" in the config file")
         }
         if !configuration.isNamed, let port = configuration.serves.first {
             throw ConfigurationError(
-                "a workload without a name can't serve \(port)", fix: "add --name NAME")
+                "serving \(port) requires a workload name", fix: "add --name NAME")
         }
         if configuration.encoded().count > Limits.configurationBytesMaximum {
             throw ConfigurationError(
-                "the configuration has more than \(Limits.configurationBytesMaximum) bytes in its canonical form",
+                "the encoded configuration exceeds \(Limits.configurationBytesMaximum) bytes",
                 fix: "shorten the command or the lists")
         }
     }

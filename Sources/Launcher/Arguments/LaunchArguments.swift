@@ -44,21 +44,21 @@ package struct LaunchArguments: Equatable, Sendable {
             // Word processors and chats turn two hyphens into a dash.
             if let dash = word.unicodeScalars.first, (0x2010...0x2015).contains(dash.value) {
                 throw LaunchFailure(
-                    "\"\(word)\" begins with a typographic dash",
+                    "\"\(word)\" starts with a typographic dash",
                     fix: "type two hyphens: --\(word.drop { !$0.isASCII || $0 == "-" })")
             }
             guard word.hasPrefix("-"), word != "-" else {
                 let isFile = word.hasSuffix(".yaml") || word.hasSuffix(".yml")
                 throw LaunchFailure(
-                    "\"\(word)\" isn't an option",
+                    "unexpected argument \"\(word)\"",
                     fix: isFile
-                        ? "name a config file by --config, as in: mesh-launch --config \(word)"
+                        ? "pass a config file with --config, as in: mesh-launch --config \(word)"
                         : "put the command after --, as in: mesh-launch -- \(word)")
             }
             try take(word, &rest)
         }
         for word in command where word.utf8.contains(0) {
-            throw LaunchFailure("a word of the command holds a zero byte", fix: "remove it")
+            throw LaunchFailure("a command argument contains a NUL byte", fix: "remove the byte")
         }
     }
 
@@ -67,7 +67,7 @@ package struct LaunchArguments: Equatable, Sendable {
         let name = String(parts[0])
         if let set = LaunchArguments.switches[name] {
             guard parts.count == 1 else {
-                throw LaunchFailure("\(name) takes no value", fix: "write \(name) alone")
+                throw LaunchFailure("\(name) takes no value", fix: "use \(name) without a value")
             }
             set(&self)
         } else if name == "--config" {
@@ -80,13 +80,15 @@ package struct LaunchArguments: Equatable, Sendable {
                 throw LaunchFailure("\(name): \(error.what)", fix: error.fix)
             }
         } else {
-            throw LaunchFailure("there is no option \(name)", fix: LaunchArguments.advice(on: name))
+            throw LaunchFailure("unknown option \(name)", fix: LaunchArguments.advice(on: name))
         }
     }
 
     /// People type the config file's keys (`--calls`), and the options of `docker run`.
     private static func advice(on name: String) -> String {
-        if name == "--version" { return "--version stands alone; a workload's version is --workload-version" }
+        if name == "--version" {
+            return "use --version alone, or --workload-version to set a workload's version"
+        }
         let key = ConfigurationKey.named(String(name.drop { $0 == "-" }))
         let others = [
             "-p": "--publish", "-e": "--env", "-v": "--volume", "-w": "--workdir", "-u": "--user",
@@ -94,8 +96,8 @@ package struct LaunchArguments: Equatable, Sendable {
             "--allow": "--accept", "--link": "--call", "--memory": "--limit", "--cpus": "--limit",
         ]
         if let flag = others[name] ?? key?.flag?.name { return "did you mean \(flag)?" }
-        return key.map { "\($0.name) is a key of the config file alone; name one by --config" }
-            ?? "see mesh-launch --help; a command's own options stand after --"
+        return key.map { "\($0.name) can only be set in a config file; pass the file with --config" }
+            ?? "see mesh-launch --help; put the command's options after --"
     }
 
     /// An option's value: the text after an equals sign, or else the next word.
@@ -104,7 +106,7 @@ package struct LaunchArguments: Equatable, Sendable {
     ) throws(LaunchFailure) -> String {
         if parts.count == 2 { return String(parts[1]) }
         guard let next = rest.popFirst(), next != "--" else {
-            throw LaunchFailure("\(name) has no value", fix: "see mesh-launch --help")
+            throw LaunchFailure("\(name) requires a value", fix: "see mesh-launch --help")
         }
         return next
     }

@@ -12,16 +12,16 @@ package enum Usage {
 
             usage: mesh-launch [--config FILE] [options] -- COMMAND [ARGUMENT…]
 
-            The first options stand for keys of the config file, which docs/reference/config.md explains: a single value
-            overrides the file's, a list extends it. Keys that aren't here have none.
-            The -- and the command may be left out where the file has a command.
+            The first group of options sets config file keys (see docs/reference/config.md). A single
+            value overrides the file; a list is appended to it. Other keys have no option.
+            Omit -- COMMAND to run the command in the config file.
 
             \(lines(flags))
 
             \(lines(options))
 
-            Exit codes: the command's own, or death by its signal; 125 mesh's own failure, 126 the command
-            can't be executed, 127 it isn't found.
+            Exit codes: the command's exit code, or termination by the same signal; 125 mesh failed;
+            126 command not executable; 127 command not found.
 
             """
     }

@@ -29,7 +29,7 @@ struct Account: Equatable, Sendable {
     static func named(_ name: String) throws(LaunchFailure) -> Account {
         guard let entry = getpwnam(name) else {
             throw LaunchFailure(
-                "user \(name) isn't known on this host", fix: "use a name that `getent passwd` lists")
+                "user \(name) does not exist on this host", fix: "use a name that `getent passwd` lists")
         }
         return Account(
             userID: entry.pointee.pw_uid, groupID: entry.pointee.pw_gid, name: name,
@@ -38,10 +38,10 @@ struct Account: Equatable, Sendable {
 
     /// Gives this process this account's ids and groups, permanently, and the environment of its owner.
     func become() throws(LaunchFailure) {
-        try checked(initgroups(name, groupID), "can't take the groups of \(name)")
-        try checked(setgid(groupID), "can't become group \(groupID) of \(name)")
-        try checked(setuid(userID), "can't become user \(name)") {
-            $0 == EAGAIN ? "raise its limit of processes (ulimit -u)" : ""
+        try checked(initgroups(name, groupID), "cannot set the groups of \(name)")
+        try checked(setgid(groupID), "cannot switch to group \(groupID) of \(name)")
+        try checked(setuid(userID), "cannot switch to user \(name)") {
+            $0 == EAGAIN ? "raise the user's process limit (ulimit -u)" : ""
         }
         // A change of ids makes the files of /proc/self root's, and the id maps are among them.
         mesh_set_dumpable(1)

@@ -18,8 +18,8 @@ enum ConfigurationCache {
     ) throws(LaunchFailure) -> WorkloadConfiguration {
         guard let content = FileBytes.read(path, limit: Limits.configurationBytesMaximum) else {
             throw LaunchFailure(
-                "can't read the config file \(path): \(errorText(errno))",
-                fix: errno == EFBIG ? "keep it under \(Limits.configurationBytesMaximum) bytes" : "")
+                "cannot read the config file \(path): \(errorText(errno))",
+                fix: errno == EFBIG ? "keep the file under \(Limits.configurationBytesMaximum) bytes" : "")
         }
         let bundle = FileBytes.read(paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum) ?? []
         let kept = paths.compiledFile(content, in: bundle)
@@ -44,17 +44,17 @@ enum ConfigurationCache {
         let status = WaitStatus(raw: try Spawn.run(words, output: &output))
         guard status == .exited(code: 0) else {
             throw LaunchFailure(
-                "the config file \(path) can't be used",
+                "cannot load the config file \(path)",
                 fix: status == .exited(code: 2)
-                    ? "correct the errors above"
-                    : "`\(words.joined(separator: " "))` ended with \(status.text)")
+                    ? "fix the errors above"
+                    : "`\(words.joined(separator: " "))` failed with \(status.text)")
         }
         do {
             return (output, try WorkloadConfiguration(canonical: output))
         } catch {
             throw LaunchFailure(
-                "`\(words.joined(separator: " "))` wrote a config that this launcher can't read (\(error))",
-                fix: "install mesh and mesh-launch of one version")
+                "`\(words.joined(separator: " "))` wrote a config that this launcher cannot read (\(error))",
+                fix: "install the same version of mesh and mesh-launch")
         }
     }
 
@@ -88,13 +88,13 @@ enum ConfigurationCache {
     {
         let bytes = configuration.encoded()
         let file = try checked(mesh_memory_file("configuration"), "memfd_create")
-        try checked(write(file, bytes, bytes.count), "can't write the configuration")
+        try checked(write(file, bytes, bytes.count), "cannot write the configuration")
         lseek(file, 0, SEEK_SET)
         var output: [UInt8] = []
         let words = [try programs.own("mesh"), "config", "print"]
         let status = WaitStatus(raw: try Spawn.run(words, input: file, output: &output))
         guard status == .exited(code: 0) else {
-            throw LaunchFailure("`\(words.joined(separator: " "))` ended with \(status.text)", fix: "")
+            throw LaunchFailure("`\(words.joined(separator: " "))` failed with \(status.text)", fix: "")
         }
         StandardStreams.write(output, to: 1)
         exit(0)

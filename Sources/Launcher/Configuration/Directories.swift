@@ -32,13 +32,13 @@ enum Directories {
             if try Directory.make(path, mode: mode, parentMode: 0o755) { chmod(path, mode) }
         } catch {
             throw LaunchFailure(
-                "can't make the directory \(error.path): \(errorText(error.code))",
-                fix: "make it, or name another in \(variable)")
+                "cannot create the directory \(error.path): \(errorText(error.code))",
+                fix: "create it, or set \(variable) to another directory")
         }
         guard Directory.isPrivate(path, owner: owner) else {
             throw LaunchFailure(
-                "the directory \(path) isn't user \(owner)'s alone",
-                fix: "chown \(owner) it and chmod 700 it, or name another in \(variable)")
+                "the directory \(path) is not private to user \(owner)",
+                fix: "run chown \(owner) and chmod 700 on it, or set \(variable) to another directory")
         }
     }
 

@@ -9,7 +9,7 @@ struct Programs: Equatable, Sendable {
     static func beside() throws(LaunchFailure) -> Programs {
         var buffer = [CChar](repeating: 0, count: Int(PATH_MAX))
         let count = try checked(
-            readlink("/proc/self/exe", &buffer, buffer.count - 1), "can't read /proc/self/exe",
+            readlink("/proc/self/exe", &buffer, buffer.count - 1), "cannot read /proc/self/exe",
             fix: { _ in "mount /proc" })
         let path = String(decoding: buffer[..<count].map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
         let end = path.lastIndex(of: "/") ?? path.startIndex
@@ -22,8 +22,8 @@ struct Programs: Equatable, Sendable {
         if access(near, X_OK) == 0 { return near }
         if case .found(let path) = Programs.search(SystemText(name)) { return path.description }
         throw LaunchFailure(
-            "\(name) is neither in \(directory) nor on the PATH",
-            fix: "install all of mesh's programs together")
+            "\(name) not found in \(directory) or on the PATH",
+            fix: "install all mesh executables together")
     }
 
     enum Search: Equatable {

@@ -23,7 +23,7 @@ enum PublishedSockets {
         guard socket < 0 else { return socket }
         let code = errno
         throw LaunchFailure(
-            "port \(publication.port) of this host can't be published: \(errorText(code))",
+            "cannot publish host port \(publication.port): \(errorText(code))",
             fix: publication.fix(for: PortFailure(code)))
     }
 

@@ -41,7 +41,7 @@ enum SystemLaunch {
     ) throws(LaunchFailure) {
         let node = runtime + "/node"
         if symlink(system.nodeDirectory, node) < 0, errno != EEXIST {
-            throw LaunchFailure("can't make the link \(node): \(errorText(errno))", fix: "")
+            throw LaunchFailure("cannot create the link \(node): \(errorText(errno))", fix: "")
         }
         // Only the system's node serves other users.
         guard system.runtime == "/run/mesh" else { return }
@@ -52,18 +52,20 @@ enum SystemLaunch {
     private static func give(
         _ account: Account, below top: String, _ variable: String
     ) throws(LaunchFailure) {
-        if !mayBePassed(top) { try checked(chmod(top, 0o711), "can't open \(top) for \(account.name)") }
+        if !mayBePassed(top) {
+            try checked(chmod(top, 0o711), "cannot give \(account.name) access to \(top)")
+        }
         try Directories.make(top + "/user", owner: 0, mode: 0o711, setting: variable)
         let own = "\(top)/user/\(account.userID)"
         guard !Directories.exists(own) else { return }
         // Under another name first, so that a launch beside this one finds none, or one that is the account's.
         let new = "\(own).\(getpid())"
-        try checked(mkdir(new, 0o700), "can't make \(new)")
+        try checked(mkdir(new, 0o700), "cannot create \(new)")
         if chown(new, account.userID, account.groupID) == 0, rename(new, own) == 0 { return }
         let code = errno
         rmdir(new)
         guard code == EEXIST || code == ENOTEMPTY else {
-            throw LaunchFailure("can't give \(own) to \(account.name): \(errorText(code))", fix: "")
+            throw LaunchFailure("cannot chown \(own) to \(account.name): \(errorText(code))", fix: "")
         }
     }
 
@@ -85,16 +87,16 @@ enum IssuerConnection {
         if answer == nil { answer = try exchange(grant, paths) }
         guard let answer else {
             throw LaunchFailure(
-                "the issuer at \(paths.issuerSocket) doesn't answer",
-                fix: HostLoad.explaining("read its node's log"))
+                "the issuer at \(paths.issuerSocket) is not responding",
+                fix: HostLoad.explaining("see the node's log"))
         }
         guard answer != IssuerGrant.taken else { return }
         let reason =
             if case .refused(let reason)? = try? IssuerAnswer(canonical: answer) { reason } else {
-                "an answer that isn't known"
+                "unrecognized response"
             }
         throw LaunchFailure(
-            "the issuer refuses \(grant.workload) to user \(grant.userID): \(reason)",
+            "the issuer denied the identity \(grant.workload) to user \(grant.userID): \(reason)",
             fix: "see `mesh status`")
     }
 
@@ -112,7 +114,7 @@ enum IssuerConnection {
 
     private static func connect(_ paths: MeshPaths) throws(LaunchFailure) -> Int32 {
         let path = paths.issuerSocket
-        let socket = try checked(Socket.make(AF_UNIX, isBlocking: true) ?? -1, "can't make a socket")
+        let socket = try checked(Socket.make(AF_UNIX, isBlocking: true) ?? -1, "cannot create a socket")
         Socket.setReceiveTimeout(milliseconds: timeoutMilliseconds, on: socket)
         for attempt in 1...timeoutMilliseconds / 2 {
             if Socket.connect(socket, to: path) == 0 { return socket }
@@ -121,7 +123,7 @@ enum IssuerConnection {
             try NodeStart.again(attempt, paths)
         }
         let failure = LaunchFailure(
-            "can't reach the issuer at \(path): \(errorText(errno))", fix: "read its node's log")
+            "cannot connect to the issuer at \(path): \(errorText(errno))", fix: "see the node's log")
         close(socket)
         throw failure
     }

@@ -54,7 +54,7 @@ enum SystemNode {
             usleep(10_000)
         }
         throw LaunchFailure(
-            "the node of this host doesn't answer at \(MeshPaths.systemNodeDirectory)",
+            "this host's node is not responding at \(MeshPaths.systemNodeDirectory)",
             fix: HostLoad.explaining("as root: systemctl restart mesh-system"))
     }
 

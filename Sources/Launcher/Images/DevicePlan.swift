@@ -22,7 +22,7 @@ struct DevicePlan {
             try add(node: .init(path, at: target))
             if !permissions.contains("w") || !permissions.contains("r") {
                 StandardStreams.printError(
-                    "\(device.spelling): the program has your own rights to it, since :\(permissions) can't be enforced"
+                    "\(device.spelling): cannot enforce :\(permissions); the program has your user's access"
                 )
             }
         }
@@ -55,7 +55,7 @@ struct DevicePlan {
         var output: [UInt8] = []
         _ = try Spawn.run([try programs.own("mesh"), DeviceEdits.subcommand] + names, output: &output)
         guard let edits = DeviceEdits(canonical: output) else {
-            throw LaunchFailure("the CDI files can't be read", fix: "install all of mesh's programs together")
+            throw LaunchFailure("cannot read the CDI files", fix: "install all mesh executables together")
         }
         guard edits.failure.isEmpty else { throw LaunchFailure(edits.failure, fix: "") }
         self.edits = edits
@@ -65,8 +65,9 @@ struct DevicePlan {
         for mount in edits.readOnlyMounts + edits.writableMounts {
             guard let (path, _) = MaskPlan.look(mount.source) else {
                 throw LaunchFailure(
-                    "\(mount.source) isn't there, which the CDI file of \(names.joined(separator: ", ")) names",
-                    fix: "generate that file again, as after each update of the driver")
+                    "\(mount.source) does not exist, but "
+                        + "the CDI file for \(names.joined(separator: ", ")) lists it",
+                    fix: "regenerate the CDI file after each driver update")
             }
             add(path, at: mount.target, isReadOnly: !edits.writableMounts.contains(mount))
         }
@@ -75,16 +76,16 @@ struct DevicePlan {
     private mutating func add(node: DeviceEdits.Mount) throws(LaunchFailure) {
         let (path, kind) = try DevicePlan.find(node.source)
         guard kind == .directory || DevicePlan.group(ofDevice: path) != nil else {
-            throw LaunchFailure("\(node.source) is no device", fix: "give a file to an image as a volume")
+            throw LaunchFailure("\(node.source) is not a device", fix: "mount it as a volume instead")
         }
         guard kind == .directory || access(path, R_OK) == 0 || access(path, W_OK) == 0 else {
             let group = DevicePlan.group(ofDevice: path).flatMap { $0 == 0 ? nil : getgrgid($0) }
             throw LaunchFailure(
-                "you may not open the device \(node.source)",
+                "no permission to open the device \(node.source)",
                 fix: group.map {
                     "as root: usermod -aG \(String(cString: $0.pointee.gr_name)) USER, and log in again"
                 }
-                    ?? "give it a group of yours by a rule of udev")
+                    ?? "add a udev rule that assigns the device to one of your groups")
         }
         noteGroups(of: path)
         add(path, at: node.target, isReadOnly: false)
@@ -120,7 +121,8 @@ struct DevicePlan {
 
     private static func find(_ path: String) throws(LaunchFailure) -> (path: String, kind: MaskPlan.Kind) {
         guard let found = MaskPlan.look(path) else {
-            throw LaunchFailure("the device \(path) isn't there", fix: "attach it, or take it out")
+            throw LaunchFailure(
+                "the device \(path) does not exist", fix: "attach it, or remove it from the config")
         }
         return found
     }

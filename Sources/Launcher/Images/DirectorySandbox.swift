@@ -24,24 +24,25 @@ struct DirectorySandbox {
     func enter() throws(LaunchFailure) {
         if !makesDevices {
             // CAP_MKNOD
-            try checked(mesh_bound_capabilities(~(1 << 27)), "can't give up the right to make devices")
+            try checked(mesh_bound_capabilities(~(1 << 27)), "cannot drop CAP_MKNOD")
         }
         guard let directory else { return }
         guard let real = realpath(directory.terminated, nil) else {
-            throw LaunchFailure("can't find \(directory): \(errorText(errno))", fix: "make it")
+            throw LaunchFailure("cannot find \(directory): \(errorText(errno))", fix: "create the directory")
         }
         defer { free(real) }
         let path = String(cString: real)
         let needs = { (_: Int32) in
-            "files are unpacked where mount namespaces can be made: `mesh check` says more"
+            "unpacking files requires mount namespaces; run `mesh check` for details"
         }
-        try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "can't make a mount namespace", fix: needs)
+        try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "cannot create a mount namespace", fix: needs)
         try MountSetup.isolate()
-        let own = try checked(mesh_open_tree(path, 1), "can't hold \(path)", fix: needs)
+        let own = try checked(mesh_open_tree(path, 1), "cannot bind-mount \(path)", fix: needs)
         let root = try checked(
-            open("/", Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC), "can't open the host's files")
-        try checked(mesh_make_read_only(root, 1), "can't make the host's files read-only", fix: needs)
-        try checked(mesh_move_mount(own, path), "can't lay \(path) over itself", fix: needs)
+            open("/", Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC),
+            "cannot open the host's root directory")
+        try checked(mesh_make_read_only(root, 1), "cannot make the host file system read-only", fix: needs)
+        try checked(mesh_move_mount(own, path), "cannot bind-mount \(path) onto itself", fix: needs)
         close(own)
         close(root)
     }

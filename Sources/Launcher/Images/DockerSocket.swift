@@ -24,7 +24,7 @@ struct DockerSocket {
         let path = DockerSocket.place(in: plan.instanceDirectory)
         listener = try UnixAddress.listen(at: path, .stream)
         // For every user of the image. The directory keeps the host's users out.
-        try checked(chmod(path, 0o666), "can't open \(path) to the image's users")
+        try checked(chmod(path, 0o666), "cannot give the image's users access to \(path)")
         var start = ChildProcess(
             [
                 try Programs.beside().own("mesh"), DockerName.serverSubcommand,

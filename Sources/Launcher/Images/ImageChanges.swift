@@ -66,7 +66,7 @@ struct ImageChanges {
         self.init(of: program, beside: first)
         try make()
         guard try lock() else {
-            throw LaunchFailure("\(directory) is another launch's", fix: "start it again")
+            throw LaunchFailure("\(directory) is in use by another instance", fix: "try again")
         }
         try begin(over: base)
     }
@@ -88,7 +88,7 @@ struct ImageChanges {
         flock(gate, LOCK_EX)
         try make()
         guard try lock() else {
-            throw LaunchFailure("\(directory) is another launch's", fix: "start it again")
+            throw LaunchFailure("\(directory) is in use by another instance", fix: "try again")
         }
         try begin(over: "")
     }
@@ -120,12 +120,12 @@ struct ImageChanges {
         try make()
         _ = try waitForTransfers()
         guard try lock() else {
-            throw LaunchFailure("\(workload) is starting or stopping", fix: "repeat the command")
+            throw LaunchFailure("\(workload) is starting or stopping", fix: "try again")
         }
         guard FileBytes.text(directory + "/base") ?? base == base else {
             throw LaunchFailure(
                 "the image or the volumes of \(workload) have changed since it last ran",
-                fix: "start it first")
+                fix: "start the workload first")
         }
         try begin(over: base)
     }
@@ -133,7 +133,8 @@ struct ImageChanges {
     /// - Returns: a descriptor that keeps further transfers out while it is open.
     private func waitForTransfers() throws(LaunchFailure) -> Int32 {
         let path: String = directory + "/transfer-lock"
-        let file: Int32 = try checked(open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600), "can't make \(path)")
+        let file: Int32 = try checked(
+            open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600), "cannot create \(path)")
         flock(file, LOCK_EX)
         return file
     }
@@ -159,7 +160,7 @@ struct ImageChanges {
 
     private func lock() throws(LaunchFailure) -> Bool {
         let path = directory + "/lock"
-        let file = try checked(open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600), "can't make \(path)")
+        let file = try checked(open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600), "cannot create \(path)")
         guard flock(file, LOCK_EX | LOCK_NB) == 0 else {
             close(file)
             return false
@@ -177,7 +178,7 @@ struct ImageChanges {
             // Removed at the end: its files may be out of this process's reach.
             for part in [upper, work] where Directories.exists(part) {
                 let gone = "\(part).gone-\(getpid())"
-                try checked(rename(part, gone), "can't put \(part) aside")
+                try checked(rename(part, gone), "cannot rename \(part) for removal")
             }
             try record(base, in: directory + "/base")
         }
@@ -185,7 +186,7 @@ struct ImageChanges {
             (upper, 0o755), (work, 0o700), (directory + "/volumes", 0o700),
         ] {
             guard !Directories.exists(part) else { continue }
-            try checked(mkdir(part, mode), "can't make the directory \(part)") { _ in "make room on that disk"
+            try checked(mkdir(part, mode), "cannot create the directory \(part)") { _ in "free disk space"
             }
             // Whatever the caller's umask is: the first becomes the program's root.
             chmod(part, mode)
@@ -205,7 +206,8 @@ struct ImageChanges {
     func renewScratch(over base: String?) throws(LaunchFailure) {
         guard base != FileBytes.text(scratch + "-base") else { return }
         if Directories.exists(scratch) {
-            try checked(rename(scratch, "\(scratch).gone-\(getpid())"), "can't put \(scratch) aside")
+            try checked(
+                rename(scratch, "\(scratch).gone-\(getpid())"), "cannot rename \(scratch) for removal")
         }
         if let base {
             try record(base, in: scratch + "-base")

@@ -51,9 +51,9 @@ struct ImageMounts {
                 real, at: volume.target,
                 access: volume.isReadOnly ? .readOnly : volume.followsHost ? .following : .writable)
         }
-        try checked(fchdir(root), "can't enter the image's files")
+        try checked(fchdir(root), "cannot enter the image's file system")
         close(root)
-        try checked(mesh_change_root(), "can't make the image's files the root")
+        try checked(mesh_change_root(), "cannot pivot_root into the image")
         for tree in [processes, system].compactMap({ $0 }) { try attach(tree) }
         ImageMounts.mountControlGroups()
         try mountDevices(devices)
@@ -73,10 +73,11 @@ struct ImageMounts {
     static func takeNames(of image: ImagePlan) throws(LaunchFailure) {
         try checked(
             mesh_unshare(Int32(MESH_NEW_HOST_NAME | MESH_NEW_IPC)),
-            "can't make a namespace for the host's name")
+            "cannot create the UTS and IPC namespaces")
         _ = mesh_unshare(Int32(MESH_NEW_CONTROL_GROUPS))
         try checked(
-            sethostname(image.hostName, image.hostName.utf8.count), "can't take the name \(image.hostName)")
+            sethostname(image.hostName, image.hostName.utf8.count),
+            "cannot set the hostname to \(image.hostName)")
     }
 
     // MARK: Before the root changes
@@ -85,22 +86,22 @@ struct ImageMounts {
     private func mountFiles() throws(LaunchFailure) -> Int32 {
         let location = plan.instanceDirectory + "/" + InstanceDirectory.rootName
         // By short names, in which nothing has to be escaped.
-        try checked(chdir(plan.paths.imagesDirectory), "can't enter \(plan.paths.imagesDirectory)")
+        try checked(chdir(plan.paths.imagesDirectory), "cannot enter \(plan.paths.imagesDirectory)")
         let changes = image.changes.inImages
         // Changes that end with the launch needn't reach the disk.
         let options =
             "lowerdir=trees/\(image.stored.treeName),upperdir=\(changes)/upper,workdir=\(changes)/work,userxattr"
             + (image.changes.isKept ? "" : ",volatile")
         try checked(
-            mount("mesh", location, "overlay", 0, options), "can't join the image's files and changes"
+            mount("mesh", location, "overlay", 0, options), "cannot mount the image's overlay file system"
         ) {
             code in
             code == EINVAL || code == ENODEV || code == EPERM
-                ? "that takes a kernel of 5.12 or later, and a state directory (MESH_STATE_DIR) that is itself on no overlay"
+                ? "use Linux 5.12 or later, and a state directory (MESH_STATE_DIR) that is not on overlayfs"
                 : ""
         }
         return try checked(
-            open(location, Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC), "can't open \(location)")
+            open(location, Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC), "cannot open \(location)")
     }
 
     /// - Parameters:
@@ -113,13 +114,13 @@ struct ImageMounts {
         let depth: Int32 = isRecursive ? 1 : 0
         let tree: Int32 = try checked(
             followsLinks ? mesh_open_tree(source, depth) : mesh_open_tree_without_links(source, depth),
-            "can't hold \(source)")
+            "cannot bind-mount \(source)")
         if !followsHost {
-            try checked(mesh_make_private(tree), "can't hold \(source)") {
+            try checked(mesh_make_private(tree), "cannot make the mount of \(source) private") {
                 $0 == ENOSYS ? "images need Linux 5.12 or later" : ""
             }
         }
-        if isReadOnly { try checked(mesh_make_read_only(tree, 1), "can't make \(source) read-only") }
+        if isReadOnly { try checked(mesh_make_read_only(tree, 1), "cannot make \(source) read-only") }
         return Held(tree: tree, target: target)
     }
 
@@ -155,7 +156,7 @@ struct ImageMounts {
             let volumeHeld = try hold(
                 directory, at: volume.target, isReadOnly: volume.isReadOnly, followsLinks: !volume.isNested)
             // Devices are forbidden, as in an image. A volume that root has restored, or filled by hand, may hold some.
-            try checked(mesh_forbid_devices(volumeHeld.tree), "can't keep devices out of \(directory)")
+            try checked(mesh_forbid_devices(volumeHeld.tree), "cannot set nodev on \(directory)")
             held[volume.target] = volumeHeld
         }
         return held
@@ -167,10 +168,10 @@ struct ImageMounts {
         let isDirectory = MountSetup.isDirectory(held.tree)
         var target = held.target
         if isDirectory { try makeDirectory(target) } else { target = try MountSetup.place(for: target) }
-        try checked(mesh_move_mount(held.tree, target), "can't lay something over \(target) of the image") {
+        try checked(mesh_move_mount(held.tree, target), "cannot mount over \(target) in the image") {
             code in
             code == ENOTDIR
-                ? "there is a \(isDirectory ? "file, and the volume is a directory" : "directory, and the volume is a file")"
+                ? "a volume cannot put \(isDirectory ? "a directory over a file" : "a file over a directory")"
                 : ""
         }
         if let masked = held.masked { try masked.start(at: held.tree) } else { close(held.tree) }
@@ -183,7 +184,7 @@ struct ImageMounts {
         guard !image.volumes.contains(where: { MaskPlan.holds($0.target, link.target) }) else { return }
         try makeDirectory(directory)
         unlink(link.target)
-        try checked(symlink(link.source, link.target), "can't make the link \(link.target) in the image")
+        try checked(symlink(link.source, link.target), "cannot create the link \(link.target) in the image")
     }
 
     private func makeDirectory(_ path: String) throws(LaunchFailure) {
@@ -192,11 +193,11 @@ struct ImageMounts {
             parent += "/" + part
             guard mkdir(parent, 0o755) < 0, errno != EEXIST, !Directories.exists(parent) else { continue }
             throw LaunchFailure(
-                "can't make the directory \(parent) in the image: \(errorText(errno))", fix: "")
+                "cannot create the directory \(parent) in the image: \(errorText(errno))", fix: "")
         }
         var status = stat()
         guard stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
-            throw LaunchFailure("\(path) is no directory in the image", fix: "name another")
+            throw LaunchFailure("\(path) is not a directory in the image", fix: "use another path")
         }
     }
 
@@ -208,16 +209,16 @@ struct ImageMounts {
 
     private func mountDevices(_ devices: [Held]) throws(LaunchFailure) {
         func mounted(_ result: Int32, _ what: String) throws(LaunchFailure) {
-            try checked(result, "can't mount \(what) in the image")
+            try checked(result, "cannot mount \(what) in the image")
         }
         try makeDirectory("/dev")
         let flags = MountFlag.noSetUserID
         try mounted(mount("mesh", "/dev", "tmpfs", flags, "mode=755,size=16m"), "/dev")
         for device in devices {
             let path = "/dev/" + device.target
-            let file = try checked(open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o666), "can't make \(path)")
+            let file = try checked(open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o666), "cannot create \(path)")
             close(file)
-            try checked(mesh_move_mount(device.tree, path), "can't lay the host's over \(path)")
+            try checked(mesh_move_mount(device.tree, path), "cannot mount the host device at \(path)")
             close(device.tree)
         }
         for directory in ["pts", "shm", "mqueue"] { mkdir("/dev/" + directory, 0o755) }
@@ -244,8 +245,9 @@ struct ImageMounts {
 
     private func makeReadOnly() throws(LaunchFailure) {
         let root = try checked(
-            open("/", Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC), "can't open the image's files")
+            open("/", Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC),
+            "cannot open the image's root directory")
         defer { close(root) }
-        try checked(mesh_make_read_only(root, 0), "can't make the image's files read-only")
+        try checked(mesh_make_read_only(root, 0), "cannot make the image's file system read-only")
     }
 }

@@ -48,7 +48,9 @@ extension ImagePart {
         let child: pid_t = try Spawn.fork("a process", parentDeathSignal: SIGKILL) {
             do throws(LaunchFailure) {
                 try MountSetup.enter(unlocked)
-                try checked(mesh_enter_namespace(user, Int32(MESH_NEW_USER)), "can't enter the workload")
+                try checked(
+                    mesh_enter_namespace(user, Int32(MESH_NEW_USER)), "cannot enter the workload's namespaces"
+                )
                 try MountSetup.enterCopy()
                 Packet.send([0], descriptors: [try ProgramNamespace.own("mnt")], to: childs)
                 _exit(0)
@@ -61,7 +63,7 @@ extension ImagePart {
         let answer = Packet.receive(from: own)
         ChildProcess.wait(for: child)
         guard case .packet(let packet) = answer else {
-            throw LaunchFailure("the files of \(name) can't be made", fix: "see mesh check")
+            throw LaunchFailure("cannot set up the file system of \(name)", fix: "see mesh check")
         }
         guard let copy = packet.descriptors.first else {
             throw LaunchFailure(String(decoding: packet.bytes, as: UTF8.self), fix: "")

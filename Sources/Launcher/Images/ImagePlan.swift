@@ -39,8 +39,8 @@ struct ImagePlan {
     static func refuse(hidden path: String, _ masks: MaskPlan) throws(LaunchFailure) {
         guard masks.hides(path), !masks.binds.contains(where: { $0.target == path }) else { return }
         throw LaunchFailure(
-            "\(path) can't be a volume: it leads around the sidecar, or to mesh's own files",
-            fix: "leave it out; a unix socket that the program must have can stand in sockets")
+            "cannot mount \(path) as a volume: it would bypass the sidecar or expose mesh's files",
+            fix: "remove the volume; list Unix sockets that the program needs under \"sockets:\"")
     }
 }
 

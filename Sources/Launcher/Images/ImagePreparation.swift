@@ -57,8 +57,8 @@ struct ImagePreparation {
         let command = program.words.dropLast(given.count).map { SystemText($0) } + given
         guard !program.words.isEmpty || !configuration.programs.isEmpty else {
             throw LaunchFailure(
-                "the image \(settings.name) has no command of its own",
-                fix: "add one after --, or \"command:\"")
+                "the image \(settings.name) has no default command",
+                fix: "add a command after --, or set \"command:\"")
         }
         let word =
             command.first ?? SystemText(configuration.programs.lazy.compactMap(\.command.first).first ?? "/")
@@ -91,7 +91,7 @@ struct ImagePreparation {
         if let found = held(name, ordered: ordered) ?? (isDry ? held(name) : nil) { return found }
         guard !isDry else {
             throw LaunchFailure(
-                "the image \(name.familiar) isn't here", fix: "mesh image pull \(name.familiar)")
+                "the image \(name.familiar) is not on this host", fix: "run mesh image pull \(name.familiar)")
         }
         // Other hosts may be slow to answer, which is no reason to fall back on another image of that name.
         let hasOther: Bool = Directories.exists(paths.imageFile(name))
@@ -102,15 +102,15 @@ struct ImagePreparation {
             break
         }
         guard let ordered, let other = held(name) else {
-            throw LaunchFailure("the image \(name.familiar) can't be pulled", fix: "the reason stands above")
+            throw LaunchFailure("cannot pull the image \(name.familiar)", fix: "see the error above")
         }
         guard Directories.environment(MeshPaths.exactImageName) == nil else {
             throw LaunchFailure(
-                "no host gives \(name.familiar) (\(ordered)), and this host has another image of that name",
-                fix: "bring back a host that has it, or apply its file here, which takes this host's image")
+                "no host provides \(name.familiar) (\(ordered)), and the local image with that name differs",
+                fix: "bring back a host that has the image, or run mesh apply here to use the local image")
         }
         StandardStreams.printError(
-            "no host gives \(name.familiar) (\(ordered)): this host's own one of that name runs instead")
+            "no host provides \(name.familiar) (\(ordered)); using the local image with that name instead")
         return other
     }
 
@@ -202,12 +202,13 @@ struct ImagePreparation {
         case .hidden: return ExecutableImage(path: word, file: nil, interpreter: nil)
         case .notExecutable(let path):
             throw LaunchFailure(
-                "\(path) can't be executed in the image \(image)", fix: "name a program, or chmod +x it",
+                "\(path) is not executable in the image \(image)",
+                fix: "run chmod +x on it, or use another command",
                 exitCode: ExitCode.notExecutable)
         case .notFound:
             throw LaunchFailure(
-                "the command \(word) isn't found in the image \(image)",
-                fix: "name one that it has, or leave it out to run the image's own",
+                "the command \(word) was not found in the image \(image)",
+                fix: "use a command from the image, or omit the command to run the image's default",
                 exitCode: ExitCode.notFound)
         }
     }
@@ -286,8 +287,8 @@ struct ImagePreparation {
         guard files.path.isEmpty else { return .host(try hostPath(files.path)) }
         guard Directories.exists(paths.projectTree(files.digest)) else {
             throw LaunchFailure(
-                "the files of ./\(files.relativePath) haven't come to this host",
-                fix: "see mesh hosts, or apply them again")
+                "the files of ./\(files.relativePath) have not been transferred to this host",
+                fix: "see mesh hosts, or run mesh apply again")
         }
         return .kept(paths.projectTree(files.digest))
     }
@@ -297,7 +298,7 @@ struct ImagePreparation {
         let directory = paths.volumeDirectory(mount.volume, of: configuration.workload.namespace)
         guard Directories.exists(directory) else {
             throw LaunchFailure(
-                "the data of \(mount.wording) isn't at \(directory)", fix: "see mesh volume list")
+                "the data of \(mount.wording) is missing from \(directory)", fix: "see mesh volume list")
         }
         let path: String = try path(of: mount, below: directory, called: "the volume \(mount.volume)")
         return Directories.isLink(directory) ? .host(path) : .kept(path)
@@ -313,8 +314,8 @@ struct ImagePreparation {
             path = try hostPath("\(path)/\(part)")
             guard path.isWithin(path: root) else {
                 throw LaunchFailure(
-                    "\(mount.wording) is a link that leads out of \(name)",
-                    fix: "mount the directory that it leads to")
+                    "\(mount.wording) is a symlink that points outside \(name)",
+                    fix: "mount the link's target instead")
             }
         }
         return path
@@ -328,13 +329,14 @@ struct ImagePreparation {
                 parent += "/" + part
                 guard mkdir(parent, 0o755) < 0, errno != EEXIST else { continue }
                 throw LaunchFailure(
-                    "the volume's directory \(path) isn't there, and can't be made: \(errorText(errno))",
-                    fix: "make it, or name another")
+                    "cannot create the missing volume directory \(path): \(errorText(errno))",
+                    fix: "create it, or use another path")
             }
-            StandardStreams.printError("\(path), which is a volume, wasn't there, and is a new directory now")
+            StandardStreams.printError("created the missing volume directory \(path)")
         }
         guard let real = realpath(path, nil) else {
-            throw LaunchFailure("can't find \(path), which is a volume: \(errorText(errno))", fix: "make it")
+            throw LaunchFailure(
+                "cannot find the volume path \(path): \(errorText(errno))", fix: "create the directory")
         }
         defer { free(real) }
         return String(cString: real)

@@ -19,15 +19,15 @@ struct ImageRights {
     /// - Parameter streams: those that the program gets. Pipes become its user's, as /dev/stdout is opened again by some.
     func take(streams: [Int32]) throws(LaunchFailure) {
         SecurityModule.enterImageProfile()
-        try checked(mesh_bound_capabilities(capabilities), "can't give up capabilities")
+        try checked(mesh_bound_capabilities(capabilities), "cannot drop capabilities")
         guard !isAlone else { return }
         if user.userID != 0 { for stream in streams { give(stream) } }
         let fix = { (code: Int32) in code == EINVAL ? ImageRights.idFix : "" }
         if let groups {
-            try checked(setgroups(groups.count, groups), "can't take the groups \(groups)", fix: fix)
+            try checked(setgroups(groups.count, groups), "cannot set the groups \(groups)", fix: fix)
         }
-        try checked(setgid(user.groupID), "can't become group \(user.groupID)", fix: fix)
-        try checked(setuid(user.userID), "can't become user \(user.userID)", fix: fix)
+        try checked(setgid(user.groupID), "cannot switch to group \(user.groupID)", fix: fix)
+        try checked(setuid(user.userID), "cannot switch to user \(user.userID)", fix: fix)
     }
 
     private func give(_ stream: Int32) {
@@ -37,5 +37,5 @@ struct ImageRights {
     }
 
     static let idFix =
-        "your subordinate ids don't cover them; see /etc/subuid and /etc/subgid, and usermod --add-subuids"
+        "the ID is outside your subordinate ID range; see /etc/subuid, /etc/subgid and usermod --add-subuids"
 }

@@ -15,7 +15,7 @@ struct ImageTree {
     ///   - changes: that of what was changed; it may be missing.
     init(image: String, changes: String, volumes: [MountedVolume]) throws(LaunchFailure) {
         lower = try checked(
-            Glibc.open(image, Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC), "can't open \(image)")
+            Glibc.open(image, Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC), "cannot open \(image)")
         upper = Glibc.open(changes, Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC)
         // The deepest first.
         self.volumes = volumes.sorted { $0.target.utf8.count > $1.target.utf8.count }.compactMap { volume in

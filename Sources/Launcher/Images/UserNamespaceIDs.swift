@@ -50,7 +50,7 @@ enum UserNamespaceIDs {
         }
         close(childs)
         guard case .packet = Packet.receive(from: own) else {
-            throw LaunchFailure("can't make a user namespace", fix: "`mesh check` says more")
+            throw LaunchFailure("cannot create a user namespace", fix: "run `mesh check` for details")
         }
         try identity.write(child)
         Packet.send([1], to: own)
@@ -64,7 +64,7 @@ enum UserNamespaceIDs {
     private static func execute(_ words: [SystemText]) -> Never {
         _ = mesh_execute(
             words[0].terminated, CStrings(words).pointers, CStrings(SystemText.environment()).pointers)
-        StandardStreams.printError("can't execute \(words[0]): \(errorText(errno))")
+        StandardStreams.printError("cannot execute \(words[0]): \(errorText(errno))")
         _exit(ExitCode.notFound)
     }
 }

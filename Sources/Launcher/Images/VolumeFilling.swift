@@ -42,7 +42,7 @@ enum VolumeFilling {
         let code = errno
         defer { _ = try? removeTree(draft) }
         guard code == EEXIST || code == ENOTEMPTY else {
-            throw LaunchFailure("can't make the volume \(directory): \(errorText(code))", fix: "")
+            throw LaunchFailure("cannot create the volume \(directory): \(errorText(code))", fix: "")
         }
         guard !isAsNew(draft), mesh_rename_new(draft, moving) == 0 else { return wait(for: moving) }
         defer { _ = try? removeTree(moving) }
@@ -74,13 +74,13 @@ enum VolumeFilling {
     /// The directory itself stays, since other programs may have mounted it.
     private static func move(_ draft: String, into directory: String) throws(LaunchFailure) {
         var status = stat()
-        let what = "can't fill the volume \(directory)"
+        let what = "cannot populate the volume \(directory)"
         try checked(lstat(draft, &status), what)
         try checked(chown(directory, status.st_uid, status.st_gid), what)
         try checked(chmod(directory, status.st_mode & 0o7777), what)
         for name in FileBytes.names(in: draft)
         where mesh_rename_new("\(draft)/\(name)", "\(directory)/\(name)") < 0 && errno != EEXIST {
-            throw LaunchFailure("\(what): \(errorText(errno))", fix: "make room on that disk")
+            throw LaunchFailure("\(what): \(errorText(errno))", fix: "free disk space")
         }
         Durable.syncName(directory + "/.")
     }
@@ -95,7 +95,7 @@ enum VolumeFilling {
         for (path, mode): (String, mode_t) in [(parent, 0o700), (directory, 0o777)]
         where mkdir(path, mode) < 0 && errno != EEXIST {
             throw LaunchFailure(
-                "can't make the directory \(path): \(errorText(errno))", fix: "make room on that disk")
+                "cannot create the directory \(path): \(errorText(errno))", fix: "free disk space")
         }
     }
 
@@ -104,13 +104,13 @@ enum VolumeFilling {
     ) throws(LaunchFailure) -> (path: String, lock: Int32) {
         while true {
             let draft = "\(parent)/\(draftPrefix)\(UInt64.random(in: 0...(.max)))"
-            try checked(mkdir(draft, 0o755), "can't make the volume \(directory)") { _ in
-                "make room on that disk"
+            try checked(mkdir(draft, 0o755), "cannot create the volume \(directory)") { _ in
+                "free disk space"
             }
             // Until it is locked, another launch may remove it as abandoned.
             let lock = open(draft, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
             if lock < 0, errno == ENOENT { continue }
-            try checked(lock, "can't make the volume \(directory)")
+            try checked(lock, "cannot create the volume \(directory)")
             flock(lock, LOCK_EX)
             if Directories.exists(draft) { return (draft, lock) }
             close(lock)
@@ -129,7 +129,7 @@ enum VolumeFilling {
     private static func copy(_ source: String, to directory: String) throws(LaunchFailure) {
         guard case .found(let program) = Programs.search(SystemText("cp"), path: Array("/usr/bin:/bin".utf8))
         else {
-            throw LaunchFailure("can't fill a volume without cp", fix: "install coreutils")
+            throw LaunchFailure("cannot populate a volume without cp", fix: "install coreutils")
         }
         var output: [UInt8] = []
         let words = [program.description, "-a", "--reflink=auto", "--", source + "/.", directory]
@@ -137,13 +137,13 @@ enum VolumeFilling {
         guard status == .exited(code: 0) else {
             _ = try? removeTree(directory)
             throw LaunchFailure(
-                "can't fill a volume with what the image has there: cp ended with \(status.text)",
-                fix: "check whether the disk of the state directory has room")
+                "cannot populate a volume from the image: cp failed with \(status.text)",
+                fix: "check the free disk space in the state directory")
         }
         guard FileBytes.names(in: directory).isEmpty || Durable.syncDisk(of: directory) else {
             defer { _ = try? removeTree(directory) }
             throw LaunchFailure(
-                "can't fill a volume: \(errorText(errno))", fix: "check the disk of \(directory)")
+                "cannot populate a volume: \(errorText(errno))", fix: "check the disk of \(directory)")
         }
     }
 }

@@ -50,8 +50,8 @@ struct LimitTargets {
             return userID == 0
                 ? LimitTargets.writable(own) { .below(own) }
                 : .nowhere(
-                    why: "only root can set limits where control groups are of version 1",
-                    fix: "start Linux with systemd.unified_cgroup_hierarchy=1, or run mesh as root")
+                    why: "only root can set limits with cgroup v1",
+                    fix: "boot with systemd.unified_cgroup_hierarchy=1, or run mesh as root")
         }
         guard let unified = layout.unified else {
             return .nowhere(why: "no control groups are mounted", fix: "mount them at /sys/fs/cgroup")
@@ -65,8 +65,8 @@ struct LimitTargets {
                 fix: HostKind.current.advice(forController: controller.rawValue))
         }
         return .nowhere(
-            why: "the controller \(controller.rawValue) isn't given to ordinary users",
-            fix: "as root: systemctl edit user@.service, and write [Service] Delegate=memory pids cpu")
+            why: "the controller \(controller.rawValue) is not delegated to non-root users",
+            fix: "as root: systemctl edit user@.service, and add [Service] Delegate=memory pids cpu")
     }
 
     private static func has(_ controller: Controller, in group: String) -> Bool {
@@ -80,17 +80,18 @@ struct LimitTargets {
         {
             return .own(unified.own)
         }
-        if isGiven { return .nowhere(why: "systemd's group can't be divided", fix: "") }
+        if isGiven { return .nowhere(why: "cannot create a child cgroup in the systemd scope", fix: "") }
         if let socket = manager { return .scope(socket) }
         guard userID == 0 else {
             return .nowhere(
-                why: "no service manager runs for this user, who can't set limits alone",
-                fix: "loginctl enable-linger")
+                why: "no systemd user manager is running, which non-root users need to set limits",
+                fix: "run loginctl enable-linger")
         }
         // Only the tree's own top has no type, and may have processes beside groups with limits.
         guard !Directories.exists(unified.top + "/cgroup.type") else {
             return .nowhere(
-                why: "this is a container, whose control group can't be divided", fix: "limit the container")
+                why: "cannot create a child cgroup in this container",
+                fix: "set limits on the container instead")
         }
         return LimitTargets.writable(unified.top) { .top(unified.top) }
     }
@@ -118,7 +119,7 @@ struct LimitTargets {
     private static func writable(_ directory: String, _ target: () -> LimitTarget) -> LimitTarget {
         guard access(directory, W_OK) != 0 else { return target() }
         return .nowhere(
-            why: "\(directory) can't be written: \(errorText(errno))",
-            fix: "in a container, limit the container")
+            why: "cannot write to \(directory): \(errorText(errno))",
+            fix: "in a container, set limits on the container instead")
     }
 }

@@ -32,12 +32,12 @@ final class LimitedGroup {
             do throws(LaunchFailure) {
                 try ScopeRequest(name: name + ".scope", process: getpid()).send(to: socket)
                 targets = LimitTargets(isGiven: true)
-            } catch { StandardStreams.printError("there are no limits: \(error)") }
+            } catch { StandardStreams.printError("resource limits not applied: \(error)") }
         }
         // All targets are found first: a group that is divided is no longer this process's own.
         for (controller, target) in controllers.map({ ($0, targets.target(of: $0)) }) {
             do throws(LaunchFailure) { try group.limit(controller, at: target, name) } catch {
-                StandardStreams.printError("\(controller) isn't limited: \(error)")
+                StandardStreams.printError("\(controller) limit not applied: \(error)")
             }
         }
         return group
@@ -62,17 +62,17 @@ final class LimitedGroup {
         case .top(let top):
             directory = top + "/" + name
             try LimitedGroup.set(top + "/cgroup.subtree_control", to: "+" + controller.rawValue)
-        case .scope: throw LaunchFailure("systemd has given no group", fix: "")
+        case .scope: throw LaunchFailure("systemd did not provide a cgroup", fix: "")
         case .nowhere(let why, let fix): throw LaunchFailure(why, fix: fix)
         }
         if !directories.contains(directory) {
             LimitedGroup.sweep(beside: directory)
-            try checked(mkdir(directory, 0o755), "can't make the control group \(directory)")
+            try checked(mkdir(directory, 0o755), "cannot create the control group \(directory)")
             directories.append(directory)
             entries.append(
                 try checked(
                     open(directory + "/cgroup.procs", O_WRONLY | O_CLOEXEC),
-                    "can't open the control group \(directory)"))
+                    "cannot open the control group \(directory)"))
         }
         if case .below = target {
             try setOlder(controller, in: directory)
@@ -115,7 +115,7 @@ final class LimitedGroup {
     private static func set(_ file: String, to value: String) throws(LaunchFailure) {
         guard !FileBytes.set(file, to: value) else { return }
         let code = errno
-        throw LaunchFailure("can't write \(value) to \(file): \(errorText(code))", fix: "")
+        throw LaunchFailure("cannot write \(value) to \(file): \(errorText(code))", fix: "")
     }
 
     /// Removes the groups of killed launchers. A group that has processes can't be removed, and a new one is spared.
@@ -135,7 +135,8 @@ final class LimitedGroup {
     /// For the workload's first process, before anything of it counts.
     func enter() {
         for entry in entries where write(entry, "0", 1) < 0 {
-            StandardStreams.printError("limits don't act: \(errorText(errno)) at its control group")
+            StandardStreams.printError(
+                "resource limits not applied: cannot join the cgroup: \(errorText(errno))")
         }
     }
 

@@ -17,14 +17,14 @@ struct ScopeRequest {
         let connection = Socket.connected(to: path, isBlocking: true) {
             Socket.setTimeouts(milliseconds: 5_000, on: $0)
         }
-        let socket = try checked(connection ?? -1, "can't reach systemd at \(path)")
+        let socket = try checked(connection ?? -1, "cannot connect to systemd at \(path)")
         defer { close(socket) }
         // The kernel identifies the caller; D-Bus wants the user id's decimal digits encoded in hexadecimal.
         let user = "\(geteuid())".utf8.map { "3\($0 - UInt8(ascii: "0"))" }.joined()
         StandardStreams.write(Array("\0AUTH EXTERNAL \(user)\r\n".utf8), to: socket)
         let reader = BusReader(socket: socket)
         guard reader.line()?.hasPrefix("OK ") == true else {
-            throw LaunchFailure("systemd at \(path) refuses its user", fix: "")
+            throw LaunchFailure("systemd at \(path) rejected authentication", fix: "")
         }
         let before = FileBytes.read("/proc/\(process)/cgroup")
         StandardStreams.write(Array("BEGIN\r\n".utf8) + message(), to: socket)
@@ -32,7 +32,8 @@ struct ScopeRequest {
         // The answer only promises the move, so wait for it.
         for _ in 0..<2_000 where FileBytes.read("/proc/\(process)/cgroup") == before { usleep(1_000) }
         guard FileBytes.read("/proc/\(process)/cgroup") != before else {
-            throw LaunchFailure("systemd hasn't made \(name) within 2 s", fix: "see systemctl status")
+            throw LaunchFailure(
+                "timed out after 2 s waiting for systemd to create \(name)", fix: "see systemctl status")
         }
     }
 
@@ -145,9 +146,10 @@ struct BusReader {
             if head[1] == 2 { return }
             guard head[1] == 3 else { continue }
             let text = body.dropFirst(4).prefix { $0 != 0 }
-            throw LaunchFailure("systemd refuses a scope: \(String(decoding: text, as: UTF8.self))", fix: "")
+            throw LaunchFailure(
+                "systemd refused to create a scope: \(String(decoding: text, as: UTF8.self))", fix: "")
         }
-        throw LaunchFailure("systemd gives no answer", fix: "")
+        throw LaunchFailure("systemd did not respond", fix: "")
     }
 
     private func take(_ count: Int) -> [UInt8]? {

@@ -130,7 +130,7 @@ final class HostFollower {
             guard let failure, failure != lastFailure else { continue }
             lastFailure = failure
             StandardStreams.printError(
-                "can't follow a change of the host's files: \(failure); restart the workload")
+                "cannot propagate a host file system change: \(failure); restart the workload")
         }
         names?.update()
         return masks.directories + masks.files != former

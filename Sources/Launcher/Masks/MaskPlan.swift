@@ -71,7 +71,8 @@ package struct MaskPlan: Equatable, Sendable {
     ) throws(LaunchFailure) {
         guard let (path, _) = look(socket) else {
             throw LaunchFailure(
-                "the socket \(socket) isn't there", fix: "start its service first, or take it out of sockets")
+                "the socket \(socket) does not exist",
+                fix: "start its service first, or remove it from \"sockets:\"")
         }
         guard hides(path), !binds.contains(where: { $0.target == path }) else { return }
         binds.append(Bind(path, at: path, isReadOnly: false))

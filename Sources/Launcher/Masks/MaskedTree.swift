@@ -67,7 +67,8 @@ final class MaskedTree {
         }
         for path in plan.files where needsMask(path, plan) {
             guard isFirst || shown(path).map({ $0.st_mode & S_IFMT != S_IFCHR }) == true else { continue }
-            pendingMasks.append((path, try checked(mesh_open_tree("/dev/null", 0), "can't hold /dev/null")))
+            pendingMasks.append(
+                (path, try checked(mesh_open_tree("/dev/null", 0), "cannot bind-mount /dev/null")))
         }
         for bind in plan.binds where bind.target != source && MaskPlan.holds(source, bind.target) {
             let isCovered: Bool = pendingMasks.contains { MaskPlan.holds($0.path, bind.target) }
@@ -75,7 +76,7 @@ final class MaskedTree {
             let tree: Int32 = mesh_open_tree(bind.source, 0)
             // A socket is missing while its service restarts.
             guard isFirst || tree >= 0 else { continue }
-            pendingBinds.append((bind, try checked(tree, "can't hold \(bind.source)")))
+            pendingBinds.append((bind, try checked(tree, "cannot bind-mount \(bind.source)")))
             if access != .following { _ = mesh_make_private(tree) }
         }
         for view in views {
@@ -124,7 +125,7 @@ final class MaskedTree {
         for view in views {
             attempt { () throws(LaunchFailure) in
                 try view.apply { () throws(LaunchFailure) in
-                    try checked(open(view.path, below: root, at: source), "can't open \(view.path)")
+                    try checked(open(view.path, below: root, at: source), "cannot open \(view.path)")
                 }
             }
         }
@@ -167,7 +168,7 @@ final class MaskedTree {
         let place: Int32 = open(path)
         // The host has removed the file again, or the workload can't reach it either.
         if place < 0, [ENOENT, ENOTDIR, ELOOP, EACCES].contains(errno) { return }
-        try checked(place, "can't open \(path)")
+        try checked(place, "cannot open \(path)")
         defer { close(place) }
         do throws(LaunchFailure) {
             try MountSetup.attach(

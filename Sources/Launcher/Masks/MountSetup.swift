@@ -29,13 +29,13 @@ enum MountSetup {
 
     /// Continues in a copy of the current mount namespace.
     static func enterCopy() throws(LaunchFailure) {
-        try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "can't make a mount namespace") {
+        try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "cannot create a mount namespace") {
             $0 == ENOSPC ? "raise the sysctl user.max_mnt_namespaces" : ""
         }
     }
 
     static func enter(_ namespace: Int32) throws(LaunchFailure) {
-        try checked(mesh_enter_namespace(namespace, 0), "can't enter a mount namespace")
+        try checked(mesh_enter_namespace(namespace, 0), "cannot enter a mount namespace")
     }
 
     private static func setPropagation(_ kind: UInt) throws(LaunchFailure) {
@@ -49,7 +49,7 @@ enum MountSetup {
     /// - Parameter whileWritable: runs before /proc/sys becomes read-only.
     static func mountProcesses(whileWritable: () -> Void = {}) throws(LaunchFailure) {
         let flags = MountFlag.noSetUserID | MountFlag.noDevices | MountFlag.noExecution
-        try checked(mount("proc", "/proc", "proc", flags, nil), "can't mount a fresh /proc") { _ in
+        try checked(mount("proc", "/proc", "proc", flags, nil), "cannot mount a fresh /proc") { _ in
             HostKind.current.adviceForProcesses
         }
         whileWritable()
@@ -85,7 +85,8 @@ enum MountSetup {
 
     /// A detached tmpfs.
     static func newMemory(mode: mode_t, for path: String) throws(LaunchFailure) -> Int32 {
-        try checked(mesh_new_memory(String(mode & 0o7777, radix: 8)), "can't make a mask for \(path)") {
+        try checked(mesh_new_memory(String(mode & 0o7777, radix: 8)), "cannot create a tmpfs to mask \(path)")
+        {
             $0 == ENOSYS ? "use Linux 5.9 or later" : ""
         }
     }
@@ -96,7 +97,7 @@ enum MountSetup {
     ) throws(LaunchFailure) {
         let flags = MountFlag.noSetUserID | MountFlag.noDevices | (isReadOnly ? MountFlag.readOnly : 0)
         let options = "mode=1777" + (bytes > 0 ? ",size=\(bytes)" : "")
-        try checked(mount("mesh", path, "tmpfs", flags, options), "can't mount \(path)")
+        try checked(mount("mesh", path, "tmpfs", flags, options), "cannot mount \(path)")
     }
 
     /// Attaches a detached tree on the file or directory that a descriptor refers to.
@@ -128,8 +129,9 @@ enum MountSetup {
             parent += "/" + part
             mkdir(parent, 0o755)
         }
-        let file = try checked(open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o644), "can't make \(path)") { _ in
-            "make it on the host: touch \(path)"
+        let file = try checked(open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o644), "cannot create \(path)") {
+            _ in
+            "create it on the host: touch \(path)"
         }
         close(file)
         return path
@@ -162,7 +164,7 @@ enum MountSetup {
     }
 
     private static func mounted(_ result: Int32, _ path: String) throws(LaunchFailure) {
-        try checked(result, "can't mount over \(path)") { _ in "" }
+        try checked(result, "cannot mount over \(path)") { _ in "" }
     }
 }
 

@@ -11,13 +11,13 @@ enum RunDirectories {
             let path: String = "/run/" + name
             guard mkdir(path, 0o755) == 0 || errno == EEXIST else {
                 throw LaunchFailure(
-                    "can't make \(path) of run-directories: \(errorText(errno))",
-                    fix: "make it as root, or by a line in /etc/tmpfiles.d")
+                    "cannot create \(path) for run-directories: \(errorText(errno))",
+                    fix: "create it as root, or with an entry in /etc/tmpfiles.d")
             }
             chmod(path, 0o755)
             guard case .named(let user) = configuration.user, configuration.images.isEmpty else { continue }
             let account: Account = try Account.named(user)
-            try checked(lchown(path, account.userID, account.groupID), "can't give \(path) to \(user)")
+            try checked(lchown(path, account.userID, account.groupID), "cannot chown \(path) to \(user)")
         }
     }
 }

@@ -80,7 +80,7 @@ final class RunView {
         // A failure below must not leave a time that is due, which would keep init busy.
         let formerWithdrawals: [SystemText: MonotonicTime] = withdrawals
         withdrawals = [:]
-        let host: Int32 = try checked(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), "can't read \(path)")
+        let host: Int32 = try checked(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), "cannot read \(path)")
         defer { close(host) }
         if let linkedPath {
             // A hard link can't cross mounts, so both directories are opened in the same namespace.
@@ -145,10 +145,10 @@ final class RunView {
                 return
             }
         }
-        let new: Int32 = try checked(linked ?? -1, "can't make a directory in \(RunViewStore.path)")
+        let new: Int32 = try checked(linked ?? -1, "cannot create a directory in \(RunViewStore.path)")
         if lock >= 0 { close(lock) }
         (lock, directory) = (new, fcntl(new, F_DUPFD_CLOEXEC, 0))
-        pendingView = try checked(mesh_open_entry_tree(new, "."), "can't hold the view of \(path)")
+        pendingView = try checked(mesh_open_entry_tree(new, "."), "cannot bind-mount the view of \(path)")
     }
 
     /// The numbers of a tmpfs of its own must never equal the host's.
@@ -280,7 +280,7 @@ final class RunView {
         (mounted, isAttached) = (base, true)
         guard access == .readOnly else { return }
         // Init keeps writing through the mount below.
-        mounted = try checked(mesh_open_entry_tree(base, "."), "can't hold \(path)")
+        mounted = try checked(mesh_open_entry_tree(base, "."), "cannot bind-mount \(path)")
         try MountSetup.attach(mounted, on: base, called: path, isReadOnly: true)
     }
 
@@ -290,7 +290,7 @@ final class RunView {
     private func list(_ directory: Int32) throws(LaunchFailure) -> [SystemText: UInt64] {
         // An empty list would mean that all entries were removed.
         guard let stream = fdopendir(openat(directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC)) else {
-            throw LaunchFailure("can't list \(path): \(errorText(errno))", fix: "")
+            throw LaunchFailure("cannot list \(path): \(errorText(errno))", fix: "")
         }
         defer { closedir(stream) }
         var found: [SystemText: UInt64] = [:]

@@ -48,7 +48,7 @@ final class WorkloadMounts {
             // A host without this file has nothing to mount over.
             if !Directories.isLink("/etc/resolv.conf") { _ = try MountSetup.place(for: "/etc/resolv.conf") }
             try prepareTree(of: "/", access: .following).start(
-                at: try checked(open("/", Int32(MESH_PLACE_ONLY) | O_CLOEXEC), "can't open /"))
+                at: try checked(open("/", Int32(MESH_PLACE_ONLY) | O_CLOEXEC), "cannot open /"))
         }
         if trees.count > count { try MountSetup.share() }
     }

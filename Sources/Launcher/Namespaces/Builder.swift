@@ -40,7 +40,7 @@ struct Builder {
 
     private func build() throws(LaunchFailure) {
         try checked(
-            mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)), "can't enter the user namespace")
+            mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)), "cannot enter the user namespace")
         close(userNamespace)
         let maker = KernelNetworkMaker()
         try makeNetworks(maker)
@@ -48,7 +48,7 @@ struct Builder {
         // A sibling, not a child: the launcher is its parent.
         let initial = try checked(
             mesh_clone(UInt64(MESH_SIBLING | MESH_NEW_PROCESS_IDS | MESH_NEW_MOUNTS), 0),
-            "can't start the workload's first process", fix: ProcessLimits.fix)
+            "cannot start the workload's init process", fix: ProcessLimits.fix)
         if initial == 0 {
             InitialProcess(plan: plan, signals: signals, channel: initChannel, start: initStart).run()
         }
@@ -62,7 +62,7 @@ struct Builder {
             hasPortProxy: plan.configuration.hasPortProxy, host: HostSettings.read(), by: &maker)
         let descriptors = [maker.workload, maker.mesh, maker.tap].filter { $0 >= 0 }
         guard Packet.send(BuilderReport.network(network).encoded(), descriptors: descriptors, to: channel)
-        else { throw LaunchFailure("the launcher is gone", fix: "") }
+        else { throw LaunchFailure("the launcher has exited", fix: "") }
         if maker.dials >= 0 {
             Packet.send(BuilderReport.dials.encoded(), descriptors: [maker.dials], to: channel)
         }

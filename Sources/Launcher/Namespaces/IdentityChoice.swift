@@ -18,7 +18,7 @@ extension IdentityPlan {
             // Root has become the named user by now.
             guard name == account.name else {
                 throw LaunchFailure(
-                    "user: \(name) isn't available to \(account.name)",
+                    "\(account.name) cannot run a workload as user \(name)",
                     fix: "start mesh-launch as root, or as \(name)")
             }
             return keep(account)
@@ -61,7 +61,7 @@ extension IdentityPlan {
     private static func wholeRange() throws(LaunchFailure) -> IdentityPlan {
         guard let users = FileBytes.text("/proc/self/uid_map").flatMap({ extents($0) }),
             let groups = FileBytes.text("/proc/self/gid_map").flatMap({ extents($0) })
-        else { throw LaunchFailure("can't read /proc/self/uid_map", fix: "mount /proc") }
+        else { throw LaunchFailure("cannot read /proc/self/uid_map", fix: "mount /proc") }
         return wholeRange(users: users, groups: groups)
     }
 
@@ -71,7 +71,7 @@ extension IdentityPlan {
                 FileBytes.text(path) ?? "", name: account.name, userID: account.userID)
             guard !ranges.isEmpty else {
                 throw LaunchFailure(
-                    "user: root, and images, need ids set aside for \(account.name), and \(path) has none",
+                    "images and user: root require subordinate IDs for \(account.name), but \(path) has none",
                     fix: "usermod --add-subuids 100000-165535 --add-subgids 100000-165535 \(account.name)")
             }
             return ranges

@@ -28,11 +28,11 @@ extension IdentityPlan {
         guard FileBytes.set(path, to: value) else {
             let code = errno
             throw LaunchFailure(
-                "can't write \"\(value.split(separator: "\n").joined(separator: ", "))\" to \(path): "
+                "cannot write \"\(value.split(separator: "\n").joined(separator: ", "))\" to \(path): "
                     + denialText(code),
                 fix: code == EPERM || code == EACCES
-                    ? "where AppArmor restricts user namespaces, as on Ubuntu 24.04, as root: "
-                        + "sysctl -w kernel.apparmor_restrict_unprivileged_userns=0; `mesh check` says more"
+                    ? "if AppArmor restricts user namespaces (as on Ubuntu 24.04), run as root: "
+                        + "sysctl -w kernel.apparmor_restrict_unprivileged_userns=0; see `mesh check`"
                     : "")
         }
     }
@@ -52,8 +52,8 @@ extension IdentityPlan {
         let status = WaitStatus(raw: try Spawn.run(words, output: &output))
         guard status == .exited(code: 0) else {
             throw LaunchFailure(
-                "`\(words.joined(separator: " "))` ended with \(status.text)",
-                fix: "compare it with /etc/subuid and /etc/subgid")
+                "`\(words.joined(separator: " "))` failed with \(status.text)",
+                fix: "check the ID ranges in /etc/subuid and /etc/subgid")
         }
     }
 }

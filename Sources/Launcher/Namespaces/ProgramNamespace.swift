@@ -50,11 +50,11 @@ struct ProgramNamespace {
         close(childs)
         guard child > 0 else {
             throw LaunchFailure(
-                "can't start the program's process: \(errorText(code))",
+                "cannot start the program's process: \(errorText(code))",
                 fix: code == ENOSPC ? "raise the sysctl user.max_pid_namespaces" : ProcessLimits.fix(code))
         }
         guard case .packet(let packet) = Packet.receive(from: own) else {
-            throw LaunchFailure("the program's process has ended before its start", fix: "see mesh check")
+            throw LaunchFailure("the program's process exited during setup", fix: "see mesh check")
         }
         guard packet.descriptors.count == 2 else {
             throw LaunchFailure(String(decoding: packet.bytes, as: UTF8.self), fix: "")
@@ -68,7 +68,7 @@ struct ProgramNamespace {
     func fork() throws(LaunchFailure) -> pid_t {
         let own: Int32 = try ProgramNamespace.own("pid")
         defer { close(own) }
-        try checked(mesh_enter_namespace(processes, 0), "can't enter the program's list of processes")
+        try checked(mesh_enter_namespace(processes, 0), "cannot enter the program's PID namespace")
         let child: pid_t = mesh_clone(0, SIGCHLD)
         let code: Int32 = errno
         if child == 0 { return 0 }
@@ -77,8 +77,8 @@ struct ProgramNamespace {
         guard child < 0 else { return child }
         // A namespace takes no new process once its first one has ended.
         throw code == ENOMEM
-            ? LaunchFailure("the program has ended, or the memory is full", fix: "see mesh ps")
-            : LaunchFailure("can't start a process: \(errorText(code))", fix: ProcessLimits.fix(code))
+            ? LaunchFailure("the program has exited, or the host is out of memory", fix: "see mesh ps")
+            : LaunchFailure("cannot start a process: \(errorText(code))", fix: ProcessLimits.fix(code))
     }
 
     func release() {
@@ -88,24 +88,25 @@ struct ProgramNamespace {
 
     /// A descriptor of one of the caller's namespaces.
     static func own(_ name: String) throws(LaunchFailure) -> Int32 {
-        try checked(open("/proc/self/ns/\(name)", O_RDONLY | O_CLOEXEC), "can't open the \(name) namespace")
+        try checked(open("/proc/self/ns/\(name)", O_RDONLY | O_CLOEXEC), "cannot open the \(name) namespace")
     }
 
     private static func enter(_ tree: Tree, user: Int32?, tell channel: Int32) {
         do throws(LaunchFailure) {
-            try checked(mesh_enter_namespace(tree.mounts, 0), "can't enter the image's files")
+            try checked(mesh_enter_namespace(tree.mounts, 0), "cannot enter the image's file system")
             try MountSetup.enterCopy()
             // This /proc must not reach the image's tree, whose mounts may be shared.
             try MountSetup.follow()
             try mountProcesses(keeping: tree.processFiles)
             if let user {
-                try checked(mesh_enter_namespace(user, 0), "can't enter the workload")
+                try checked(mesh_enter_namespace(user, 0), "cannot enter the workload's namespaces")
             } else {
-                try checked(mesh_unshare(Int32(MESH_NEW_USER)), "can't make the workload's user namespace") {
+                try checked(mesh_unshare(Int32(MESH_NEW_USER)), "cannot create the workload's user namespace")
+                {
                     $0 == ENOSPC ? "raise the sysctl user.max_user_namespaces" : ""
                 }
             }
-            try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "can't copy the mounts")
+            try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "cannot copy the mounts")
             let descriptors: [Int32] = [try own("pid"), try own("mnt")]
             Packet.send([0], descriptors: descriptors, to: channel)
             for descriptor in descriptors + [channel] { close(descriptor) }
@@ -117,10 +118,10 @@ struct ProgramNamespace {
 
     private static func mountProcesses(keeping paths: [String]) throws(LaunchFailure) {
         var trees: [Int32] = []
-        for path in paths { trees.append(try checked(mesh_open_tree(path, 1), "can't hold \(path)")) }
+        for path in paths { trees.append(try checked(mesh_open_tree(path, 1), "cannot bind-mount \(path)")) }
         try MountSetup.mountProcesses()
         for (path, tree) in zip(paths, trees) {
-            try checked(mesh_move_mount(tree, path), "can't lay a volume over \(path)")
+            try checked(mesh_move_mount(tree, path), "cannot mount a volume at \(path)")
             close(tree)
         }
     }

@@ -18,17 +18,17 @@ final class KernelNetworkMaker: NetworkMaker {
     init() {}
 
     func enterNew(_ space: NetworkPlan.Space) throws(LaunchFailure) {
-        try checked(mesh_unshare(Int32(MESH_NEW_NETWORK)), "can't make a network namespace") {
+        try checked(mesh_unshare(Int32(MESH_NEW_NETWORK)), "cannot create a network namespace") {
             switch $0 {
             case ENOSPC: "raise the sysctl user.max_net_namespaces"
             // AppArmor lets the user namespace be made, and takes its capabilities away.
             case EPERM:
-                "sysctl kernel.apparmor_restrict_unprivileged_userns=0 (Ubuntu); `mesh check` says more"
+                "sysctl kernel.apparmor_restrict_unprivileged_userns=0 (Ubuntu); run `mesh check` for details"
             default: ""
             }
         }
         let descriptor = try checked(
-            open("/proc/self/ns/net", O_RDONLY | O_CLOEXEC), "can't open the new network namespace")
+            open("/proc/self/ns/net", O_RDONLY | O_CLOEXEC), "cannot open the new network namespace")
         switch space {
         case .workload:
             workload = descriptor
@@ -45,8 +45,8 @@ final class KernelNetworkMaker: NetworkMaker {
         guard !FileBytes.set("/proc/sys/" + setting.path, to: setting.value) else { return true }
         if setting.isOptional { return false }
         throw LaunchFailure(
-            "can't set \(setting.path) to \(setting.value): \(errorText(errno))",
-            fix: errno == EROFS ? "mount /proc/sys writable where mesh-launch starts" : "")
+            "cannot set \(setting.path) to \(setting.value): \(errorText(errno))",
+            fix: errno == EROFS ? "mount /proc/sys read-write before starting mesh-launch" : "")
     }
 
     func makeVeth() throws(LaunchFailure) {
@@ -60,7 +60,7 @@ final class KernelNetworkMaker: NetworkMaker {
 
     func makeTAP() throws(LaunchFailure) {
         tap = try checked(
-            mesh_open_tap(NetworkPlan.tapDevice(besideVeth: mesh >= 0)), "can't open /dev/net/tun")
+            mesh_open_tap(NetworkPlan.tapDevice(besideVeth: mesh >= 0)), "cannot open /dev/net/tun")
     }
 
     func perform(_ placed: NetworkPlan.Placed) throws(LaunchFailure) {

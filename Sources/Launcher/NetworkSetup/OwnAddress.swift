@@ -56,12 +56,12 @@ package struct OwnAddress: Equatable, Sendable {
                     return OwnAddress(workload, instance: InstanceStatement.ordered?.tag, domain: bundle.id)
                 } catch {
                     throw LaunchFailure(
-                        "the trust bundle \(file) can't be used: \(error)", fix: "restore it from a backup")
+                        "invalid trust bundle \(file): \(error)", fix: "restore it from a backup")
                 }
             }
             guard errno == ENOENT else {
                 throw LaunchFailure(
-                    "can't read the trust bundle \(file): \(errorText(errno))",
+                    "cannot read the trust bundle \(file): \(errorText(errno))",
                     fix: "check its owner and mode")
             }
             guard waits else { return .unknown }
@@ -77,7 +77,7 @@ package struct OwnAddress: Equatable, Sendable {
             if mayWait(after: elapsed, paths) { timeout = elapsed + firstUseMillisecondsMaximum }
         } while elapsed < timeout
         throw LaunchFailure(
-            "the node made no trust domain within \(elapsed / 1_000) s",
+            "timed out after \(elapsed / 1_000) s waiting for the node to create a trust domain",
             fix: HostLoad.explaining("read \(paths.state)/node.log"))
     }
 

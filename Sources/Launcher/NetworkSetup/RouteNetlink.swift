@@ -13,10 +13,10 @@ final class RouteNetlink {
     /// Opens it in the namespace that the calling thread is in.
     init() throws(LaunchFailure) {
         guard let socket = nl_socket_alloc() else {
-            throw LaunchFailure("can't make a netlink socket", fix: "free some memory")
+            throw LaunchFailure("cannot create a netlink socket", fix: "free some memory")
         }
         self.socket = socket
-        try RouteNetlink.check(nl_connect(socket, NETLINK_ROUTE), "can't open a netlink socket")
+        try RouteNetlink.check(nl_connect(socket, NETLINK_ROUTE), "cannot open a netlink socket")
     }
 
     deinit { nl_socket_free(socket) }
@@ -47,7 +47,7 @@ final class RouteNetlink {
             rtnl_link_set_ifindex(other, index + 1)
             result = rtnl_link_add(socket, link, NLM_F_CREATE | NLM_F_EXCL)
         }
-        try RouteNetlink.check(result, "can't make the veth pair \(name), \(peer)")
+        try RouteNetlink.check(result, "cannot create the veth pair \(name), \(peer)")
         know(name, index: index)
         return index + 1
     }
@@ -67,7 +67,8 @@ final class RouteNetlink {
         rtnl_link_set_ifindex(link, index)
         if up { rtnl_link_set_flags(wanted, UInt32(IFF_UP)) }
         if let mtu { rtnl_link_set_mtu(wanted, mtu) }
-        try RouteNetlink.check(rtnl_link_change(socket, link, wanted, 0), "can't change the device \(device)")
+        try RouteNetlink.check(
+            rtnl_link_change(socket, link, wanted, 0), "cannot configure the device \(device)")
     }
 
     /// Lets IPv4 packets of so many bytes cross the device in one piece. Linux before 6.3 has no such setting, and keeps 64 KiB.
@@ -93,9 +94,9 @@ final class RouteNetlink {
         let local = try RouteNetlink.address(prefix)
         defer { nl_addr_put(local) }
         rtnl_addr_set_ifindex(address, index)
-        try RouteNetlink.check(rtnl_addr_set_local(address, local), "can't use the address \(prefix)")
+        try RouteNetlink.check(rtnl_addr_set_local(address, local), "cannot use the address \(prefix)")
         rtnl_addr_set_flags(address, UInt32(prefix.address.isV6 ? IFA_F_NODAD : IFA_F_NOPREFIXROUTE))
-        try RouteNetlink.check(rtnl_addr_add(socket, address, 0), "can't give \(prefix) to \(device)")
+        try RouteNetlink.check(rtnl_addr_add(socket, address, 0), "cannot assign \(prefix) to \(device)")
     }
 
     func add(_ route: NetworkPlan.Route) throws(LaunchFailure) {
@@ -106,7 +107,7 @@ final class RouteNetlink {
         defer { rtnl_route_put(entry) }
         let destination = try RouteNetlink.address(route.destination)
         defer { nl_addr_put(destination) }
-        try RouteNetlink.check(rtnl_route_set_dst(entry, destination), "can't use \(route.destination)")
+        try RouteNetlink.check(rtnl_route_set_dst(entry, destination), "cannot use \(route.destination)")
         let table = UInt32((route.isInMainTable ? RT_TABLE_MAIN : RT_TABLE_LOCAL).rawValue)
         rtnl_route_set_table(entry, route.isOfPortRelay ? RouteNetlink.portProxyTable : table)
         if route.isLocal { rtnl_route_set_type(entry, UInt8(RTN_LOCAL)) }
@@ -124,11 +125,11 @@ final class RouteNetlink {
         if let source = route.source {
             let address = try RouteNetlink.address(AddressPrefix(source))
             defer { nl_addr_put(address) }
-            try RouteNetlink.check(rtnl_route_set_pref_src(entry, address), "can't use \(source)")
+            try RouteNetlink.check(rtnl_route_set_pref_src(entry, address), "cannot use \(source)")
         }
         try RouteNetlink.check(
             rtnl_route_add(socket, entry, NLM_F_EXCL),
-            "can't add the route to \(route.destination) by \(route.device)")
+            "cannot add the route to \(route.destination) on \(route.device)")
     }
 
     /// Answers that come from this address are routed by the port proxy's table, before any other but the kernel's own.
@@ -138,12 +139,12 @@ final class RouteNetlink {
         let address = try RouteNetlink.address(source)
         defer { nl_addr_put(address) }
         rtnl_rule_set_family(rule, source.address.isV6 ? AF_INET6 : AF_INET)
-        try RouteNetlink.check(rtnl_rule_set_src(rule, address), "can't use \(source)")
+        try RouteNetlink.check(rtnl_rule_set_src(rule, address), "cannot use \(source)")
         rtnl_rule_set_table(rule, RouteNetlink.portProxyTable)
         rtnl_rule_set_prio(rule, 100)
         rtnl_rule_set_action(rule, UInt8(FR_ACT_TO_TBL))
         try RouteNetlink.check(
-            rtnl_rule_add(socket, rule, NLM_F_EXCL), "can't add the rule for answers from \(source)")
+            rtnl_rule_add(socket, rule, NLM_F_EXCL), "cannot add the routing rule for replies from \(source)")
     }
 
     private static let portProxyTable: UInt32 = 77
@@ -152,7 +153,7 @@ final class RouteNetlink {
         if let known = indexes[device] { return known }
         var link: OpaquePointer?
         try RouteNetlink.check(
-            rtnl_link_get_kernel(socket, 0, device, &link), "can't find the device \(device)")
+            rtnl_link_get_kernel(socket, 0, device, &link), "cannot find the device \(device)")
         defer { rtnl_link_put(link) }
         let index = rtnl_link_get_ifindex(link)
         indexes[device] = index

@@ -33,7 +33,7 @@ enum WorkloadRange {
         guard keeps, configuration.isNamed, ranges.own != choice.kept else { return ranges }
         if let kept = choice.kept, configuration.network.addresses == .automatic {
             StandardStreams.printError(
-                "\(workload) moves from \(kept) to \(ranges.own), since its egress leads to addresses in the former"
+                "\(workload) moves from \(kept) to \(ranges.own): its egress overlaps the old address range"
             )
         }
         // A full disk doesn't stop a launch.

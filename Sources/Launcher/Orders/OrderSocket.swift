@@ -26,7 +26,8 @@ extension UnixAddress {
     /// A listener that doesn't block.
     static func listen(at path: String, _ kind: Socket.Kind) throws(LaunchFailure) -> Int32 {
         try checked(
-            Socket.listening(at: path, kind, backlog: 256, isBlocking: false) ?? -1, "can't listen on \(path)"
+            Socket.listening(at: path, kind, backlog: 256, isBlocking: false) ?? -1,
+            "cannot listen on \(path)"
         )
     }
 }

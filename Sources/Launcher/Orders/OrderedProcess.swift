@@ -28,7 +28,7 @@ struct ExecutionContext {
     init(_ plan: LaunchPlan, workload: pid_t, namespace: ProgramNamespace?) throws(LaunchFailure) {
         func descriptor(_ name: String) throws(LaunchFailure) -> Int32 {
             let path = "/proc/\(workload)/ns/\(name)"
-            return try checked(open(path, O_RDONLY | O_CLOEXEC), "can't open \(path)")
+            return try checked(open(path, O_RDONLY | O_CLOEXEC), "cannot open \(path)")
         }
         user = try descriptor("user")
         mounts = try descriptor("mnt")
@@ -54,11 +54,11 @@ struct ExecutionContext {
     /// Enters the workload, with no more rights than its first process had.
     func enter() throws(LaunchFailure) {
         for descriptor in [user, namespace?.mounts ?? mounts] {
-            try checked(mesh_enter_namespace(descriptor, 0), "can't enter the workload")
+            try checked(mesh_enter_namespace(descriptor, 0), "cannot enter the workload's namespaces")
         }
         guard isKept else { return }
-        try checked(mesh_drop_capabilities(), "can't give up capabilities")
-        try checked(mesh_set_no_new_privileges(), "can't give up new privileges")
+        try checked(mesh_drop_capabilities(), "cannot drop capabilities")
+        try checked(mesh_set_no_new_privileges(), "cannot set no_new_privs")
     }
 }
 
@@ -80,7 +80,9 @@ struct OrderedProcess {
                 try rights?.take(streams: streams)
             }
             for (index, stream) in streams.enumerated() { dup2(stream, Int32(index)) }
-            if order.hasTerminal { try checked(ioctl(0, UInt(TIOCSCTTY), 0), "can't take the terminal") }
+            if order.hasTerminal {
+                try checked(ioctl(0, UInt(TIOCSCTTY), 0), "cannot set the controlling terminal")
+            }
             Descriptors.closeAll(but: [connection])
             if let probe = order.probe { ProbeRun(probe: probe, own: context.own).run() }
             order.transfer?.run(rights: rights)
@@ -95,7 +97,7 @@ struct OrderedProcess {
     private func orderedRights() throws(LaunchFailure) -> ImageRights? {
         guard let name = order.user else { return context.rights }
         guard let own = context.rights else {
-            throw LaunchFailure("--user \(name) needs a workload with an image", fix: "leave the option out")
+            throw LaunchFailure("--user \(name) requires a workload with an image", fix: "omit --user")
         }
         func content(_ path: String) -> [UInt8] {
             let file: Int32? = try? WorkloadRoot().open(Array(path.utf8), O_RDONLY | O_NONBLOCK)
@@ -106,7 +108,7 @@ struct OrderedProcess {
             user = try ImageUser(name, passwd: content("/etc/passwd"), group: content("/etc/group"))
         } catch { throw LaunchFailure(error) }
         guard !own.isAlone || user.userID == own.user.userID else {
-            throw LaunchFailure("can't become user \(name)", fix: ImageRights.idFix)
+            throw LaunchFailure("cannot switch to user \(name)", fix: ImageRights.idFix)
         }
         return ImageRights(
             user: user, capabilities: own.capabilities, isAlone: own.isAlone,
@@ -121,7 +123,8 @@ struct OrderedProcess {
         }
         let code = errno
         throw LaunchFailure(
-            "can't begin in the directory \(directory): \(errorText(code))", fix: "name another by --workdir",
+            "cannot change to the directory \(directory): \(errorText(code))",
+            fix: "set another directory with --workdir",
             exitCode: code == ENOENT ? ExitCode.notFound : ExitCode.notExecutable)
     }
 
@@ -135,19 +138,20 @@ struct OrderedProcess {
         case .found(let found): path = found
         case .notExecutable(let found):
             throw LaunchFailure(
-                "\(found) can't be executed there", fix: "chmod +x it, or name a program",
+                "\(found) is not executable in the workload",
+                fix: "run chmod +x on it, or use another command",
                 exitCode: ExitCode.notExecutable)
         case .notFound:
             throw LaunchFailure(
-                "the command \(words[0]) isn't found there",
+                "the command \(words[0]) was not found in the workload",
                 fix: words[0].bytes.contains(UInt8(ascii: " "))
-                    ? "give its arguments as words of their own, or use sh -c"
-                    : "install it, or give its path",
+                    ? "pass each argument separately, or use sh -c"
+                    : "install it, or specify its path",
                 exitCode: ExitCode.notFound)
         }
         ChildProcess.resetSignals()
         if order.isDetached {
-            let null: Int32 = try checked(open("/dev/null", O_RDWR | O_CLOEXEC), "can't open /dev/null")
+            let null: Int32 = try checked(open("/dev/null", O_RDWR | O_CLOEXEC), "cannot open /dev/null")
             for stream: Int32 in 0...2 { dup2(null, stream) }
             OrderedPrograms.report(.ended(waitStatus: 0), to: connection)
         }
@@ -155,8 +159,8 @@ struct OrderedProcess {
             path.terminated, CStrings(words).pointers, CStrings(environment.variables).pointers)
         let code = errno
         throw LaunchFailure(
-            "can't execute \(path): \(denialText(code))",
-            fix: code == ENOENT ? "its interpreter isn't there" : code == E2BIG ? "shorten the command" : "",
+            "cannot execute \(path): \(denialText(code))",
+            fix: code == ENOENT ? "its interpreter is missing" : code == E2BIG ? "shorten the command" : "",
             exitCode: code == ENOENT ? ExitCode.notFound : ExitCode.notExecutable)
     }
 }

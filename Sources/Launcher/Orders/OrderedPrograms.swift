@@ -94,8 +94,8 @@ struct OrderedPrograms {
         do throws(LaunchFailure) {
             guard processes.count < Limits.orderedProgramsMaximum else {
                 throw LaunchFailure(
-                    "\(Limits.orderedProgramsMaximum) further programs run there already",
-                    fix: "end some of them")
+                    "the workload is at its limit of \(Limits.orderedProgramsMaximum) additional programs",
+                    fix: "stop some of them")
             }
             let order = try OrderedPrograms.order(in: descriptors[0])
             let child: pid_t = try fork(
@@ -127,7 +127,7 @@ struct OrderedPrograms {
         }
         let child: pid_t =
             if let namespace = process.context.namespace { try namespace.fork() } else {
-                try checked(mesh_clone(0, SIGCHLD), "can't start a process", fix: ProcessLimits.fix)
+                try checked(mesh_clone(0, SIGCHLD), "cannot start a process", fix: ProcessLimits.fix)
             }
         if child == 0 { process.run() }
         return child
@@ -140,13 +140,13 @@ struct OrderedPrograms {
         let names = contexts.keys.sorted().joined(separator: ", ")
         throw LaunchFailure(
             "the workload has no program \(program)",
-            fix: names.isEmpty ? "it has only one: leave the name out" : "there are \(names)")
+            fix: names.isEmpty ? "omit the name: there is only one program" : "use one of: \(names)")
     }
 
     private static func order(in file: Int32) throws(LaunchFailure) -> ProgramOrder {
         var status = stat()
         guard fstat(file, &status) == 0, status.st_size <= Limits.programOrderBytesMaximum else {
-            throw LaunchFailure("the command is too long", fix: "give the program what it needs in a file")
+            throw LaunchFailure("the command is too long", fix: "pass the data in a file")
         }
         let size = Int(status.st_size)
         let bytes = [UInt8](unsafeUninitializedCapacity: size) { buffer, count in
@@ -154,7 +154,8 @@ struct OrderedPrograms {
         }
         guard let order = try? ProgramOrder(canonical: bytes) else {
             throw LaunchFailure(
-                "the request is of another version of mesh", fix: "restart the workload, or use its own mesh"
+                "the request is from another version of mesh",
+                fix: "restart the workload, or use the version that started it"
             )
         }
         return order
@@ -164,7 +165,7 @@ struct OrderedPrograms {
     private mutating func follow(_ index: Int, _ program: String) {
         guard let known = clients.first(where: { $0.run == program && $0.process != 0 && !$0.hasEnded })
         else {
-            let failure = LaunchFailure("\(program) doesn't run", fix: "")
+            let failure = LaunchFailure("\(program) is not running", fix: "")
             OrderedPrograms.refuse(failure, to: clients[index].connection)
             clients[index].hasEnded = true
             return

@@ -61,14 +61,14 @@ struct ProbeRun {
     static func judge(_ listeners: [mesh_listener], of port: UInt16) -> String? {
         if listeners.isEmpty { return "port \(port): \(errorText(ECONNREFUSED))" }
         let isStuck = listeners.allSatisfy { $0.is_full != 0 }
-        return isStuck ? "port \(port): its program takes no connections, and no more can wait" : nil
+        return isStuck ? "port \(port): not accepting connections (listen queue is full)" : nil
     }
 
     /// The problem with an answer's status line; nil for a success or a redirect.
     static func judge(_ answer: [UInt8]) -> String? {
         let head = HTTPMessageHead(parsing: answer)
         guard let status = head.status else {
-            return answer.isEmpty ? "no answer by http" : "an answer that isn't http"
+            return answer.isEmpty ? "no HTTP response" : "invalid HTTP response"
         }
         return (200..<400).contains(status) ? nil : head.startLine
     }

@@ -42,7 +42,7 @@ struct ProgramGroup {
                 members.append(Member(log: try OutputLog.make(plan, program: program.name)))
             } catch {
                 members.append(Member())
-                StandardStreams.printError("\(program.name) has no log: \(error)")
+                StandardStreams.printError("cannot open the log of \(program.name): \(error)")
             }
             let part = plan.parts.first { $0.name == program.name }
             members[members.count - 1].stopSignal = part?.image.program.stopSignal ?? plan.stopSignal
@@ -106,7 +106,7 @@ struct ProgramGroup {
             members[index].connection = try order(index)
             programs.started(index, at: MonotonicTime.current())
             noteStandings()
-        } catch { ended(index, ExitCode.ownFailure << 8, "didn't start: \(error)") }
+        } catch { ended(index, ExitCode.ownFailure << 8, "failed to start: \(error)") }
     }
 
     /// - Returns: the connection that stands for the program.
@@ -137,7 +137,7 @@ struct ProgramGroup {
         else {
             let code = errno
             close(own)
-            throw LaunchFailure("init can't be asked: \(errorText(code))", fix: "")
+            throw LaunchFailure("cannot send the request to init: \(errorText(code))", fix: "")
         }
         return own
     }
@@ -147,7 +147,7 @@ struct ProgramGroup {
         switch try? ProgramReport(canonical: packet.bytes) {
         case .ended(let status)?: ended(index, status, "ended with \(WaitStatus(raw: status).text)")
         case .notStarted(let what, let fix, let code)?:
-            ended(index, code << 8, "didn't start: \(LaunchFailure(what, fix: fix))")
+            ended(index, code << 8, "failed to start: \(LaunchFailure(what, fix: fix))")
         case nil: return
         }
     }
@@ -159,7 +159,7 @@ struct ProgramGroup {
         programs.ended(index, status, at: now)
         var text = text + (plan.limited?.newKillReason().map { ": it \($0)" } ?? "")
         if case .idle(let due?) = programs.entries[index].phase {
-            text += "; it starts again in \(Double((due - now).milliseconds) / 1000) s"
+            text += "; restarting in \(Double((due - now).milliseconds) / 1000) s"
         }
         if members[index].log != nil {
             members[index].log?.note(text)

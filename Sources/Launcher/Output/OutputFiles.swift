@@ -34,7 +34,7 @@ struct OutputFiles {
             try Directories.make(directory, owner: owner, setting: "MESH_STATE_DIR")
             let lockPath = directory + "/" + MeshPaths.outputLockName
             let lock = try checked(
-                open(lockPath, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600), "can't make \(lockPath)")
+                open(lockPath, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600), "cannot create \(lockPath)")
             guard OutputFiles.take(lock) else {
                 close(lock)
                 continue
@@ -45,8 +45,8 @@ struct OutputFiles {
             return
         }
         throw LaunchFailure(
-            "\(Limits.outputDirectoriesMaximum) instances of \(workload) keep logs already",
-            fix: "end some of them")
+            "too many instances of \(workload) are writing logs: \(Limits.outputDirectoriesMaximum)",
+            fix: "stop some of them")
     }
 
     /// A lock of this process alone, which children don't inherit, and which others can ask for without taking it.
@@ -83,7 +83,7 @@ struct OutputFiles {
         let code = errno
         if !hasComplained {
             hasComplained = true
-            StandardStreams.printError("output is lost, since \(path) can't be written: \(errorText(code))")
+            StandardStreams.printError("discarding output: cannot write \(path): \(errorText(code))")
         }
         lost = ((lost?.count ?? 0) + count, code)
     }

@@ -129,8 +129,8 @@ extension Outcome {
         switch self {
         case .workload(let status, let failure):
             "ended with \(WaitStatus(raw: status).text)" + (failure.map { ": \($0.line)" } ?? "")
-        case .failure(let failure): "didn't start: \(failure.line)"
-        case .signal(let signal): "ended with signal \(signal) before it began"
+        case .failure(let failure): "failed to start: \(failure.line)"
+        case .signal(let signal): "ended with signal \(signal) during startup"
         }
     }
 }

@@ -52,8 +52,8 @@ struct DirectoryRecovery {
             next = MonotonicTime.current().nanoseconds &+ DirectoryRecovery.retryDelay
             if !hasFailed {
                 StandardStreams.printError(
-                    "\(directory.path) was removed, and can't be made again: \(error.what); "
-                        + "mesh's commands don't find this workload until it is restarted")
+                    "\(directory.path) was removed and cannot be recreated: \(error.what); "
+                        + "mesh commands will not find this workload until it is restarted")
             }
             hasFailed = true
             return nil

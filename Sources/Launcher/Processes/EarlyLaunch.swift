@@ -45,7 +45,8 @@ struct FirstSidecar {
         defer { close(gate) }
         let seed = SidecarSpawnPlan(executable: executable, control: theirs, log: log, launcher: getpid())
         let child = try checked(
-            mesh_clone(UInt64(MESH_NEW_USER), SIGCHLD), "can't make a user namespace", fix: FirstSidecar.fix)
+            mesh_clone(UInt64(MESH_NEW_USER), SIGCHLD), "cannot create a user namespace",
+            fix: FirstSidecar.fix)
         if child == 0 {
             close(gate)
             // An exec without maps would take the capabilities away.
@@ -58,7 +59,7 @@ struct FirstSidecar {
         do throws(LaunchFailure) {
             try identity.write(child)
             userNamespace = try checked(
-                open("/proc/\(child)/ns/user", O_RDONLY | O_CLOEXEC), "can't open the user namespace")
+                open("/proc/\(child)/ns/user", O_RDONLY | O_CLOEXEC), "cannot open the user namespace")
         } catch {
             FirstSidecar.end(child)
             throw error
@@ -81,11 +82,11 @@ struct FirstSidecar {
         switch code {
         case ENOSPC, EUSERS: "raise the sysctl user.max_user_namespaces"
         case EPERM:
-            "allow them: sysctl kernel.unprivileged_userns_clone=1 (Debian), "
-                + "kernel.apparmor_restrict_unprivileged_userns=0 (Ubuntu); in a container, its seccomp "
-                + "profile; `mesh check` says more"
+            "enable user namespaces: sysctl kernel.unprivileged_userns_clone=1 (Debian), "
+                + "kernel.apparmor_restrict_unprivileged_userns=0 (Ubuntu); in a container, edit the seccomp "
+                + "profile; run `mesh check` for details"
         case EAGAIN: ProcessLimits.fix(code)
-        default: "`mesh check` says more"
+        default: "run `mesh check` for details"
         }
     }
 }

@@ -83,8 +83,8 @@ struct InitLoop {
         guard let due = advisesAt, due <= MonotonicTime.current() else { return }
         advisesAt = nil
         StandardStreams.printError(
-            "\(leftBehind.program) still runs \(InitLoop.adviceSeconds) s after it was asked to end; "
-                + "if it ignores that as process 1, try init: true")
+            "\(leftBehind.program) is still running \(InitLoop.adviceSeconds) s after the stop signal; "
+                + "if it ignores signals as PID 1, set init: true")
     }
 
     private mutating func takeSignals(_ descriptor: Int32) {
@@ -176,9 +176,9 @@ struct InitLoop {
     /// A program reports a denial as "Permission denied", which suggests a wrong owner or mode.
     private func mention(_ label: SecurityModule.Label) {
         StandardStreams.printError(
-            "\(leftBehind.program) ran under the host's AppArmor profile \(label.profile); if that denied it "
-                + "something, the kernel's log says what (journalctl -k)"
-                + (isOfImage ? "; mesh check tells how to keep such profiles out of images" : ""))
+            "\(leftBehind.program) ran under the host's AppArmor profile \(label.profile); "
+                + "check the kernel log for denials (journalctl -k)"
+                + (isOfImage ? "; mesh check explains how to keep such profiles out of images" : ""))
     }
 
     /// The kernel has killed all that process 1 left behind, so there only the time tells.

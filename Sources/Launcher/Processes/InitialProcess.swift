@@ -93,7 +93,7 @@ struct InitialProcess {
             return (child, namespace)
         }
         let flags = UInt64(MESH_NEW_USER | MESH_NEW_MOUNTS)
-        let child = try checked(mesh_clone(flags, SIGCHLD), "can't start the workload's process") {
+        let child = try checked(mesh_clone(flags, SIGCHLD), "cannot start the workload's process") {
             $0 == ENOSPC ? "raise the sysctl user.max_user_namespaces" : ProcessLimits.fix($0)
         }
         if child == 0 { body() }

@@ -24,15 +24,15 @@ struct InstanceDirectory {
         // Until the directory is locked, nobody may sweep.
         let gate = try InstanceDirectory.gate(paths)
         defer { close(gate) }
-        try checked(mkdir(path, 0o700), "can't make the directory \(path)") {
-            $0 == ENOSPC ? "make room on that disk" : ""
+        try checked(mkdir(path, 0o700), "cannot create the directory \(path)") {
+            $0 == ENOSPC ? "free disk space" : ""
         }
         let launch = path + "/" + InstanceDirectory.launchName
-        lock = try checked(open(launch, O_RDWR | O_CREAT | O_CLOEXEC, 0o600), "can't make \(launch)")
-        try checked(flock(lock, LOCK_EX | LOCK_NB), "can't lock \(launch)")
+        lock = try checked(open(launch, O_RDWR | O_CREAT | O_CLOEXEC, 0o600), "cannot create \(launch)")
+        try checked(flock(lock, LOCK_EX | LOCK_NB), "cannot lock \(launch)")
         let logPath = path + "/" + MeshPaths.sidecarLogName
         log = try checked(
-            open(logPath, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600), "can't make \(logPath)")
+            open(logPath, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600), "cannot create \(logPath)")
         orders = try OrderSocket(in: path)
     }
 
@@ -40,7 +40,7 @@ struct InstanceDirectory {
     func fill(_ plan: LaunchPlan) throws(LaunchFailure) {
         let content = InstanceDirectory.launchRecord(plan)
         try checked(
-            write(lock, content, content.count), "can't write \(path)/\(InstanceDirectory.launchName)")
+            write(lock, content, content.count), "cannot write \(path)/\(InstanceDirectory.launchName)")
         try checked(
             FileBytes.overwrite(path + "/" + MeshPaths.configurationName, with: plan.configuration.encoded()))
         if plan.flags != LaunchFlags() {
@@ -54,7 +54,7 @@ struct InstanceDirectory {
         }
         try NameFileWriter(plan).write()
         for memory in plan.sharedMemory {
-            try checked(mkdir(memory.path, 0o700), "can't make the directory \(memory.path)")
+            try checked(mkdir(memory.path, 0o700), "cannot create the directory \(memory.path)")
         }
         if let image = plan.image {
             try checked(
@@ -62,7 +62,7 @@ struct InstanceDirectory {
                     "\(path)/\(InstanceDirectory.hostNameName)", with: Array("\(image.hostName)\n".utf8),
                     mode: 0o644))
             try checked(
-                mkdir("\(path)/\(InstanceDirectory.rootName)", 0o700), "can't make a directory in \(path)")
+                mkdir("\(path)/\(InstanceDirectory.rootName)", 0o700), "cannot create a directory in \(path)")
         }
     }
 
@@ -92,8 +92,8 @@ struct InstanceDirectory {
     private static func gate(_ paths: MeshPaths) throws(LaunchFailure) -> Int32 {
         let gate = try checked(
             open(paths.instancesDirectory, O_RDONLY | O_DIRECTORY | O_CLOEXEC),
-            "can't open \(paths.instancesDirectory)")
-        try checked(flock(gate, LOCK_EX), "can't lock \(paths.instancesDirectory)")
+            "cannot open \(paths.instancesDirectory)")
+        try checked(flock(gate, LOCK_EX), "cannot lock \(paths.instancesDirectory)")
         return gate
     }
 

@@ -9,7 +9,7 @@ struct LateStart {
     enum Step: String {
         case sidecar = "mesh-sidecar"
         case network = "the program's network"
-        case files = "the program's files"
+        case files = "the program's file system"
     }
 
     enum Verdict {
@@ -44,9 +44,7 @@ struct LateStart {
         let isStopped: Bool = states.contains { "Tt".utf8.contains($0.state) }
         let isRunning: Bool = states.contains { $0.state == UInt8(ascii: "R") }
         guard waits < LateStart.waitsMaximum, !isStopped, isRunning || load != nil else {
-            let what: String =
-                step == .sidecar ? "mesh-sidecar isn't ready" : "the set-up of \(step.rawValue) isn't done"
-            return .fail("\(what) \(after)", observation: observation)
+            return .fail("\(step.rawValue) isn't ready \(after)", observation: observation)
         }
         if waits == 1 {
             StandardStreams.printError("still waiting for \(step.rawValue) \(after): \(observation)")
@@ -60,7 +58,7 @@ struct LateStart {
         case "T", "t": return "process \(process) is stopped"
         default:
             let place: String = FileBytes.text("/proc/\(process)/wchan") ?? "0"
-            return "process \(process) is waiting" + (place == "0" ? "" : " in the kernel's \(place)")
+            return "process \(process) is waiting" + (place == "0" ? "" : " in kernel function \(place)")
         }
     }
 }

@@ -123,7 +123,7 @@ final class LaunchShutdown {
         guard isReleased, status != 0 else { return }
         StandardStreams.printError(
             "mesh-sidecar ended with \(WaitStatus(raw: status).text) before the program's last bytes were "
-                + "delivered, and their connections were reset")
+                + "delivered; the affected connections were reset")
     }
 
     private func takeSignals() {
@@ -178,7 +178,7 @@ final class LaunchShutdown {
         else { return }
         hasMentionedDrain = true
         StandardStreams.printError(
-            "the program has exited; delivering the last \(bytes) bytes that it sent (interrupt to give up)")
+            "the program has exited; delivering the last \(bytes) bytes that it sent (press Ctrl-C to abort)")
     }
 
     private func releaseResources() {

@@ -78,8 +78,8 @@ enum NodeStart {
     ) throws(LaunchFailure) {
         guard access(directory, W_OK) != 0 else { return }
         throw LaunchFailure(
-            "the \(what) directory \(directory) can't be written: \(errorText(errno))",
-            fix: "make it writable, or name another in \(variable)")
+            "cannot write to the \(what) directory \(directory): \(errorText(errno))",
+            fix: "make it writable, or set \(variable) to another directory")
     }
 }
 

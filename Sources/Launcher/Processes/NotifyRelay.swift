@@ -16,7 +16,8 @@ struct NotifyRelay {
     init(_ plan: NotifyPlan) throws(LaunchFailure) {
         manager = plan.manager
         socket = try checked(
-            Socket.bound(to: plan.relay, .datagrams, isBlocking: false) ?? -1, "can't listen on \(plan.relay)"
+            Socket.bound(to: plan.relay, .datagrams, isBlocking: false) ?? -1,
+            "cannot listen on \(plan.relay)"
         )
     }
 

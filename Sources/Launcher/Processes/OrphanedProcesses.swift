@@ -62,14 +62,15 @@ struct OrphanedProcesses {
         let count = processes.count == 1 ? "a process" : "\(processes.count) processes"
         let names = Set(processes.map(\.name)).sorted().prefix(5).joined(separator: ", ")
         return
-            "\(count) that \(program) left behind (\(names)) ended with it, since a workload ends with its "
-            + "first process; \(advice(processes))"
+            "killed \(count) that \(program) left behind (\(names)): a workload stops when its "
+            + "main process exits; \(advice(processes))"
     }
 
     /// For a service that was process 1, and has ended well at once.
     var textForEarlyEnd: String {
-        "\(program) has ended at once, and all its processes with it; if it starts a server in the background, "
-            + "keep that in the foreground" + (OrphanedProcesses.foreground[program].map { ": \($0)" } ?? "")
+        "\(program) exited immediately, which stopped all its processes; if it starts a daemon, "
+            + "keep the daemon in the foreground"
+            + (OrphanedProcesses.foreground[program].map { ": \($0)" } ?? "")
     }
 
     /// A shell's background job is in the foreground already, as far as its own options go.
@@ -79,14 +80,14 @@ struct OrphanedProcesses {
         }
         .map(\.name)
         guard let first = daemons.first else {
-            return "if \(processes[0].name) is to go on, let \(program) wait for it"
+            return "to keep \(processes[0].name) running, make \(program) wait for it"
         }
         for name in [program] + daemons {
             if let way = OrphanedProcesses.foreground[name] {
                 return "keep \(name) in the foreground: \(way)"
             }
         }
-        return "if \(first) is to go on, keep it in the foreground"
+        return "to keep \(first) running, start it in the foreground"
     }
 
     /// This namespace's processes but init, which asks, and those that have ended.

@@ -13,9 +13,9 @@ extension LaunchFailure {
     /// The workload's process has reported that its program can't be executed.
     init(executing command: SystemText, code: Int32) {
         self.init(
-            "can't execute \(command): \(denialText(code))",
+            "cannot execute \(command): \(denialText(code))",
             fix: code == ENOENT
-                ? "its interpreter or the file itself isn't there for the workload"
-                : code == ESTALE ? "it was changed while it was being started; start it again" : "")
+                ? "the file or its interpreter does not exist inside the workload"
+                : code == ESTALE ? "the file changed during startup; try again" : "")
     }
 }

@@ -8,6 +8,6 @@ enum ProgramSignal {
         let reason: String = errorText(errno)
         let suspect: String? = SecurityModule.suspect(confining: process) ?? SecurityModule.suspect()
         StandardStreams.printError(
-            "can't send signal \(signal) to the program: \(reason)" + (suspect.map { "; \($0)" } ?? ""))
+            "cannot send signal \(signal) to the program: \(reason)" + (suspect.map { "; \($0)" } ?? ""))
     }
 }

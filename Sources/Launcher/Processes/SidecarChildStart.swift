@@ -21,7 +21,7 @@ struct SidecarChildSpawnPlan {
     func start(in userNamespace: Int32) throws(LaunchFailure) -> pid_t {
         try Spawn.fork(command[0]) {
             guard mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)) == 0 else {
-                fail("can't enter the user namespace: \(errorText(errno))")
+                fail("cannot enter the user namespace: \(errorText(errno))")
             }
             become()
         }
@@ -33,7 +33,9 @@ struct SidecarChildSpawnPlan {
         let null = open("/dev/null", O_RDWR)
         // Moves the descriptors out of the way of their target numbers.
         let sources = ([log] + descriptors).map { fcntl($0, F_DUPFD_CLOEXEC, 16) }
-        guard null >= 0, !sources.contains(-1) else { fail("no descriptors: \(errorText(errno))") }
+        guard null >= 0, !sources.contains(-1) else {
+            fail("cannot set up file descriptors: \(errorText(errno))")
+        }
         dup2(null, 0)
         dup2(null, 1)
         for (index, source) in sources.enumerated() { dup2(source, Int32(index) + 2) }
@@ -43,7 +45,7 @@ struct SidecarChildSpawnPlan {
         guard getppid() == launcher else { _exit(ExitCode.ownFailure) }
         execve(
             command[0], CStrings(command).pointers, OwnEnvironment.pointers(for: .confined, own: variables))
-        StandardStreams.printError("can't execute \(command[0]): \(errorText(errno))")
+        StandardStreams.printError("cannot execute \(command[0]): \(errorText(errno))")
         _exit(ExitCode.notExecutable)
     }
 

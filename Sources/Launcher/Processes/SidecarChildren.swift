@@ -30,7 +30,7 @@ struct SidecarChildren {
         if kind == .stack, status == .exited(code: StackLaunch.missingLibraryCode), !hasReportedLibrary {
             hasReportedLibrary = true
             StandardStreams.printError(
-                "egress and the datapath slirp need \(StackLaunch.library), which can't be loaded; "
+                "cannot load \(StackLaunch.library), which egress and the slirp datapath require; "
                     + "as root: apt install libslirp0")
         }
         return true

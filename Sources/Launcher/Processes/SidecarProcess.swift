@@ -37,7 +37,7 @@ struct SidecarSpawnPlan {
         guard getppid() == launcher else { _exit(ExitCode.ownFailure) }
         let arguments = CStrings([executable])
         execve(executable, arguments.pointers, OwnEnvironment.pointers())
-        StandardStreams.printError("can't execute \(executable): \(errorText(errno))")
+        StandardStreams.printError("cannot execute \(executable): \(errorText(errno))")
         _exit(ExitCode.notExecutable)
     }
 
@@ -45,7 +45,7 @@ struct SidecarSpawnPlan {
     func start(in userNamespace: Int32) throws(LaunchFailure) -> pid_t {
         try Spawn.fork(executable) {
             guard mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)) == 0 else {
-                StandardStreams.printError("can't enter the user namespace: \(errorText(errno))")
+                StandardStreams.printError("cannot enter the user namespace: \(errorText(errno))")
                 _exit(ExitCode.ownFailure)
             }
             become()

@@ -56,7 +56,7 @@ enum Spawn {
             mesh_take_standing(&standing)
             ChildProcess.execute(words, environment: OwnEnvironment.pointers(own: variables))
         }
-        try checked(hasStarted ? 0 : -1, "can't start \(words[0])", fix: ProcessLimits.fix)
+        try checked(hasStarted ? 0 : -1, "cannot start \(words[0])", fix: ProcessLimits.fix)
     }
 
     /// `ChildProcess.fork`, whose failure ends the launch and names `subject`.
@@ -64,12 +64,12 @@ enum Spawn {
         throws(LaunchFailure) -> pid_t
     {
         let child: pid_t? = ChildProcess.fork(parentDeathSignal: parentDeathSignal, body)
-        return try checked(child ?? -1, "can't start \(subject)", fix: ProcessLimits.fix)
+        return try checked(child ?? -1, "cannot start \(subject)", fix: ProcessLimits.fix)
     }
 }
 
 enum ProcessLimits {
     static func fix(_ code: Int32) -> String {
-        code == EAGAIN ? "raise the limit of processes (ulimit -u, or the unit's TasksMax)" : ""
+        code == EAGAIN ? "raise the process limit (ulimit -u, or the unit's TasksMax)" : ""
     }
 }

@@ -468,7 +468,7 @@ final class Supervisor {
         builder = 0
         let status = WaitStatus(raw: status)
         guard status != .exited(code: 0) else { return }
-        fail("the namespaces' builder ended with \(status.text)", fix: "")
+        fail("the namespace setup process failed with \(status.text)", fix: "")
     }
 
     private func sidecarEnded(_ status: Int32) {
@@ -476,7 +476,7 @@ final class Supervisor {
         guard !isRunning else { return }
         fail(
             "mesh-sidecar ended with \(WaitStatus(raw: status).text) before it was ready",
-            fix: "its log says:" + directory.logTail())
+            fix: "sidecar log:" + directory.logTail())
     }
 
     private func initialEnded(_ status: Int32) {
@@ -484,7 +484,7 @@ final class Supervisor {
         // Init may have reported and exited since the last reading.
         takeInitReports()
         guard isRunning else {
-            return fail("the workload's first process ended with \(WaitStatus(raw: status).text)", fix: "")
+            return fail("the workload's init process ended with \(WaitStatus(raw: status).text)", fix: "")
         }
         guard outcome == nil else { return }
         // Killed from outside, it took the program with it by the same signal.

@@ -19,7 +19,7 @@ struct WaitingCalls {
         next = now &+ WaitingCalls.pause
         guard now >= deadline else { return false }
         StandardStreams.printError(
-            "the program's last connections weren't delivered: no sidecar took them within "
+            "the program's last connections weren't delivered: no sidecar accepted them within "
                 + "\(WaitingCalls.timeout / 1_000_000_000) s of its exit")
         return true
     }

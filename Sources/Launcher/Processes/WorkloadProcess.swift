@@ -19,8 +19,8 @@ struct WorkloadProcess {
         let transfer: FileTransfer? = plan.image?.transfer
         do throws(LaunchFailure) {
             if plan.identity.isKept {
-                try checked(mesh_drop_capabilities(), "can't give up capabilities")
-                try checked(mesh_set_no_new_privileges(), "can't give up new privileges")
+                try checked(mesh_drop_capabilities(), "cannot drop capabilities")
+                try checked(mesh_set_no_new_privileges(), "cannot set no_new_privs")
             }
             if transfer == nil {
                 try enterWorkingDirectory()
@@ -82,10 +82,11 @@ struct WorkloadProcess {
     private func enterWorkingDirectory() throws(LaunchFailure) {
         guard let directory = plan.workingDirectory else { return }
         guard plan.image == nil else {
-            try checked(chdir(directory.terminated), "can't begin in the directory \(directory) of the image")
-            {
+            try checked(
+                chdir(directory.terminated), "cannot change to the directory \(directory) in the image"
+            ) {
                 _ in
-                "name another by the key `folder`"
+                "set the key `folder` to another directory"
             }
             return
         }
@@ -94,7 +95,7 @@ struct WorkloadProcess {
         guard chdir(directory.terminated) < 0, isHidden else { return }
         throw LaunchFailure(
             "the working directory \(directory) is hidden from the workload",
-            fix: "start it from another directory")
+            fix: "start the workload from another directory")
     }
 
     /// A watchdog answers only to the process that it names, which this one becomes.

@@ -35,17 +35,17 @@ struct InheritedDescriptors {
     /// The descriptor's kind, if the program can't have it.
     private static func wayAround(_ descriptor: Int32) -> String? {
         var status = stat()
-        guard fstat(descriptor, &status) == 0 else { return "a descriptor of no file" }
+        guard fstat(descriptor, &status) == 0 else { return "not a file" }
         switch status.st_mode & S_IFMT {
         case S_IFIFO: return nil
-        case S_IFREG: return mesh_is_of_kernel(descriptor) == 0 ? nil : "a file of the kernel's"
+        case S_IFREG: return mesh_is_of_kernel(descriptor) == 0 ? nil : "a kernel pseudo-file"
         case S_IFCHR:
             // Beside terminals those of mem(4): null, zero, full, random and urandom.
             let isHarmless = status.st_rdev >> 8 == 1 && [3, 5, 7, 8, 9].contains(status.st_rdev & 0xFF)
             return isHarmless || isatty(descriptor) == 1 ? nil : "a device"
         case S_IFSOCK: return "a socket"
         case S_IFDIR: return "a directory"
-        default: return "a descriptor of no file"
+        default: return "not a file"
         }
     }
 
@@ -54,7 +54,8 @@ struct InheritedDescriptors {
         for (descriptor, kind) in closed
         where InheritedDescriptors.isNamed(descriptor, by: plan.command, plan.environment) {
             StandardStreams.printError(
-                "descriptor \(descriptor) is \(kind), and isn't handed on: it could lead around the sidecar")
+                "descriptor \(descriptor) is \(kind) and is not inherited: it could bypass the sidecar"
+            )
         }
     }
 

@@ -57,7 +57,7 @@ func checked<T: SignedInteger>(
 func checked(_ write: @autoclosure () throws(FileError) -> Void) throws(LaunchFailure) {
     do { try write() } catch {
         throw LaunchFailure(
-            "can't write \(error.path): \(errorText(error.code))",
-            fix: error.code == ENOSPC || error.code == EDQUOT ? "make room on that disk" : "")
+            "cannot write \(error.path): \(errorText(error.code))",
+            fix: error.code == ENOSPC || error.code == EDQUOT ? "free disk space" : "")
     }
 }

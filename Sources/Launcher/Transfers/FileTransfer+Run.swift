@@ -51,7 +51,7 @@ struct TransferFailure: Error {
     init(_ action: String, _ path: [UInt8], _ reason: String = errorText(errno)) {
         // A workload chooses its file names, and must not send control sequences to the user's terminal.
         let shown: [UInt8] = path.map { $0 < 0x20 || $0 == 0x7F ? UInt8(ascii: "?") : $0 }
-        text = "can't \(action) \(String(decoding: shown, as: UTF8.self)): \(reason)"
+        text = "cannot \(action) \(String(decoding: shown, as: UTF8.self)): \(reason)"
     }
 
     func report() { _ = FileBytes.write(Array("mesh: \(text)\n".utf8), to: STDERR_FILENO) }

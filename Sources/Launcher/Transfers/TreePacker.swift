@@ -100,7 +100,7 @@ struct TreePacker {
             let wanted: Int = min(remaining, 1 << 16)
             var bytes: [UInt8] = failure == nil ? FileBytes.read(file, upTo: wanted) ?? [] : []
             if bytes.isEmpty {
-                failure = failure ?? TransferFailure("read all of", path, "it has shrunk, or is unreadable")
+                failure = failure ?? TransferFailure("read all of", path, "the file shrank or is unreadable")
                 bytes = [UInt8](repeating: 0, count: wanted)
             }
             write(bytes)

@@ -38,7 +38,7 @@ struct TreeUnpacker {
     private func read(_ count: Int) throws(TransferFailure) -> [UInt8] {
         guard count > 0 else { return [] }
         guard let bytes = FileBytes.read(STDIN_FILENO, upTo: count), bytes.count == count else {
-            throw TransferFailure("the tar stream ends early")
+            throw TransferFailure("unexpected end of tar stream")
         }
         return bytes
     }
@@ -58,7 +58,7 @@ struct TreeUnpacker {
                 return header
             }
             guard header.size <= TarHeader.extensionBytesMaximum else {
-                throw TransferFailure("a header of the tar stream is too long")
+                throw TransferFailure("a tar header is too long")
             }
             let content: [UInt8] = try read(TarHeader.padded(header.size))
             try parsed { () throws(TarRefusal) in try overrides.add(header, content.prefix(header.size)) }
@@ -70,7 +70,7 @@ struct TreeUnpacker {
     private func components(of name: [UInt8]) throws(TransferFailure) -> [[UInt8]] {
         let parts: [[UInt8]] = name.split(separator: WorkloadRoot.slash).map(Array.init)
         guard !name.contains(0), !parts.contains(Array("..".utf8)) else {
-            throw TransferFailure("write", name, "the name leads out of the directory")
+            throw TransferFailure("write", name, "the path is outside the target directory")
         }
         return parts.filter { $0 != Array(".".utf8) }
     }
@@ -94,7 +94,7 @@ struct TreeUnpacker {
         let parts: [[UInt8]] = try components(of: header.name)
         guard let last = parts.last else {
             guard header.kind == .directory else {
-                throw TransferFailure("an entry of the tar stream has no name")
+                throw TransferFailure("a tar entry has no name")
             }
             return
         }
