@@ -140,7 +140,8 @@ final class DiscoveryRelay {
                 try driver.sockets.take(SocketKind(location: .workload, use: .datagrams)),
                 events: driver.socketEvents,
                 prepare: {
-                    Socket.bind($0, to: Endpoint(driver.substitutes.address(for: asker.address), 0)) == 0
+                    Socket.bind($0, to: Endpoint(driver.ports.substitutes.address(for: asker.address), 0))
+                        == 0
                 },
                 received: { [unowned self] data, _ in
                     guard let member = members[membership], driver.core.mayLeave, outward.take(at: now) else {
@@ -234,14 +235,5 @@ final class DiscoveryRelay {
 
     private func logOnce(_ text: String) {
         if loggedErrors.insert(text).inserted { driver.logger.warning("lan: discover: \(text)") }
-    }
-}
-
-extension Driver {
-    func startDiscovery() {
-        guard core.configuration.network.discovers, network != nil, let own = core.ownAddress else { return }
-        do { discovery = try DiscoveryRelay(self, own: own) } catch {
-            logger.error("lan: discover has no effect: \(error)")
-        }
     }
 }

@@ -12,18 +12,18 @@
 //   effects before it are still being carried out; such inputs wait until all of them are done, so that
 //   the core sees one thing after the other and effects keep their order.
 //
+//   Each part owns its state, and reaches the core and the other parts through the driver. The driver and its
+//   parts live until the process exits, so their references to each other are strong.
+//
 //   A flow's bytes don't come by here: FlowSocket and PeerLink pass them to each other.
 
-import CLinuxShims
 import Glibc
 import Identity
 import Logging
 import NIOCore
 import Primitives
-import ReplicatedState
 import SidecarLogic
 import SidecarProtocol
-import StateFiles
 import SystemIO
 import Transport
 import Workloads
@@ -33,10 +33,9 @@ final class Driver {
     let launch: SidecarStart
     let paths: MeshPaths
     let workload: WorkloadName
+    /// Whether the launch has no program.
+    let isGateway: Bool
     let logger: Logger
-    let records: RecordWriter
-    /// This driver, once it has begun: the record writer's thread reports to it.
-    let recordsOwner: NIOLoopBoundBox<Driver?>
     let startedAt = Now.current()
 
     var core: SidecarCore
@@ -44,6 +43,8 @@ final class Driver {
     private var inputs: [SidecarCore.Input] = []
     private var effects: [SidecarCore.Effect] = []
     private var isHandling = false
+    /// The stream whose opening the core is deciding on.
+    private(set) var opening: (flow: FlowHandle, link: LinkID, stream: StreamID, lendsSocket: Bool)?
     private var timer: Scheduled<Void>?
     private var timerDeadline: MonotonicTime?
 
@@ -51,164 +52,42 @@ final class Driver {
 
     /// The thread's stock of sockets; set before anything can ask for it.
     var sockets: NamespaceThread!
-    lazy var names = NameService(loop: loop) { [unowned self] query, question in
-        guard credentials != nil else { return earlyQueries.append(.nameQuery(query, question)) }
-        feed(.nameQuery(query, question))
-    }
     /// The workload's sockets on this event loop; set as `sockets` is.
     var socketEvents: SocketEvents!
-    lazy var meshListeners = MeshListeners(sockets: sockets, loop: loop) { [unowned self] in
-        tellLauncher($0, $1)
-    }
-    lazy var listeners = Listeners(events: socketEvents, sockets: meshListeners) { [unowned self] in
-        dialled($0, local: $1, remote: $2)
-    }
-    /// The workload's dials that found no listener, held until their callee has been asked.
-    var heldDials: [HeldDialID: () -> Void] = [:]
-    var lastHeldDial: UInt64 = 0
-    /// Whether the kernel holds such dials in M.
-    var holdsDials = false
-    var datagramListeners: [Endpoint: DatagramListener] = [:]
-    lazy var callerPorts = CallerPorts { [unowned self] in datagramListeners[$0] != nil }
-    lazy var ownPorts = OwnPorts(sockets: sockets, events: socketEvents)
     /// Nil without `lan: discover`.
-    var discovery: DiscoveryRelay?
-    /// The flows that are UDP associations.
-    var associations: Set<FlowHandle> = []
-    var isSweepScheduled = false
-    var associationsClearedAt = MonotonicTime(nanoseconds: 0)
-    /// Sockets for ICMP port unreachable; made at their first use.
-    var errorSockets: [SocketKind: Int32] = [:]
-    var peerListener: PeerListener?
-    /// This host's zone, as its node reports it.
-    var zone: Zone?
-    var admin: AdminSocket?
-    var hostNameServersReadAt = MonotonicTime(nanoseconds: 0)
-    var credentials: CredentialSource?
-    var isAskingIssuer = false
-    var isNodeConnected = false
-    var search = NodeSearch()
-    lazy var issuer = IssuerClient(path: paths.issuerSocket, eventLoop: loop)
-    lazy var topics = NodeClient(
-        path: paths.topicsSocket, instanceDirectory: instanceDirectory,
-        launcherProcessID: Driver.launcherProcessID, eventLoop: loop
-    ) { [unowned self] in handle($0) }
-
-    // MARK: The TAP
-
-    var tap: Int32?
-    var stack: StackClient?
-    var stackCounters = StackCounters()
-    /// A process that carried connections is gone.
-    var hasLostStack = false
-    /// Endpoints that were allowed before the stack existed.
-    var earlyAllowances: [(Endpoint, MonotonicTime?)] = []
-    var earlyRanges: [(EgressRange, MonotonicTime?)] = []
-    /// Peers' ports that the workload may dial, on `slirp`.
-    var stackListeners: Set<StackListener> = []
-    /// The flows whose sockets lead to the stack.
-    var stackFlows: [StackQuestionID: FlowSocket] = [:]
-    var stackDatagrams: [Endpoint: DatagramListener] = [:]
-    lazy var resolver = HostResolver(loop: loop)
-
-    /// Asks the kernel where the workload listens; made at its first use.
-    var diagnosis: Int32?
-
-    // MARK: Published ports
-
-    var portProxy: PortProxy?
-    var publishedSockets: [Int32] = []
-    /// The TCP listeners that were shut down at the program's exit. The port proxy knows its connections' rules by them.
-    var closedPorts: [(line: Publication, socket: Int32)] = []
-    let substitutes = SharedSubstituteAddresses()
-    /// Whether the launch has no program.
-    let isGateway: Bool
-    var gatewaySockets = GatewaySockets()
-    /// The UDP sockets of lines that lead to callees.
-    var publishedDatagrams: [Int32: PublishedDatagrams] = [:]
-    /// The flows of clients from outside to callees.
-    var clients: [FlowHandle: OutsideClient] = [:]
-
-    // MARK: State
-
-    var stateSlot: StateSlot?
-    /// How a strong state's group begins.
-    var stateFounding: GroupFile.Beginning?
-    var leadsState = false
-    var stateTrouble: GroupTrouble?
-    var state: StateService?
-    lazy var channels = ChannelHub(self)
-    /// True until the state has read its files, or the launch stops waiting for that.
-    var isStateAwaited = false
-    /// Since when the program's start has waited for callees alone.
-    var calleesAwaitedSince: NIODeadline?
-    var calleesTimer: Scheduled<Void>?
-
-    // MARK: Flows and links
-
-    var links: [LinkID: PeerLink] = [:]
-    var acceptedLinkCount: UInt64 = 0
-    /// Links that wait for a callee to connect back.
-    var awaitedCalls: [CallNumber: (link: LinkID, target: DialTarget)] = [:]
-    var handshakes = HandshakeSlots<LinkID>()
-    /// Before this time, a failed handshake is counted and not logged.
-    var nextHandshakeWarning = MonotonicTime(nanoseconds: 0)
-    var isCipherPrepared = false
-    var flows: [FlowHandle: any WorkloadFlow] = [:]
-    /// The number of flows that have borrowed the caller's connection.
-    var borrowedCount = 0
-    /// The number of sockets that still deliver the bytes of an ended flow.
-    var closingCount = 0
-    /// Whether peers were told that this sidecar borrows connections.
-    var isBorrowing = true
-    var deliveries: [FlowHandle: Delivery] = [:]
-    /// Flows that an instance of their callee was asked for, and hasn't taken yet.
-    var offers: [FlowHandle: Offer] = [:]
-    private var lastFlow: UInt64 = 0
-    /// The stream whose opening the core is deciding on.
-    var opening: (flow: FlowHandle, link: LinkID, stream: StreamID, lendsSocket: Bool)?
-    /// The first certificate waits for the namespaces. With it peers come, and until then the sidecar can neither see
-    /// which ports are open nor deliver a flow.
-    var earlyCredential: Credential?
-    /// A running program's name queries wait for the first certificate, without which the core knows no callee.
-    var earlyQueries: [SidecarCore.Input] = []
+    private var discovery: DiscoveryRelay?
+    let launcher: LauncherLink
+    let recorder: FlowRecorder
+    let cuts = CutTracker()
+    private(set) lazy var channels = ChannelHub(self)
+    private(set) lazy var node = NodeLink(self)
+    private(set) lazy var identity = CredentialRenewer(self)
+    private(set) lazy var sessions = PeerSessions(self)
+    private(set) lazy var router = FlowRouter(self)
+    private(set) lazy var datagrams = DatagramRouter(self)
+    private(set) lazy var tap = TAPNetwork(self)
+    private(set) lazy var dns = WorkloadDNS(self)
+    private(set) lazy var dials = DialInterceptor(self)
+    private lazy var calleeWait = CalleeWait(self)
+    private(set) lazy var program = ProgramSockets(self)
+    private(set) lazy var ports = PortPublisher(self)
+    private(set) lazy var replica = LocalReplica(self)
+    private(set) lazy var drainer = Drainer(self)
+    private(set) lazy var files = RecoveryFiles(self)
+    private(set) lazy var admin = AdminServer(self)
 
     // MARK: Life
 
-    var stage = Stage.starting
-    var network: SidecarNetwork?
-    var workloadProcess: Int32?
-    /// Until then a port that has never been up is one that the workload is about to open.
-    var startTimeout = NIODeadline.distantFuture
-    var portsSeenUp: Set<ServicePort> = []
-    var isOrphan = false
-    /// `LaunchProtocolLevel`; 0 for a launcher that hasn't said it.
-    var launcherSpeech: UInt64 = 0
-    /// This sidecar is making way for the next one.
-    var isReplaced = false
-    var isTrimScheduled = false
-    lazy var idleMemory = IdleMemory(eventLoop: loop)
-    var metrics = FlowMetrics()
-    /// Nil where the config names no collector.
-    var spans: SpanExporter?
-    /// At most one at a time.
-    var drill: DrillRun?
+    private(set) var stage = Stage.starting
+    private(set) var network: SidecarNetwork?
+    private var isOrphan = false
+    private lazy var idleMemory = IdleMemory(eventLoop: loop)
     var counters = SidecarCounters()
-    var cutLatencies = CutLatencies()
-    /// The change to the policy in force; nil while that is the first policy this sidecar has known.
-    var policyChange: PolicyChange?
-    /// Flows that peers ended for want of permission, since the last change of policy, oldest first.
-    var recentCuts: [(flow: FlowID?, time: MonotonicTime)] = []
-    /// When the current input came, or was due: cuts are measured from then.
-    var handledSince = MonotonicTime(nanoseconds: 0)
-    /// A peer's reset of a flow is being handled.
-    var isHandlingReset = false
 
     enum Stage { case starting, ready, stopping }
-    /// Set once the program has exited.
-    var drain: DrainState?
+
     /// Whether this sidecar has started to end, with its program or for its successor.
-    var isEnding: Bool { drain != nil || stage == .stopping }
+    var isEnding: Bool { drainer.isDraining || stage == .stopping }
 
     init(launch: SidecarStart, configuration: WorkloadConfiguration, loop: any EventLoop, logger: Logger) {
         self.launch = launch
@@ -237,28 +116,13 @@ final class Driver {
         core.searchDomains = SearchDomains.read(
             FileBytes.read(directory + "/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? [],
             host: FileBytes.read("/proc/sys/kernel/hostname", limit: Limits.smallFileBytesMaximum) ?? [])
-        let owner = NIOLoopBoundBox<Driver?>.makeEmptyBox(eventLoop: loop)
-        recordsOwner = owner
-        records = RecordWriter(
-            path: paths.recordsFile(configuration.workload, launch.instance),
-            fileBytes: configuration.recordBound.fileBytes,
-            sweeper: RecordSweeper(
-                paths: paths, workload: configuration.workload, instance: launch.instance,
-                bound: configuration.recordBound, rights: configuration.rights),
-            signer: RecordSigner(instance: launch.instance, incarnation: launch.incarnation),
-            warn: { logger.error("\($0)") },
-            pressed: { isPressed in
-                loop.execute { owner.value?.feed(.recordsPressed(isPressed)) }
-            })
+        launcher = LauncherLink(logger: logger)
+        recorder = FlowRecorder(configuration, launch: launch, paths: paths, loop: loop, logger: logger)
     }
 
     var range: MeshRange { core.ranges.own }
-    var instanceDirectory: String { paths.instanceDirectory(launch.instance) }
 
-    func nextFlow() -> FlowHandle {
-        lastFlow += 1
-        return FlowHandle(number: lastFlow)
-    }
+    var instanceDirectory: String { paths.instanceDirectory(launch.instance) }
 
     // MARK: Inputs and time
 
@@ -275,27 +139,28 @@ final class Driver {
         inputs.removeAll(keepingCapacity: inputs.capacity <= 64)
         isHandling = false
         armTimer()
-        checkCallees()
+        calleeWait.checkCallees()
     }
 
     private func handle(_ input: SidecarCore.Input) {
         let now = Now.current()
-        isHandlingReset = false
+        var isReset = false
         switch input {
         case .inboundOpen(let flow, let link, let stream, let open):
             opening = (flow, link, stream, open.lendsSocket)
-        case .frame(_, .reset): isHandlingReset = true
+        case .frame(_, .reset): isReset = true
         default: break
         }
         // The moment at which this input ends permissions: a deadline's own time, else now.
-        handledSince = now.monotonic
-        if case .deadline = input, let due = core.nextDeadline { handledSince = min(due, now.monotonic) }
+        var since = now.monotonic
+        if case .deadline = input, let due = core.nextDeadline { since = min(due, now.monotonic) }
+        cuts.startInput(at: since, isReset: isReset)
         var effects: [SidecarCore.Effect] = []
         swap(&effects, &self.effects)
         if mayChangePolicy(input) {
             let before = core.signedPolicy?.head
             core.handle(input, at: now, effects: &effects)
-            if let head = core.signedPolicy?.head, head != before { begin(head) }
+            if let head = core.signedPolicy?.head, head != before { cuts.beginChange(head) }
         } else {
             core.handle(input, at: now, effects: &effects)
         }
@@ -303,6 +168,14 @@ final class Driver {
         effects.removeAll(keepingCapacity: effects.capacity <= 64)
         swap(&effects, &self.effects)
         opening = nil
+    }
+
+    /// Whether the input may bring another policy.
+    private func mayChangePolicy(_ input: SidecarCore.Input) -> Bool {
+        switch input {
+        case .policy, .policyRead, .nodePolicy, .credential, .frame(_, .policy): true
+        default: false
+        }
     }
 
     /// A timer that is due earlier than needed stays: it finds nothing to do and sets itself again.
@@ -321,6 +194,174 @@ final class Driver {
         timer = nil
         timerDeadline = nil
         feed(.deadline)
-        if flows.isEmpty { idleMemory.worked() }
+        if router.flows.isEmpty { idleMemory.worked() }
+    }
+
+    // MARK: Startup
+
+    /// Starts everything that doesn't need the namespaces, which the launcher builds meanwhile.
+    func begin() {
+        recorder.watchPressure { [self] in feed(.recordsPressed($0)) }
+        recorder.exportSpans(for: core.configuration)
+        do {
+            try replica.takeStateSlot()
+            // First, since the issuer then works beside this process.
+            identity.requestCredential()
+            try sockets.start(hasNetwork: !isGateway)
+            Confinement.stayOnHost()
+            try sessions.startListening()
+        } catch {
+            return fail("\(error)")
+        }
+        files.readPolicy()
+        sessions.reportEndpoints()
+        node.topics.start()
+    }
+
+    func handle(_ event: NamespaceEvent) {
+        switch event {
+        case .message(.start, _): logger.warning("a second start message from mesh-launch, ignored")
+        case .message(.network(let network), let device): open(network, tap: device)
+        case .message(.published, let socket): ports.published(socket)
+        case .message(.speaks(let version), _):
+            launcher.setProtocolLevel(version)
+            if version >= LaunchProtocolLevel.keeping { dials.meshListeners.beginKeeping() }
+        case .message(.kept(let name), let socket): dials.meshListeners.take(name, socket)
+        case .message(.dials, _): dials.enableKernelHolding()
+        case .message(.leave, _): sessions.leave { [self] in launcher.tellLauncher(.left) }
+        case .message(.port(let line, let failure), let socket):
+            ports.portCame(line, socket, failure: failure)
+        case .message(.packets, _), .message(.unknown, _): break
+        case .message(.workload(let process), _):
+            program.handleStart(of: process)
+            ports.portProxy?.programRuns(timeout: MonotonicTime.current() + Limits.startTimeout)
+        case .message(.finish, _): drainer.startDrain()
+        case .launcherEnded:
+            isOrphan = stage != .stopping
+            drainer.startDrain()
+            drainer.interrupt()
+        case .message(.stopDraining, _): drainer.interrupt()
+        case .message(.rewriteFiles, _): rewriteFiles()
+        case .clockStepped: feed(.clockStepped)
+        case .seesRefusedDials: feed(.seesRefusedDials)
+        case .dialsRefused(let batch): dials.refused(batch)
+        case .dialsHeld(let batch): dials.held(batch)
+        case .packetsHeld(let packets): dials.judge(packets)
+        case .failed(let why): fail(why)
+        }
+    }
+
+    private func open(_ network: SidecarNetwork, tap device: Int32?) {
+        self.network = network
+        tap.attach(device)
+        do {
+            for case let range? in [range, core.ranges.alias] where network.datapath == .veth {
+                try dns.names.open(dials.meshListeners, at: range.nameService)
+            }
+        } catch {
+            return fail("the name service can't be opened: \(error)")
+        }
+        // A program that runs already may have taken such an address.
+        do { try dns.names.openLoopback(core.configuration, sockets: sockets) } catch {
+            logger.warning("\(error)")
+        }
+        if network.hasIPv6 { feed(.hasIPv6) }
+        for port in core.configuration.servesNamed.sorted() where port.protocol == .tcp {
+            program.probe(port)
+        }
+        identity.adoptPendingCredential()
+    }
+
+    /// The workload may run once names resolve, its configured listeners are there, peers can be reached and
+    /// reach us, and its state, where it has one, can be opened.
+    func becomeReady() {
+        guard stage == .starting, network != nil || isGateway, identity.credentials != nil,
+            !replica.isStateAwaited,
+            !calleeWait.isMeetingCallees()
+        else { return }
+        stage = .ready
+        idleMemory.worked()
+        tap.startStack()
+        startDiscovery()
+        // `mesh forward` asks as soon as it hears of it, and a program shouldn't wait for this.
+        if isGateway { admin.openAdmin() }
+        launcher.tellLauncher(.ready)
+        if !isGateway { admin.openAdmin() }
+        logger.info(
+            "\(workload) ready \(network.map { "on \($0.datapath.rawValue)" } ?? "without a program")")
+        if SecretMemory.pages.unlocked > 0 {
+            logger.warning("keys may be swapped out: raise the limit of locked memory (ulimit -l) to 64 KiB")
+        }
+    }
+
+    private func startDiscovery() {
+        guard core.configuration.network.discovers, network != nil, let own = core.ownAddress else { return }
+        do { discovery = try DiscoveryRelay(self, own: own) } catch {
+            logger.error("lan: discover has no effect: \(error)")
+        }
+    }
+
+    /// Fills a new instance directory. Local peers find no socket there, and connect by TCP instead.
+    private func rewriteFiles() {
+        guard stage == .ready else { return }
+        if !launch.logsToStandardError {
+            let path: String = instanceDirectory + "/" + MeshPaths.sidecarLogName
+            let log: Int32 = Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
+            if log >= 0 {
+                dup2(log, STDERR_FILENO)
+                close(log)
+            }
+        }
+        logger.warning("\(instanceDirectory) was removed, and is made again")
+        files.saveConfiguration(core.configuration)
+        if let addresses = core.savedAddresses { files.persist(addresses) }
+        if let policy = core.signedPolicy { files.keep(policy: policy.encoded) }
+        admin.closeAdmin()
+        admin.openAdmin()
+    }
+
+    // MARK: The end
+
+    /// The sidecar can't serve its workload.
+    func fail(_ why: String) {
+        logger.error("\(why)")
+        guard stage == .starting else { return }
+        launcher.tellLauncher(.failed(why))
+        exit(1)
+    }
+
+    func markStopping() { stage = .stopping }
+
+    /// Resets the flows that are left, and closes sessions and records.
+    func stopAtOnce() {
+        stage = .stopping
+        sessions.stopListening()
+        let bound = NIOLoopBound(self, eventLoop: loop)
+        loop.scheduleTask(in: .milliseconds(1500)) { bound.value.end() }
+        feed(.stop)
+    }
+
+    /// The core has stopped. This turn's output leaves in the tasks that are queued already, and the last spans in a moment.
+    func stopped() {
+        let bound = NIOLoopBound(self, eventLoop: loop)
+        loop.execute {
+            bound.value.loop.execute {
+                guard let spans = bound.value.recorder.spans else { return bound.value.endAfterSpans() }
+                spans.drain(atMost: .milliseconds(500)) { bound.value.endAfterSpans() }
+            }
+        }
+    }
+
+    private func endAfterSpans() { end() }
+
+    private func end() -> Never {
+        replica.closeState()
+        if !recorder.records.close(atMost: .milliseconds(500)) {
+            logger.error("the disk is too slow, records are lost")
+        }
+        admin.closeAdmin()
+        tap.stack?.stop()
+        if isOrphan { _ = try? removeTree(instanceDirectory) }
+        exit(0)
     }
 }

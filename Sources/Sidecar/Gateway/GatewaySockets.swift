@@ -1,6 +1,3 @@
-// The host's sockets of a launch without a program. Its launcher opens them, and is asked again for as long as one is missing:
-// another program may give the port up, and an address may come later.
-
 import Glibc
 import Logging
 import NIOCore
@@ -9,13 +6,18 @@ import SystemIO
 import Transport
 import Workloads
 
-struct GatewaySockets {
-    fileprivate var open: [(line: Publication, descriptor: Int32)] = []
-    fileprivate var failed: [(line: Publication, code: Int32)] = []
-    fileprivate var lines: [Publication] = []
-    fileprivate var retry: Scheduled<Void>?
+/// The host sockets that the launcher opens on request. A missing socket is requested until it opens, because another program may
+/// release the port, or the address may be assigned later.
+final class GatewaySockets {
+    private let driver: Driver
+    private var open: [(line: Publication, descriptor: Int32)] = []
+    private var failed: [(line: Publication, code: Int32)] = []
+    private var lines: [Publication] = []
+    private var retry: Scheduled<Void>?
     /// How often the launcher was asked since the lines changed.
-    fileprivate var rounds = 0
+    private var rounds = 0
+
+    init(_ driver: Driver) { self.driver = driver }
 
     /// -1 where it isn't open.
     func socket(of line: Publication) -> Int32 {
@@ -23,61 +25,59 @@ struct GatewaySockets {
     }
 
     /// No further socket is asked for or taken.
-    mutating func stopAsking() {
+    func stopAsking() {
         retry?.cancel()
         lines = []
     }
 
     /// The errno of the last attempt; nil where it is open, or hasn't been tried.
     func failure(of line: Publication) -> Int32? { failed.first { $0.line.hasSocket(of: line) }?.code }
-}
 
-extension Driver {
     /// Asks for the sockets that are missing.
     ///
     /// - Returns: the sockets that no line needs any more, for the caller to close.
     func keepPorts(of lines: [Publication]) -> [Int32] {
-        guard lines != gatewaySockets.lines else { return [] }
+        guard lines != self.lines else { return [] }
         func isUnused(_ line: Publication) -> Bool { !lines.contains(where: line.hasSocket) }
-        let unused = gatewaySockets.open.filter { isUnused($0.line) }.map(\.descriptor)
-        gatewaySockets.open.removeAll { isUnused($0.line) }
-        gatewaySockets.failed.removeAll { isUnused($0.line) }
-        gatewaySockets.lines = lines
-        gatewaySockets.rounds = 0
-        tellLauncher(.keepPorts(lines))
+        let unused = open.filter { isUnused($0.line) }.map(\.descriptor)
+        open.removeAll { isUnused($0.line) }
+        failed.removeAll { isUnused($0.line) }
+        self.lines = lines
+        rounds = 0
+        driver.launcher.tellLauncher(.keepPorts(lines))
         askForPorts()
         return unused
     }
 
     private func askForPorts() {
-        gatewaySockets.retry?.cancel()
-        let missing = gatewaySockets.lines.filter { gatewaySockets.socket(of: $0) < 0 }
-        guard !missing.isEmpty, stage != .stopping else { return }
-        for line in missing { tellLauncher(.openPort(line)) }
-        gatewaySockets.rounds += 1
+        retry?.cancel()
+        let missing = lines.filter { socket(of: $0) < 0 }
+        guard !missing.isEmpty, driver.stage != .stopping else { return }
+        for line in missing { driver.launcher.tellLauncher(.openPort(line)) }
+        rounds += 1
         // Often at first: a port that passes from another launch to this one is refused in between.
-        let rounds = gatewaySockets.rounds
         let pause = TimeAmount.milliseconds(rounds < 100 ? 20 : rounds < 700 ? 100 : 1_000)
-        let bound = NIOLoopBound(self, eventLoop: loop)
-        gatewaySockets.retry = loop.scheduleTask(in: pause) { bound.value.askForPorts() }
+        let bound = NIOLoopBound(self, eventLoop: driver.loop)
+        retry = driver.loop.scheduleTask(in: pause) { bound.value.askForPorts() }
     }
 
-    func portCame(_ line: Publication, _ socket: Int32?, failure: Int32) {
-        guard gatewaySockets.lines.contains(where: line.hasSocket), gatewaySockets.socket(of: line) < 0 else {
+    /// - Returns: whether the line has gained a socket.
+    func store(_ socket: Int32?, for line: Publication, failure: Int32) -> Bool {
+        guard lines.contains(where: line.hasSocket), self.socket(of: line) < 0 else {
             if let socket { Glibc.close(socket) }
-            return
+            return false
         }
-        let before = gatewaySockets.failure(of: line)
-        gatewaySockets.failed.removeAll { $0.line.hasSocket(of: line) }
+        let before = self.failure(of: line)
+        failed.removeAll { $0.line.hasSocket(of: line) }
         guard let socket else {
-            gatewaySockets.failed.append((line, failure))
+            failed.append((line, failure))
             if before != failure {
-                logger.warning(
+                driver.logger.warning(
                     "\(line.spelling) isn't open, trying again: \(SystemError("bind", code: failure))")
             }
-            return
+            return false
         }
-        gatewaySockets.open.append((line, socket))
-        openPortProxy(core.portProxyRules)
+        open.append((line, socket))
+        return true
     }
 }

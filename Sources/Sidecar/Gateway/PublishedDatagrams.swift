@@ -61,23 +61,23 @@ final class PublishedDatagrams: SocketHandler {
         }
         // Each UDP port has an equal part of the associations.
         return decision.isAllowed
-            && ends.count < Limits.associationsMaximum / max(1, driver.publishedDatagrams.count)
+            && ends.count < Limits.associationsMaximum / max(1, driver.ports.datagramPortCount)
     }
 }
 
 extension PublishedDatagrams: DatagramOwner {
     func newAssociation<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made? {
-        driver.newAssociation(make)
+        driver.datagrams.newAssociation(make)
     }
 
     func associationBegan(_ association: OutboundAssociation, source: Endpoint, destination: Endpoint) {
         ends[source] = current
         // The closure keeps this object for as long as the association needs it.
-        driver.clients[association.handle] = OutsideClient(line: line) { self.ends[source] = nil }
+        driver.ports.addClient(association.handle, of: line) { self.ends[source] = nil }
         driver.feed(.clientCame(association.handle, source, by: line))
     }
 
-    func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { driver.flowEnded(flow, reason) }
+    func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { driver.router.flowEnded(flow, reason) }
 
     /// The host has no socket for answers from other ports of the callee.
     func listener(forGuestsAt endpoint: Endpoint) -> DatagramListener? { nil }

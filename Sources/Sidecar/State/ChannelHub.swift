@@ -55,7 +55,8 @@ final class ChannelHub: TurnHandler {
     // MARK: Publishing
 
     func open(_ id: FlowHandle, on linkID: LinkID, _ open: FlowOpen, _ permit: FlowPermit) {
-        guard let link = driver.links[linkID], let peer = link.peer?.certificate.identity?.workload else {
+        guard let link = driver.sessions.links[linkID], let peer = link.peer?.certificate.identity?.workload
+        else {
             return driver.feed(.flowEnded(id, .sessionLost))
         }
         let configuration = driver.core.configuration
@@ -68,7 +69,7 @@ final class ChannelHub: TurnHandler {
         }
         end.join(link, stream)
         subscribers[id] = end
-        driver.state?.watch(true)
+        driver.replica.state?.watch(true)
         driver.feed(.streamOpened(id, stream))
     }
 
@@ -86,7 +87,8 @@ final class ChannelHub: TurnHandler {
     // MARK: Subscribing
 
     func hear(_ id: FlowHandle, on linkID: LinkID, _ stream: StreamID, _ permit: FlowPermit) {
-        guard let link = driver.links[linkID], let peer = link.peer?.certificate.identity?.workload else {
+        guard let link = driver.sessions.links[linkID], let peer = link.peer?.certificate.identity?.workload
+        else {
             return driver.feed(.deliveryFailed(id, .sessionLost))
         }
         let configuration = driver.core.configuration
@@ -103,7 +105,7 @@ final class ChannelHub: TurnHandler {
 
     /// Delivers messages to the program's subscribers. `done` is called on the event loop, once they have it.
     func deliver(_ messages: [Message], done: @escaping () -> Void) {
-        guard let state = driver.state else { return done() }
+        guard let state = driver.replica.state else { return done() }
         for (channel, text) in messages { state.send(.hear(channel: channel, text: text)) }
         state.role { _ in done() }
     }
@@ -134,7 +136,7 @@ final class ChannelHub: TurnHandler {
         denials[id] = nil
         if let stream = subscribers.removeValue(forKey: id) {
             past.add(stream)
-            if subscribers.isEmpty { driver.state?.watch(false) }
+            if subscribers.isEmpty { driver.replica.state?.watch(false) }
             return true
         }
         guard let stream = publishers.removeValue(forKey: id) else { return false }

@@ -8,7 +8,6 @@
 //
 //   `DrainSchedule` decides how long to wait. Sessions, permits and the policy stay in force throughout.
 
-import CLinuxShims
 import Glibc
 import Identity
 import Logging
@@ -20,53 +19,62 @@ import SystemIO
 import Transport
 import Workloads
 
-struct DrainState {
-    fileprivate enum Handover { case notStarted, started, done }
+private struct DrainState {
+    enum Handover { case notStarted, started, done }
 
     var schedule: DrainSchedule
     /// The backlog at the last check.
-    fileprivate var backlog = DrainBacklog()
+    var backlog = DrainBacklog()
     /// The links whose peers hadn't received everything at the last check.
-    fileprivate var unconfirmedLinks: Set<LinkID> = []
+    var unconfirmedLinks: Set<LinkID> = []
     /// The reasons of the connections that were lost while bytes were left.
-    fileprivate var losses: [CloseReason] = []
+    var losses: [CloseReason] = []
     /// The bytes in the exited program's own sockets, and when they were counted.
-    fileprivate var closingBytes: (count: Int, at: MonotonicTime)?
+    var closingBytes: (count: Int, at: MonotonicTime)?
     /// Until then a leader may hand over; nil before the state was told to leave.
-    fileprivate var leadsUntil: MonotonicTime?
-    fileprivate var handover = Handover.notStarted
-    fileprivate var reportedAt = MonotonicTime(nanoseconds: 0)
+    var leadsUntil: MonotonicTime?
+    var handover = Handover.notStarted
+    var reportedAt = MonotonicTime(nanoseconds: 0)
 }
 
-extension Driver {
+final class Drainer {
     /// A shorter drain ends before a successor could start.
     private static let handoverDelay = MonotonicTime.Duration.milliseconds(50)
     private static let leaderTimeout = MonotonicTime.Duration.milliseconds(300)
     /// Counting the program's closed sockets walks the kernel's table of all connections, which takes milliseconds.
     private static let closingBytesInterval = MonotonicTime.Duration.milliseconds(500)
 
+    private let driver: Driver
+    /// Set once the program has exited.
+    private var drain: DrainState?
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    var isDraining: Bool { drain != nil }
+
     /// The program has exited, or the launcher is gone.
-    func finish() {
-        guard stage != .stopping, drain == nil else { return }
-        guard stage == .ready else {
-            stage = .stopping
-            return stopped()
+    func startDrain() {
+        guard driver.stage != .stopping, drain == nil else { return }
+        guard driver.stage == .ready else {
+            driver.markStopping()
+            return driver.stopped()
         }
         drain = DrainState(
             schedule: DrainSchedule(
-                launcherWaits: launcherSpeech >= LaunchProtocolLevel.draining, at: .current()))
+                launcherWaits: driver.launcher.launcherSpeech >= LaunchProtocolLevel.draining, at: .current())
+        )
         // A program may have connected, written and exited before this process saw any of it.
-        socketEvents.catchUp()
-        peerListener?.close()
-        feed(.programExited)
-        for id in deliveries.keys.sorted() { feed(.deliveryFailed(id, .workloadRefused)) }
+        driver.socketEvents.catchUp()
+        driver.sessions.stopListening()
+        driver.feed(.programExited)
+        driver.router.failPendingDeliveries()
         // A gateway's ports belong to its launcher, and the next gateway may be using them.
-        if !isGateway { closePublishedPorts() }
+        if !driver.isGateway { driver.ports.closePublishedPorts() }
         measure()
     }
 
     private func measure() {
-        guard let stack else { return decide(DrainBacklog()) }
+        guard let stack = driver.tap.stack else { return decide(DrainBacklog()) }
         stack.settle(atMost: .seconds(1)) { [self] backlog in
             // A stack that doesn't answer may hold anything.
             decide(backlog ?? DrainBacklog(connections: 1, bytes: 1))
@@ -74,19 +82,19 @@ extension Driver {
     }
 
     private func decide(_ stackBacklog: DrainBacklog) {
-        guard stage != .stopping else { return }
+        guard driver.stage != .stopping else { return }
         let now = MonotonicTime.current()
         if drain?.leadsUntil == nil {
             // The stack has handed over the program's last connections to the state by now.
-            drain?.leadsUntil = now + Driver.leaderTimeout
-            leaveState()
+            drain?.leadsUntil = now + Self.leaderTimeout
+            driver.replica.leaveState()
         }
         var backlog: DrainBacklog = stackBacklog
         backlog += flowBacklog()
-        backlog += portProxy?.finishDelivered() ?? DrainBacklog()
+        backlog += driver.ports.portProxy?.finishDelivered() ?? DrainBacklog()
         backlog += linkBacklog(countsConnections: backlog.connections == 0)
         if backlog.connections > 0 { backlog.bytes += closingBytes(at: now) }
-        let isLeading: Bool = leadsState && now < drain?.leadsUntil ?? now
+        let isLeading: Bool = driver.replica.leadsState && now < drain?.leadsUntil ?? now
         backlog.needsGrace = backlog.needsGrace || isLeading
         drain?.backlog = backlog
         guard let step = drain?.schedule.step(backlog, at: now) else { return }
@@ -94,36 +102,38 @@ extension Driver {
         case .wait(let pause):
             if backlog.bytes > 0, !isLeading { releaseForSuccessor(at: now) }
             report(backlog, at: now)
-            socketEvents.later(after: pause) { [self] in measure() }
+            driver.socketEvents.later(after: pause) { [self] in measure() }
         case .done: endDrain(notice: nil, resets: backlog.connections > 0)
         case .giveUp(let cause): endDrain(notice: cause.message(backlog), resets: true)
         }
     }
 
+    func interrupt() { drain?.schedule.interrupt() }
+
     // MARK: The backlog
 
     private func flowBacklog() -> DrainBacklog {
         var backlog = DrainBacklog()
-        for (id, flow) in flows {
+        for (id, flow) in driver.router.flows {
             // An outside client of another workload doesn't end with this program.
-            guard let connection = flow as? any ConnectionFlow, clients[id] == nil else {
+            guard let connection = flow as? any ConnectionFlow, !driver.ports.isClient(id) else {
                 backlog.needsGrace = true
                 continue
             }
             guard !connection.finishIfDelivered() else { continue }
             backlog += DrainBacklog(connections: 1, bytes: connection.undeliveredByteCount)
         }
-        if isGateway, closingCount > 0 { backlog.needsGrace = true }
+        if driver.isGateway, driver.router.closingCount > 0 { backlog.needsGrace = true }
         return backlog
     }
 
     private func linkBacklog(countsConnections: Bool) -> DrainBacklog {
         var backlog = DrainBacklog()
         var unconfirmed: Set<LinkID> = []
-        for (id, link) in links {
+        for (id, link) in driver.sessions.links {
             let (bytes, hasSignal) = link.checkReceipts()
             // A gateway's clients keep sending, so its links would never be empty.
-            guard bytes > 0, !isGateway else {
+            guard bytes > 0, !driver.isGateway else {
                 backlog.needsGrace = backlog.needsGrace || hasSignal || bytes > 0
                 continue
             }
@@ -135,12 +145,12 @@ extension Driver {
     }
 
     private func closingBytes(at now: MonotonicTime) -> Int {
-        guard let state = drain, network != nil else { return 0 }
+        guard let state = drain, driver.network != nil else { return 0 }
         let countedAt: MonotonicTime = state.closingBytes?.at ?? state.schedule.startedAt
-        guard now - countedAt >= Driver.closingBytesInterval, let socket = try? diagnosisSocket() else {
+        guard now - countedAt >= Self.closingBytesInterval, let count = driver.program.closingByteCount()
+        else {
             return state.closingBytes?.count ?? 0
         }
-        let count = Int(clamping: mesh_closing_bytes(socket))
         drain?.closingBytes = (count, now)
         return count
     }
@@ -150,16 +160,12 @@ extension Driver {
     /// Releases the state's directory and the workload's name, which the next instance may need with another config.
     private func releaseForSuccessor(at now: MonotonicTime) {
         guard let state = drain, state.handover == .notStarted,
-            launcherSpeech >= LaunchProtocolLevel.draining,
-            now - state.schedule.startedAt >= Driver.handoverDelay
+            driver.launcher.launcherSpeech >= LaunchProtocolLevel.draining,
+            now - state.schedule.startedAt >= Self.handoverDelay
         else { return }
         drain?.handover = .started
-        closeState()
-        let key = SigningKeyPair(seed: .random())
-        // The request only tells the issuer that this instance drains. Its current certificate stays in use.
-        issuer.request(
-            request(X25519KeyPair(secret: .random()), key, joins: true), signedBy: key, timeout: .seconds(1)
-        ) { [unowned self] _ in drain?.handover = .done }
+        driver.replica.closeState()
+        driver.identity.reportDraining { [unowned self] in drain?.handover = .done }
     }
 
     private func report(_ backlog: DrainBacklog, at now: MonotonicTime) {
@@ -167,14 +173,14 @@ extension Driver {
             return
         }
         drain?.reportedAt = now
-        tellLauncher(.draining(bytes: UInt64(backlog.bytes)))
+        driver.launcher.tellLauncher(.draining(bytes: UInt64(backlog.bytes)))
     }
 
     // MARK: Losses
 
     /// Notes a connection that was reset by mesh while the program's bytes were still on their way.
     func noteLoss(_ record: FlowRecord) {
-        guard stage != .stopping, drain?.backlog.bytes ?? 0 > 0, record.port.protocol == .tcp,
+        guard driver.stage != .stopping, drain?.backlog.bytes ?? 0 > 0, record.port.protocol == .tcp,
             record.event == .close || record.event == .refused && record.direction == .outbound,
             let reason = record.reason, reason != .finished, reason != .workloadReset
         else { return }
@@ -201,19 +207,21 @@ extension Driver {
                     + "program's last bytes were delivered (\(reasons)); see mesh flows --ended")
         }
         if let notice { tell(undelivered: notice) }
-        stage = .stopping
+        driver.markStopping()
         guard resets else { return stopAfterReports() }
-        portProxy?.resetAll()
-        guard let stack else { return stopAfterReports() }
+        driver.ports.portProxy?.resetAll()
+        guard let stack = driver.tap.stack else { return stopAfterReports() }
         stack.abandon(atMost: .milliseconds(200)) { [self] in stopAfterReports() }
     }
 
     /// The port proxy's last reports are queued on the event loop, and have to reach the records.
-    private func stopAfterReports() { loop.assumeIsolated().execute { [self] in stopAtOnce() } }
+    private func stopAfterReports() { driver.loop.assumeIsolated().execute { [self] in driver.stopAtOnce() } }
 
     private func tell(undelivered text: String) {
-        logger.warning("\(text)")
+        driver.logger.warning("\(text)")
         // An earlier launcher prints only refusals, and only on a terminal.
-        tellLauncher(launcherSpeech >= LaunchProtocolLevel.draining ? .undelivered(text) : .refused(text))
+        driver.launcher.tellLauncher(
+            driver.launcher.launcherSpeech >= LaunchProtocolLevel.draining
+                ? .undelivered(text) : .refused(text))
     }
 }

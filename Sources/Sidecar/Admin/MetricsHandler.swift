@@ -1,5 +1,3 @@
-// `GET /metrics`: names of linkerd's and istio's TCP metrics where they fit, and our own.
-
 import Glibc
 import Identity
 import Primitives
@@ -9,12 +7,15 @@ import SystemIO
 import Transport
 import Workloads
 
-extension Driver {
+/// `GET /metrics`: uses the names of Linkerd's and Istio's TCP metrics if they fit.
+struct MetricsHandler {
+    let driver: Driver
+
     func metricsText() -> String {
-        let totals = metrics.totals(with: core.liveFlows(at: Now.current()))
+        let totals = driver.recorder.metrics.totals(with: driver.core.liveFlows(at: Now.current()))
         var text = MetricsText()
-        Driver.writeTransport(totals, to: &text)
-        Driver.writeIstio(totals, to: &text)
+        Self.writeTransport(totals, to: &text)
+        Self.writeIstio(totals, to: &text)
         writeMesh(to: &text)
         writeProcess(to: &text)
         return text.text
@@ -82,43 +83,48 @@ extension Driver {
     }
 
     private func writeMesh(to text: inout MetricsText) {
-        let own = records.counts
-        text.single("mesh_ready", .gauge, "1 once the workload may run.", stage == .ready ? 1 : 0)
+        let own = driver.recorder.records.counts
+        text.single("mesh_ready", .gauge, "1 once the workload may run.", driver.stage == .ready ? 1 : 0)
         text.single(
-            "mesh_handshakes_total", .counter, "Handshakes with peers that succeeded.", counters.handshakes)
+            "mesh_handshakes_total", .counter, "Handshakes with peers that succeeded.",
+            driver.counters.handshakes)
         text.single(
             "mesh_handshakes_failed_total", .counter,
-            "Handshakes of callers that knew this sidecar's key, and failed.", counters.failedHandshakes)
+            "Handshakes of callers that knew this sidecar's key, and failed.",
+            driver.counters.failedHandshakes)
         writeChannels(to: &text)
         writeInstances(to: &text)
-        text.single("mesh_sessions", .gauge, "Sessions with peers, dials included.", links.count)
+        text.single(
+            "mesh_sessions", .gauge, "Sessions with peers, dials included.", driver.sessions.links.count)
         text.single(
             "mesh_call_requests_refused_total", .counter,
-            "Requests to connect to a caller that weren't followed.", core.refusedCalls)
+            "Requests to connect to a caller that weren't followed.", driver.core.refusedCalls)
         text.single(
             "mesh_decision_epoch", .gauge, "Raised whenever a decision may change.",
-            core.decisionEpoch.number)
+            driver.core.decisionEpoch.number)
         writePolicyMetrics(to: &text)
         writeIdentity(to: &text)
-        if let certificate = credentials?.current.certificate {
+        if let certificate = driver.identity.credentials?.current.certificate {
             text.single(
                 "mesh_certificate_not_after_seconds", .gauge, "When the certificate ends, as Unix time.",
                 certificate.notAfter.seconds)
         }
         text.single(
             "mesh_certificate_renewal_failures_total", .counter, "Certificates that weren't renewed.",
-            counters.renewalFailures)
-        Driver.writeReasons(
-            "mesh_flows_cut_total", "Open flows that a sidecar ended.", metrics.cuts, to: &text)
-        Driver.writeReasons(
-            "mesh_flows_refused_total", "Flows that never opened.", metrics.refused, to: &text)
-        text.single("mesh_denied_total", .counter, "Ports that were denied.", metrics.denied)
+            driver.counters.renewalFailures)
+        Self.writeReasons(
+            "mesh_flows_cut_total", "Open flows that a sidecar ended.", driver.recorder.metrics.cuts,
+            to: &text)
+        Self.writeReasons(
+            "mesh_flows_refused_total", "Flows that never opened.", driver.recorder.metrics.refused, to: &text
+        )
+        text.single("mesh_denied_total", .counter, "Ports that were denied.", driver.recorder.metrics.denied)
         text.single(
             "mesh_names_refused_total", .counter, "Names asked for that neither calls nor egress has.",
-            metrics.names)
+            driver.recorder.metrics.names)
         text.single(
             "mesh_connections_refused_total", .counter, "Connections refused at a limit.",
-            counters.refusedConnections)
+            driver.counters.refusedConnections)
         text.single("mesh_records_written_total", .counter, "Records on disk.", own.written)
         text.single(
             "mesh_records_lines_total", .counter, "Lines on disk: records, signatures and gaps.", own.lines)
@@ -130,15 +136,17 @@ extension Driver {
         text.single(
             "mesh_records_pressed", .gauge,
             "1 while records can't be written or the queue is nearly full; with records: required, no flow opens.",
-            core.isRecordingPressed ? 1 : 0)
+            driver.core.isRecordingPressed ? 1 : 0)
         text.family("mesh_queue_drops_total", .counter, "Lines that a full queue or disk refused.") {
             family in
             family.sample([("queue", "records")], own.dropped)
             family.sample([("queue", "disk")], own.failed)
-            family.sample([("queue", "names")], names.refusedCount)
-            if let spans { family.sample([("queue", "spans")], spans.queue.droppedCount) }
+            family.sample([("queue", "names")], driver.dns.names.refusedCount)
+            if let spans = driver.recorder.spans {
+                family.sample([("queue", "spans")], spans.queue.droppedCount)
+            }
         }
-        if let spans {
+        if let spans = driver.recorder.spans {
             text.single(
                 "mesh_spans_sent_total", .counter, "Spans that the collector took.", spans.queue.sentCount)
         }
@@ -169,24 +177,24 @@ extension Driver {
     }
 
     private func writeState(to text: inout MetricsText) {
-        guard let state else { return }
+        guard let state = driver.replica.state else { return }
         text.single(
             "mesh_state_restarts_total", .counter, "Ends of the state's process under this sidecar.",
             state.restarts)
         var clock = clockid_t()
-        guard let process = state.processID, let resident = Driver.residentBytes(of: String(process)),
+        guard let process = state.processID, let resident = Self.residentBytes(of: String(process)),
             clock_getcpuclockid(process, &clock) == 0
         else { return }
         text.single(
             "mesh_state_resident_memory_bytes", .gauge, "Resident memory of the state's process.", resident)
         text.family("mesh_state_cpu_seconds_total", .counter, "CPU time used by the state's process.") {
-            $0.sample([], seconds: Driver.seconds(of: clock))
+            $0.sample([], seconds: Self.seconds(of: clock))
         }
     }
 
     private func writeProcess(to text: inout MetricsText) {
         writeState(to: &text)
-        if let resident = Driver.residentBytes(of: "self") {
+        if let resident = Self.residentBytes(of: "self") {
             text.single("process_resident_memory_bytes", .gauge, "Resident memory.", resident)
         }
         let secrets = SecretMemory.pages
@@ -197,14 +205,134 @@ extension Driver {
         }
         text.single(
             "mesh_confinement_failures", .gauge, "Privileges that the kernel wouldn't let this process drop.",
-            counters.confinementFailures + (state?.confinementFailures ?? 0))
+            driver.counters.confinementFailures + (driver.replica.state?.confinementFailures ?? 0))
         text.family("process_cpu_seconds_total", .counter, "CPU time used.") { family in
-            family.sample([], seconds: Driver.seconds(of: CLOCK_PROCESS_CPUTIME_ID))
+            family.sample([], seconds: Self.seconds(of: CLOCK_PROCESS_CPUTIME_ID))
         }
         text.single(
             "process_start_time_seconds", .gauge, "When the sidecar started, as Unix time.",
-            startedAt.wall.seconds)
+            driver.startedAt.wall.seconds)
         text.single(
-            "process_max_fds", .gauge, "Descriptors that it may have.", counters.descriptorsMaximum)
+            "process_max_fds", .gauge, "Descriptors that it may have.", driver.counters.descriptorsMaximum)
+    }
+
+    private func writeChannels(to text: inout MetricsText) {
+        guard driver.core.configuration.hasChannels else { return }
+        let counts = driver.channels.counts
+        text.single(
+            "mesh_channel_messages_sent_total", .counter,
+            "Messages on channels that went to other workloads, once for each instance.", counts.published)
+        text.single(
+            "mesh_channel_messages_received_total", .counter,
+            "Messages on channels of other workloads.", counts.heard)
+        text.single(
+            "mesh_channel_messages_missed_total", .counter,
+            "Messages that other workloads missed, since they didn't keep up or the messages are too long.",
+            counts.missed)
+        text.single(
+            "mesh_channel_messages_unheard_total", .counter,
+            "Messages of other workloads that were missed here.", counts.unheard)
+        text.single(
+            "mesh_channel_messages_denied_total", .counter,
+            "Messages on channels that the domain's policy didn't let through here.", counts.denied)
+    }
+
+    // MARK: Metrics
+
+    private func writeInstances(to text: inout MetricsText) {
+        let all = driver.core.status.calls.flatMap { call in call.instances.map { (call.target, $0) } }
+        guard !all.isEmpty else { return }
+        let told = all.prefix(Limits.instanceSeriesMaximum)
+        func family(
+            _ name: String, _ kind: MetricKind, _ help: String,
+            _ value: (MeshStatus.CalleeInstance) -> UInt64
+        ) {
+            text.family(name, kind, help) { family in
+                for (callee, known) in told { family.sample(Self.labels(callee, known), value(known)) }
+            }
+        }
+        text.family(
+            "mesh_callee_instance_latency_seconds", .gauge,
+            "How long an instance of a callee takes to accept and to answer, as this caller sees it."
+        ) { family in
+            for (callee, known) in told {
+                guard let latency = known.latency else { continue }
+                family.sample(Self.labels(callee, known), seconds: latency.seconds)
+            }
+        }
+        family("mesh_callee_instance_flows_total", .counter, "Flows that an instance of a callee was given.")
+        {
+            $0.taken
+        }
+        family(
+            "mesh_callee_instance_failures_total", .counter,
+            "Those that it refused, reset or left unanswered."
+        ) {
+            $0.failed
+        }
+        family(
+            "mesh_callee_instance_left_out", .gauge, "1 while it is left out since several failed in a row."
+        ) {
+            $0.leftOut == nil ? 0 : 1
+        }
+        family("mesh_callee_instance_left_out_total", .counter, "How often that began.") { $0.pauses }
+        text.single(
+            "mesh_callee_instances_untold", .gauge,
+            "Instances of callees beyond \(Limits.instanceSeriesMaximum), of which these metrics say nothing.",
+            all.count - told.count)
+    }
+
+    private static func labels(
+        _ callee: WorkloadName, _ known: MeshStatus.CalleeInstance
+    ) -> [(String, String)] {
+        [
+            ("callee", callee.description), ("callee_instance", known.instance.bytes.prefix(4).hex),
+            ("callee_version", known.version), ("callee_host", known.host ?? ""),
+            ("callee_zone", known.zone?.name ?? ""),
+        ]
+    }
+
+    private func writePolicyMetrics(to text: inout MetricsText) {
+        let status = driver.core.status.policy
+        text.single(
+            "mesh_policy_epoch", .gauge, "Epoch of the signed policy in force.", status?.head.epoch ?? 0)
+        text.single(
+            "mesh_policy_conflict", .gauge, "1 while two policies of one epoch conflict.",
+            status?.isFrozen == true ? 1 : 0)
+        text.single(
+            "mesh_policy_behind", .gauge, "1 while a policy is missing that the own certificate names.",
+            status?.isBehind == true ? 1 : 0)
+        if status?.asksForBeacons == true {
+            let left = status?.freshUntil.map { ($0 - MonotonicTime.current()).seconds } ?? 0
+            text.family("mesh_policy_fresh_seconds", .gauge, "For how long the newest beacon counts.") {
+                $0.sample([], seconds: left)
+            }
+        }
+        driver.cuts.cutLatencies.write(to: &text)
+    }
+
+    /// When the certificates of the chain end, and whether their renewal is overdue.
+    private func writeIdentity(to text: inout MetricsText) {
+        guard let credential = driver.identity.credentials?.current else { return }
+        let now = Now.current().wall
+        let chain = IdentityHandler.chain(of: credential)
+        text.family(
+            "mesh_identity_cert_expiration_timestamp_seconds", .gauge,
+            "When a certificate of the chain ends, as Unix time."
+        ) { family in
+            for one in chain { family.sample([("certificate", "\(one.kind)")], one.notAfter.seconds) }
+        }
+        text.family(
+            "mesh_identity_renewal_overdue", .gauge,
+            "1 where a certificate has passed 66 % of its life and isn't renewed."
+        ) { family in
+            for one in chain where one.kind != .root {
+                let isOverdue = CertificateLifetime(of: one).isAlarming(at: now)
+                family.sample([("certificate", "\(one.kind)")], isOverdue ? 1 : 0)
+            }
+        }
+        text.single(
+            "mesh_identity_renewals_total", .counter, "Certificates that were renewed.",
+            driver.counters.renewals)
     }
 }

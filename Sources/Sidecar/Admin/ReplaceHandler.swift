@@ -15,26 +15,35 @@ import SidecarLogic
 import Transport
 import Workloads
 
-extension Driver {
+final class ReplaceHandler {
     /// For requests that are under way, and for a leader's handover. New connections wait meanwhile.
     private static let lastRequestsDuration = TimeAmount.milliseconds(300)
     private static let gatewayDrainDuration = TimeAmount.hours(24)
 
-    private var handsOver: Bool { isGateway && launcherSpeech >= LaunchProtocolLevel.handingOver }
+    private let driver: Driver
+    /// This sidecar is making way for the next one.
+    private var isReplaced = false
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    private var handsOver: Bool {
+        driver.isGateway && driver.launcher.launcherSpeech >= LaunchProtocolLevel.handingOver
+    }
 
     /// `GET`: the facts by which a replacement is planned.
     func describeReplacement(_ answer: @escaping (AdminResponse) -> Void) {
-        func finish(_ role: String?) {
+        func complete(_ role: String?) {
             answer(
                 .json {
                     $0.member("hands_over", handsOver)
-                    $0.member("keeps_listeners", launcherSpeech >= LaunchProtocolLevel.keeping)
-                    $0.member("withheld", core.isUnready)
+                    $0.member(
+                        "keeps_listeners", driver.launcher.launcherSpeech >= LaunchProtocolLevel.keeping)
+                    $0.member("withheld", driver.core.isUnready)
                     $0.member("role", role)
                 })
         }
-        guard let state, stateFounding != nil else { return finish(nil) }
-        state.role(finish)
+        guard let state = driver.replica.state, driver.replica.isStrong else { return complete(nil) }
+        state.role(complete)
     }
 
     /// `POST`: the body says how many seconds callers' connections may take to end.
@@ -42,51 +51,45 @@ extension Driver {
         guard let seconds = UInt16(String(decoding: body, as: UTF8.self)) else {
             return .text(400, "the body is no number of seconds from 0 to 65535")
         }
-        guard !isReplaced, !isEnding else { return .text(200, "ending") }
+        guard !isReplaced, !driver.isEnding else { return .text(200, "ending") }
         isReplaced = true
-        logger.info("making way for the next sidecar")
+        driver.logger.info("making way for the next sidecar")
         let deadline = NIODeadline.now() + .seconds(Int64(seconds))
         // Runs after the answer is sent.
-        loop.assumeIsolated().scheduleTask(in: .milliseconds(1)) { [self] in
+        driver.loop.assumeIsolated().scheduleTask(in: .milliseconds(1)) { [self] in
             guard !handsOver else { return handOver() }
-            leave { [self] in
-                wait(until: deadline, for: { [self] in !core.hasCallerConnection }, then: makeWay)
+            driver.sessions.leave { [self] in
+                wait(until: deadline, for: { [self] in !driver.core.hasCallerConnection }, then: makeWay)
             }
         }
         return .text(200, "ending")
     }
 
     private func makeWay() {
-        meshListeners.leaveOpen()
-        listeners.stopAccepting()
-        stopTakingClients()
+        driver.dials.handOverListeners()
+        driver.ports.stopTakingClients()
         // An eventual replica goes on under its name, and needn't announce that it leaves.
-        let isStrong = stateFounding != nil
-        if isStrong { leaveState() }
+        if driver.replica.isStrong { driver.replica.leaveState() }
         func isQuiet() -> Bool {
-            flows.isEmpty && closingCount == 0 && !(isStrong && leadsState)
-                && portProxy?.look().isEmpty != false
+            driver.router.flows.isEmpty && driver.router.closingCount == 0
+                && !(driver.replica.isStrong && driver.replica.leadsState)
+                && driver.ports.portProxy?.look().isEmpty != false
         }
-        wait(until: .now() + Driver.lastRequestsDuration, for: isQuiet, then: stopAtOnce)
+        wait(until: .now() + Self.lastRequestsDuration, for: isQuiet, then: driver.stopAtOnce)
     }
 
     private func handOver() {
-        stopTakingClients()
-        admin?.close()
-        admin = nil
-        tellLauncher(.handsOver)
-        let deadline = NIODeadline.now() + Driver.gatewayDrainDuration
+        driver.ports.stopTakingClients()
+        driver.admin.releaseSocket()
+        driver.launcher.tellLauncher(.handsOver)
+        let deadline = NIODeadline.now() + Self.gatewayDrainDuration
         // The last clients that were accepted are still on their way to this loop.
-        loop.assumeIsolated().scheduleTask(in: .seconds(1)) { [self] in
+        driver.loop.assumeIsolated().scheduleTask(in: .seconds(1)) { [self] in
             wait(
-                until: deadline, every: .seconds(1), for: { [self] in clients.isEmpty && closingCount == 0 },
-                then: finish)
+                until: deadline, every: .seconds(1),
+                for: { [self] in !driver.ports.hasClients && driver.router.closingCount == 0 },
+                then: { [self] in driver.drainer.startDrain() })
         }
-    }
-
-    private func stopTakingClients() {
-        portProxy?.stopAccepting()
-        for socket in publishedDatagrams.keys { socketEvents.unwatch(socket) }
     }
 
     /// Does nothing more once the launch itself ends.
@@ -94,9 +97,9 @@ extension Driver {
         until deadline: NIODeadline, every pause: TimeAmount = .milliseconds(10),
         for isOver: @escaping () -> Bool, then next: @escaping () -> Void
     ) {
-        guard !isEnding else { return }
+        guard !driver.isEnding else { return }
         guard .now() < deadline, !isOver() else { return next() }
-        loop.assumeIsolated().scheduleTask(in: pause) { [self] in
+        driver.loop.assumeIsolated().scheduleTask(in: pause) { [self] in
             wait(until: deadline, every: pause, for: isOver, then: next)
         }
     }

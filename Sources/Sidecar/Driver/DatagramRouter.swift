@@ -1,6 +1,3 @@
-// UDP associations, in both directions.
-
-import CLinuxShims
 import Glibc
 import Identity
 import Logging
@@ -12,7 +9,57 @@ import SystemIO
 import Transport
 import Workloads
 
-extension Driver: DatagramOwner {
+/// Owns the UDP listeners, and creates and expires UDP associations in both directions.
+final class DatagramRouter: DatagramOwner {
+    private let driver: Driver
+    private var datagramListeners: [Endpoint: DatagramListener] = [:]
+    private lazy var callerPorts = CallerPorts { [unowned self] in datagramListeners[$0] != nil }
+    /// The flows that are UDP associations.
+    private var associations: Set<FlowHandle> = []
+    private var isSweepScheduled = false
+    private var associationsClearedAt = MonotonicTime(nanoseconds: 0)
+    /// Sockets for ICMP port unreachable; made at their first use.
+    private var errorSockets: [SocketKind: Int32] = [:]
+    private var stackDatagrams: [Endpoint: DatagramListener] = [:]
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    private func stackListener(at endpoint: Endpoint) -> DatagramListener {
+        DatagramListener(
+            endpoint, owner: self,
+            answers: { [unowned self] in
+                driver.tap.stack?.send($0, from: endpoint, to: $1)
+            })
+    }
+
+    /// Routes a datagram that the workload sent to a VIP through its TAP device.
+    func receive(_ datagram: [UInt8], from source: Endpoint, to destination: Endpoint, on stack: StackClient)
+    {
+        let listener = stackDatagrams[destination]
+        if let association = callerPorts.framed(from: destination, to: source, orAnyPort: listener == nil) {
+            return association.answer(ByteBuffer(bytes: datagram), fromPort: source.port)
+        }
+        if let listener { return listener.received(ByteBuffer(bytes: datagram), from: source) }
+        let dial = RefusedDial(source: source, destination: destination, .udp)
+        driver.dials.hold(dial) { [unowned self, weak stack] in
+            if let listener = stackDatagrams[destination] {
+                return listener.received(ByteBuffer(bytes: datagram), from: source)
+            }
+            driver.feed(.dialRefused(dial))
+            stack?.refuse(datagramFrom: source, to: destination)
+        }
+    }
+
+    func openStackListener(at endpoint: Endpoint) {
+        let listener = stackDatagrams[endpoint] ?? stackListener(at: endpoint)
+        listener.isServed = true
+        stackDatagrams[endpoint] = listener
+    }
+
+    func closeStackListener(at endpoint: Endpoint) { stackDatagrams.removeValue(forKey: endpoint)?.close() }
+
+    func closeListener(at endpoint: Endpoint) { datagramListeners.removeValue(forKey: endpoint)?.close() }
+
     // MARK: Outbound
 
     func listenForDatagrams(_ endpoint: Endpoint) throws(SystemError) {
@@ -22,13 +69,13 @@ extension Driver: DatagramOwner {
         }
         let listener = DatagramListener(endpoint, owner: self)
         for association in callerPorts.associations(from: endpoint) { association.narrow() }
-        try listener.open(sockets, on: loop)
+        try listener.open(driver.sockets, on: driver.loop)
         datagramListeners[endpoint] = listener
     }
 
     func listener(forGuestsAt endpoint: Endpoint) -> DatagramListener? {
         if let known = stackDatagrams[endpoint] ?? datagramListeners[endpoint] { return known }
-        if network?.datapath == .slirp {
+        if driver.network?.datapath == .slirp {
             let listener = stackListener(at: endpoint)
             listener.isServed = false
             stackDatagrams[endpoint] = listener
@@ -37,7 +84,7 @@ extension Driver: DatagramOwner {
         do {
             try listenForDatagrams(endpoint)
         } catch {
-            logger.warning("an answer from \(endpoint), which wasn't asked, is lost: \(error)")
+            driver.logger.warning("an answer from \(endpoint), which wasn't asked, is lost: \(error)")
         }
         datagramListeners[endpoint]?.isServed = false
         return datagramListeners[endpoint]
@@ -51,39 +98,41 @@ extension Driver: DatagramOwner {
     }
 
     func newAssociation<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made? {
-        guard stage != .stopping, flows.count < flowsMaximum, hasRoomForAssociation() else {
-            counters.refusedConnections += 1
+        guard driver.stage != .stopping, driver.router.flows.count < driver.router.flowsMaximum,
+            hasRoomForAssociation()
+        else {
+            driver.counters.refusedConnections += 1
             return nil
         }
-        let made = make(nextFlow())
-        flows[made.handle] = made
+        let made = make(driver.router.nextFlow())
+        driver.router.insert(made, as: made.handle)
         associations.insert(made.handle)
         sweepLater()
         return made
     }
 
     func associationBegan(_ association: OutboundAssociation, source: Endpoint, destination: Endpoint) {
-        feed(.workloadDialled(association.handle, source: source, destination: destination, .udp))
+        driver.feed(.workloadDialled(association.handle, source: source, destination: destination, .udp))
     }
 
     func sendPortUnreachable(source: Endpoint, destination: Endpoint) {
         // There the workload's datagrams come through its TAP, and not through M.
-        if network?.datapath == .slirp {
-            stack?.refuse(datagramFrom: source, to: destination)
+        if driver.network?.datapath == .slirp {
+            driver.tap.stack?.refuse(datagramFrom: source, to: destination)
             return
         }
         guard let message = PortUnreachable(source: source, destination: destination) else { return }
         do {
             message.send(on: try errorSocket(isIPv6: source.address.isV6))
         } catch {
-            logger.warning("port unreachable can't be sent: \(error)")
+            driver.logger.warning("port unreachable can't be sent: \(error)")
         }
     }
 
     private func errorSocket(isIPv6: Bool) throws(SystemError) -> Int32 {
         let kind = SocketKind(location: .mesh, use: .errors, isIPv6: isIPv6)
         if let socket = errorSockets[kind] { return socket }
-        let socket = try sockets.take(kind)
+        let socket = try driver.sockets.take(kind)
         errorSockets[kind] = socket
         return socket
     }
@@ -94,23 +143,24 @@ extension Driver: DatagramOwner {
         _ id: FlowHandle, _ linkID: LinkID, _ stream: StreamID, _ routes: WorkloadRoutes,
         _ permit: FlowPermit
     ) {
-        guard let link = links[linkID], hasRoomForAssociation() else {
-            return feed(.deliveryFailed(id, .limit))
+        guard let link = driver.sessions.links[linkID], hasRoomForAssociation() else {
+            return driver.feed(.deliveryFailed(id, .limit))
         }
         let association = InboundAssociation(
-            id, routes: routes, events: socketEvents, sockets: sockets, callerPorts: callerPorts, owner: self)
+            id, routes: routes, events: driver.socketEvents, sockets: driver.sockets,
+            callerPorts: callerPorts, owner: self)
         do {
             guard try openAsFrames(association, routes) || association.open() else {
-                return feed(.deliveryFailed(id, .unreachable))
+                return driver.feed(.deliveryFailed(id, .unreachable))
             }
         } catch {
-            logger.warning("\(error)")
-            return feed(.deliveryFailed(id, .unreachable))
+            driver.logger.warning("\(error)")
+            return driver.feed(.deliveryFailed(id, .unreachable))
         }
-        flows[id] = association
+        driver.router.insert(association, as: id)
         associations.insert(id)
         sweepLater()
-        feed(.delivered(id))
+        driver.feed(.delivered(id))
         association.join(link, stream)
         link.attach(stream, permit: permit, end: association)
     }
@@ -118,11 +168,12 @@ extension Driver: DatagramOwner {
     /// On `slirp` a socket in W can't have the address by which the program dials the caller, nor a port that the program has
     /// itself. Where that matters the datagrams go through the TAP, unless the program listens on 127.0.0.1 alone.
     private func openAsFrames(_ association: InboundAssociation, _ routes: WorkloadRoutes) -> Bool {
-        guard network?.datapath == .slirp, let stack, let caller = routes.caller,
+        guard driver.network?.datapath == .slirp, let stack = driver.tap.stack, let caller = routes.caller,
             let destination = routes.first.first?.destination,
-            core.isCallee(at: caller.address)
-                || takesDatagram(from: caller, to: Endpoint(destination.address, caller.port)),
-            !callerPorts.isTaken(from: caller, to: destination), takesDatagram(from: caller, to: destination)
+            driver.core.isCallee(at: caller.address)
+                || driver.program.takesDatagram(from: caller, to: Endpoint(destination.address, caller.port)),
+            !callerPorts.isTaken(from: caller, to: destination),
+            driver.program.takesDatagram(from: caller, to: destination)
         else { return false }
         association.open(from: caller, to: destination) { [weak stack] data, port in
             stack?.wake()
@@ -131,16 +182,11 @@ extension Driver: DatagramOwner {
         return true
     }
 
-    private func takesDatagram(from source: Endpoint, to destination: Endpoint) -> Bool {
-        guard let socket = try? diagnosisSocket() else { return false }
-        var datagram = mesh_connection(
-            source: source.address.v4 ?? 0, destination: destination.address.v4 ?? 0,
-            source_port: source.port,
-            destination_port: destination.port)
-        return mesh_takes_datagram(socket, &datagram) != 0
-    }
-
     // MARK: The end
+
+    func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { driver.router.flowEnded(flow, reason) }
+
+    func finish(_ socket: ClosingSocket, of flow: FlowHandle) { driver.router.finish(socket, of: flow) }
 
     func forgetAssociation(_ id: FlowHandle) { associations.remove(id) }
 
@@ -148,22 +194,24 @@ extension Driver: DatagramOwner {
     private func sweepLater() {
         guard !isSweepScheduled else { return }
         isSweepScheduled = true
-        let bound = NIOLoopBound(self, eventLoop: loop)
-        loop.scheduleTask(in: .seconds(5)) { bound.value.sweep() }
+        let bound = NIOLoopBound(self, eventLoop: driver.loop)
+        driver.loop.scheduleTask(in: .seconds(5)) { bound.value.sweep() }
     }
 
     private func sweep() {
         isSweepScheduled = false
         let now = MonotonicTime.current()
         for listener in datagramListeners.values { listener.sweep(at: now) }
-        for port in publishedDatagrams.values { port.listener.sweep(at: now) }
+        driver.ports.sweepListeners(at: now)
         endAssociations(idleFor: Limits.associationIdle, at: now)
         if !associations.isEmpty { sweepLater() }
     }
 
     private func endAssociations(idleFor time: MonotonicTime.Duration, at now: MonotonicTime) {
         for id in associations {
-            guard let association = flows[id] as? any Association, now - association.lastUse >= time else {
+            guard let association = driver.router.flows[id] as? any Association,
+                now - association.lastUse >= time
+            else {
                 continue
             }
             association.expire()

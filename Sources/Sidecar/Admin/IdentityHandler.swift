@@ -1,5 +1,3 @@
-// `GET /identity`: the certificates of this sidecar and of its peers, and when they expire.
-
 import Identity
 import Primitives
 import SidecarLogic
@@ -8,24 +6,29 @@ import SystemIO
 import Transport
 import Workloads
 
-extension Driver {
+/// `GET /identity`, `GET /certificates` and `POST /renew`: the certificates of this sidecar and its peers.
+struct IdentityHandler {
+    let driver: Driver
+
     func identityAnswer() -> AdminResponse {
-        guard let source = credentials else { return .text(503, "there is no certificate yet") }
+        guard let source = driver.identity.credentials else {
+            return .text(503, "there is no certificate yet")
+        }
         let credential = source.current
         let now = Now.current()
         return .json { json in
             json.member("identity", credential.certificate.identity?.description)
-            json.member("workload", workload.description)
-            json.member("instance", launch.instance.description)
+            json.member("workload", driver.workload.description)
+            json.member("instance", driver.launch.instance.description)
             json.member("trust_domain", credential.bundle.trustDomain)
             json.member("trust_domain_id", credential.bundle.id.description)
             json.member("bundle", credential.bundle.sequence)
             json.member("serial", credential.certificate.serial)
-            json.member("chain", array: Driver.chain(of: credential)) { writer, certificate in
-                writer.object { Driver.write(certificate, at: now.wall, to: &$0) }
+            json.member("chain", array: Self.chain(of: credential)) { writer, certificate in
+                writer.object { Self.write(certificate, at: now.wall, to: &$0) }
             }
             json.member("bundle_roots", strings: credential.bundle.roots.map { $0.signingKey.keyID.hex })
-            Driver.write(credential.certificate.executable, to: &json)
+            Self.write(credential.certificate.executable, to: &json)
             writeRenewal(of: credential, at: now, to: &json)
             json.member("replaced_keys", array: source.replaced) { writer, old in
                 writer.object {
@@ -33,8 +36,8 @@ extension Driver {
                     $0.member("not_after", old.certificate.notAfter.rfc3339)
                 }
             }
-            json.member("peers", array: core.sessions) { writer, peer in
-                writer.object { Driver.write(peer.peer, bundle: peer.bundle, to: &$0) }
+            json.member("peers", array: driver.core.sessions) { writer, peer in
+                writer.object { Self.write(peer.peer, bundle: peer.bundle, to: &$0) }
             }
         }
     }
@@ -50,10 +53,10 @@ extension Driver {
         let next = max(credential.life.renewal(at: now.wall), now.wall)
         json.member("valid_until", credential.validUntil.rfc3339)
         json.member("next_renewal", next.rfc3339)
-        json.member("renewals", counters.renewals)
-        json.member("renewal_failures", counters.renewalFailures)
-        json.member("renewal_overdue", core.isRenewalAlarming(at: now.wall))
-        json.member("renewal_problem", core.renewalProblem)
+        json.member("renewals", driver.counters.renewals)
+        json.member("renewal_failures", driver.counters.renewalFailures)
+        json.member("renewal_overdue", driver.core.isRenewalAlarming(at: now.wall))
+        json.member("renewal_problem", driver.core.renewalProblem)
     }
 
     private static func write(_ certificate: Certificate, at now: WallTime, to json: inout JSONWriter) {
@@ -95,13 +98,24 @@ extension Driver {
 
     /// `POST /renew`: begins a renewal. The client then sees a new serial in `/identity`.
     func renewAnswer() -> AdminResponse {
-        guard let serial = credentials?.current.certificate.serial else {
+        guard let serial = driver.identity.credentials?.current.certificate.serial else {
             return .text(503, "there is no certificate yet")
         }
-        requestCredential()
+        driver.identity.requestCredential()
         return .json {
             $0.member("serial", serial)
-            $0.member("renewal_failures", counters.renewalFailures)
+            $0.member("renewal_failures", driver.counters.renewalFailures)
+        }
+    }
+
+    /// Public halves only: who this workload and its peers are, as `mesh policy test` judges them.
+    func certificatesAnswer() -> AdminResponse {
+        .json { json in
+            json.member("leaf", hex: driver.identity.credentials?.current.certificate.encoded)
+            json.member("peers", array: driver.sessions.links.values.compactMap { $0.peer?.certificate }) {
+                writer, leaf in
+                writer.object { $0.member("leaf", hex: leaf.encoded) }
+            }
         }
     }
 }
@@ -112,33 +126,5 @@ extension CertificateContents.Executable.Attestation {
         case .own: "self"
         case .issuer: "issuer"
         }
-    }
-}
-
-// MARK: - Metrics
-
-extension Driver {
-    /// When the certificates of the chain end, and whether their renewal is overdue.
-    func writeIdentity(to text: inout MetricsText) {
-        guard let credential = credentials?.current else { return }
-        let now = Now.current().wall
-        let chain = Driver.chain(of: credential)
-        text.family(
-            "mesh_identity_cert_expiration_timestamp_seconds", .gauge,
-            "When a certificate of the chain ends, as Unix time."
-        ) { family in
-            for one in chain { family.sample([("certificate", "\(one.kind)")], one.notAfter.seconds) }
-        }
-        text.family(
-            "mesh_identity_renewal_overdue", .gauge,
-            "1 where a certificate has passed 66 % of its life and isn't renewed."
-        ) { family in
-            for one in chain where one.kind != .root {
-                let isOverdue = CertificateLifetime(of: one).isAlarming(at: now)
-                family.sample([("certificate", "\(one.kind)")], isOverdue ? 1 : 0)
-            }
-        }
-        text.single(
-            "mesh_identity_renewals_total", .counter, "Certificates that were renewed.", counters.renewals)
     }
 }

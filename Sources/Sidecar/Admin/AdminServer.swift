@@ -1,5 +1,3 @@
-// The admin socket's answers.
-
 import Glibc
 import Identity
 import Logging
@@ -11,48 +9,74 @@ import SystemIO
 import Transport
 import Workloads
 
-extension Driver {
-    func respond(to request: AdminRequest, _ answer: @escaping (AdminResponse) -> Void) {
+/// Owns the admin socket, and routes its requests.
+final class AdminServer {
+    private let driver: Driver
+    private var adminSocket: AdminSocket?
+    private lazy var pings = PingHandler(driver)
+    private lazy var drills = DrillHandler(driver)
+    private lazy var replacement = ReplaceHandler(driver)
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    func openAdmin() {
+        let path = driver.instanceDirectory + "/" + MeshPaths.adminSocketName
+        do {
+            try AdminSocket.open(
+                path: path, on: driver.loop, answer: { [unowned self] in respond(to: $0, $1) }
+            )
+            .assumeIsolated().whenSuccess { self.adminSocket = $0 }
+        } catch {
+            driver.logger.error("\(error)")
+        }
+    }
+
+    func closeAdmin() { adminSocket?.close() }
+
+    /// Closes and forgets the socket, whose path now belongs to the next sidecar.
+    func releaseSocket() {
+        adminSocket?.close()
+        adminSocket = nil
+    }
+
+    private func respond(to request: AdminRequest, _ answer: @escaping (AdminResponse) -> Void) {
         guard let route = AdminRoute(request) else { return answer(AdminRoute.refusal(of: request)) }
         switch route {
         case .live: answer(.text(200, "live"))
         case .ready:
             answer(
-                stage == .ready && drain == nil && isCertified ? .text(200, "ready") : .text(503, "not ready")
+                driver.stage == .ready && !driver.drainer.isDraining && driver.identity.isCertified
+                    ? .text(200, "ready") : .text(503, "not ready")
             )
         case .metrics:
             answer(
                 AdminResponse(
-                    status: 200, contentType: MetricsText.contentType, body: Array(metricsText().utf8)))
+                    status: 200, contentType: MetricsText.contentType,
+                    body: Array(MetricsHandler(driver: driver).metricsText().utf8)))
         case .flows: answer(flowsAnswer())
         case .configuration: answer(configurationAnswer())
-        case .status: answer(statusAnswer())
-        case .identity: answer(identityAnswer())
-        case .certificates: answer(certificatesAnswer())
-        case .describeReplacement: describeReplacement(answer)
+        case .status: answer(StatusHandler(driver: driver).statusAnswer())
+        case .identity: answer(IdentityHandler(driver: driver).identityAnswer())
+        case .certificates: answer(IdentityHandler(driver: driver).certificatesAnswer())
+        case .describeReplacement: replacement.describeReplacement(answer)
         case .reload: answer(reload(request.body))
-        case .renew: answer(renewAnswer())
+        case .renew: answer(IdentityHandler(driver: driver).renewAnswer())
         case .shutdown: answer(shutDown())
-        case .ping: ping(request.body, answer)
-        case .pingLarge: pingLarge(request.body, answer)
-        case .drill: startDrill(request.body, answer)
+        case .ping: pings.ping(request.body, answer)
+        case .pingLarge: pings.pingLarge(request.body, answer)
+        case .drill: drills.startDrill(request.body, answer)
         case .readiness: answer(takeReadiness(request.body))
-        case .replace: answer(replace(request.body))
+        case .replace: answer(replacement.replace(request.body))
         case .cut: answer(cutCalls(request.body))
         }
-    }
-
-    var isCertified: Bool {
-        guard let credential = credentials?.current else { return false }
-        return Now.current().wall < credential.validUntil
     }
 
     // MARK: Flows and configuration
 
     private func flowsAnswer() -> AdminResponse {
         let now = Now.current()
-        let outside = portProxy?.look() ?? []
-        let live = core.liveFlows(at: now) + outside.compactMap { core.record(of: $0, at: now) }
+        let outside = driver.ports.portProxy?.look() ?? []
+        let live = driver.core.liveFlows(at: now) + outside.compactMap { driver.core.record(of: $0, at: now) }
         return .json { json in
             json.member("flows", array: live) { writer, record in
                 writer.object { record.write(to: &$0) }
@@ -61,10 +85,10 @@ extension Driver {
     }
 
     private func configurationAnswer() -> AdminResponse {
-        var configuration = core.configuration
-        configuration.serves = core.serves
+        var configuration = driver.core.configuration
+        configuration.serves = driver.core.serves
         return .json { json in
-            json.member("config_path", launch.configurationPath)
+            json.member("config_path", driver.launch.configurationPath)
             configuration.write(to: &json)
         }
     }
@@ -76,27 +100,27 @@ extension Driver {
         let new: WorkloadConfiguration
         do {
             let read = try WorkloadConfiguration(canonical: body)
-            new = isGateway ? read.withoutRelay : read
+            new = driver.isGateway ? read.withoutRelay : read
         } catch {
             return .text(400, "the body isn't a configuration in canonical form: \(error)")
         }
-        let old = core.configuration
+        let old = driver.core.configuration
         // Channels need a state, and a sidecar that has one keeps it while no key asks for it.
-        let fixed = old.fixedKeysChanged(in: new, keepsState: stateSlot != nil)
+        let fixed = old.fixedKeysChanged(in: new, keepsState: driver.replica.hasSlot)
         guard fixed.isEmpty else {
             return .text(409, "\(fixed.joined(separator: ", ")): only a new start can change this")
         }
-        if let problem = publishingProblem(new) { return .text(409, problem) }
+        if let problem = driver.ports.publishingProblem(new) { return .text(409, problem) }
         let changed = old.liveKeysChanged(in: new)
         if !changed.isEmpty {
-            feed(.configuration(new))
-            channels.adapt()
-            tellOfHiddenEgress()
-            if new.records == .required { records.begin() }
-            exportSpans()
-            RecordSweeper.note(new.rights, in: paths)
-            saveConfiguration(new)
-            logger.info("configuration reloaded: \(changed.joined(separator: ", "))")
+            driver.feed(.configuration(new))
+            driver.channels.adapt()
+            driver.tap.tellOfHiddenEgress()
+            if new.records == .required { driver.recorder.records.begin() }
+            driver.recorder.exportSpans(for: driver.core.configuration)
+            RecordSweeper.note(new.rights, in: driver.paths)
+            driver.files.saveConfiguration(new)
+            driver.logger.info("configuration reloaded: \(changed.joined(separator: ", "))")
         }
         return .json { $0.member("changed", strings: changed) }
     }
@@ -104,10 +128,10 @@ extension Driver {
     /// Ends the open connections of one line of `calls`. New ones are made as before.
     private func cutCalls(_ body: [UInt8]) -> AdminResponse {
         let text = String(decoding: body, as: UTF8.self)
-        guard let call = core.configuration.calls.first(where: { $0.spelling == text }) else {
+        guard let call = driver.core.configuration.calls.first(where: { $0.spelling == text }) else {
             return .text(404, "the body is no line of calls")
         }
-        feed(.cutCalls(call.target, call.port))
+        driver.feed(.cutCalls(call.target, call.port))
         return .text(200, "cut")
     }
 
@@ -117,7 +141,7 @@ extension Driver {
         guard ["ready", "unready"].contains(word) else {
             return .text(400, "the body is neither \"ready\" nor \"unready\"")
         }
-        feed(.readiness(word == "ready"))
+        driver.feed(.readiness(word == "ready"))
         return .text(200, word)
     }
 
@@ -166,17 +190,5 @@ extension WorkloadConfiguration {
         json.member("advertise", strings: advertise)
         json.member("records", records.rawValue)
         json.member("otlp", telemetry?.description)
-    }
-}
-
-extension Driver {
-    func saveConfiguration(_ configuration: WorkloadConfiguration) {
-        do {
-            try FileBytes.replace(
-                instanceDirectory + "/" + MeshPaths.configurationName, with: configuration.encoded(),
-                isDurable: false)
-        } catch {
-            logger.error("the configuration isn't saved for a replaced sidecar: \(error)")
-        }
     }
 }

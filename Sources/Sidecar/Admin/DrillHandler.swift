@@ -1,12 +1,17 @@
-// `POST /drill`: how long cuts take on this sidecar, now.
-
 import Logging
 import Primitives
 import SidecarLogic
 import SidecarProtocol
 import Transport
 
-extension Driver {
+/// `POST /drill`: measures how long cuts currently take on this sidecar.
+final class DrillHandler {
+    private let driver: Driver
+    /// At most one at a time.
+    private var drill: DrillRun?
+
+    init(_ driver: Driver) { self.driver = driver }
+
     /// `POST /drill`. The body is the number of samples, or nothing.
     func startDrill(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
         let text = String(decoding: body, as: UTF8.self)
@@ -16,14 +21,14 @@ extension Driver {
                 .text(400, "\"\(text.prefix(20))\" isn't a number from 1 to \(Limits.drillSamplesMaximum)"))
         }
         guard drill == nil else { return answer(.text(409, "a drill is under way")) }
-        guard stage == .ready else { return answer(.text(409, "\(workload) isn't ready")) }
-        let epoch = core.decisionEpoch.number
+        guard driver.stage == .ready else { return answer(.text(409, "\(driver.workload) isn't ready")) }
+        let epoch = driver.core.decisionEpoch.number
         do {
-            drill = try DrillRun(samples: samples, on: socketEvents) { [unowned self] outcome in
+            drill = try DrillRun(samples: samples, on: driver.socketEvents) { [unowned self] outcome in
                 drill = nil
                 answer(drillAnswer(outcome, epochBefore: epoch))
             }
-            logger.info("drill: \(samples) cuts of canary flows")
+            driver.logger.info("drill: \(samples) cuts of canary flows")
             drill?.start()
         } catch {
             answer(.text(500, "the drill can't begin: \(error)"))
@@ -33,7 +38,7 @@ extension Driver {
     private func drillAnswer(_ outcome: DrillRun.Outcome, epochBefore: UInt64) -> AdminResponse {
         switch outcome {
         case .failure(let failure):
-            logger.error("drill: \(failure)")
+            driver.logger.error("drill: \(failure)")
             return .text(500, "\(failure)")
         case .success(let drill):
             return .json { json in
@@ -41,8 +46,8 @@ extension Driver {
                 json.member("last_byte_max_ns", drill.lastByteMaximum)
                 json.member("bytes_after_cut", drill.bytesAfterCut)
                 json.member("decision_epoch_before", epochBefore)
-                json.member("decision_epoch_after", core.decisionEpoch.number)
-                json.member("flows_open", core.status.flowCount)
+                json.member("decision_epoch_after", driver.core.decisionEpoch.number)
+                json.member("flows_open", driver.core.status.flowCount)
             }
         }
     }

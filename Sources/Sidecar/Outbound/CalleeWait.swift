@@ -1,19 +1,25 @@
-// Delays a program's start until its callees' ports are known.
-
 import NIOCore
 import Primitives
 import SidecarLogic
 import Workloads
 
-extension Driver {
+/// Delays the program's start until its callees' ports are known.
+final class CalleeWait {
+    private let driver: Driver
+    /// Since when the program's start has waited for callees alone.
+    private var calleesAwaitedSince: NIODeadline?
+    private var calleesTimer: Scheduled<Void>?
+
+    init(_ driver: Driver) { self.driver = driver }
+
     /// A program may connect with its first instructions, to an address that it kept from an earlier run. The
     /// callee's ports are known once it has said them, which takes a few milliseconds where it runs.
     func isMeetingCallees() -> Bool {
-        guard launch.incarnation == 1 else { return false }
+        guard driver.launch.incarnation == 1 else { return false }
         let since = calleesAwaitedSince ?? .now()
         calleesAwaitedSince = since
         let timeout =
-            switch max(core.acquaintance, core.audience) {
+            switch max(driver.core.acquaintance, driver.core.audience) {
             case .complete: MonotonicTime.Duration.seconds(0)
             case .unannounced: Limits.calleeAnnouncementTimeout
             case .meeting: Limits.calleeMeetingTimeout
@@ -22,17 +28,17 @@ extension Driver {
         calleesTimer?.cancel()
         calleesTimer = nil
         guard .now() < deadline else { return false }
-        let bound = NIOLoopBound(self, eventLoop: loop)
-        calleesTimer = loop.scheduleTask(deadline: deadline) { bound.value.becomeReady() }
+        let bound = NIOLoopBound(self, eventLoop: driver.loop)
+        calleesTimer = driver.loop.scheduleTask(deadline: deadline) { bound.value.driver.becomeReady() }
         return true
     }
 
     /// The core has had input, which may end the wait.
     func checkCallees() {
-        guard stage == .starting, let timer = calleesTimer else { return }
+        guard driver.stage == .starting, let timer = calleesTimer else { return }
         timer.cancel()
         calleesTimer = nil
-        loop.assumeIsolated().execute { self.becomeReady() }
+        driver.loop.assumeIsolated().execute { self.driver.becomeReady() }
     }
 }
 

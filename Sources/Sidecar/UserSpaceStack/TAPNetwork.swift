@@ -1,5 +1,3 @@
-// The workload's traffic through its TAP: on both datapaths whatever leaves the mesh, and on `slirp` the mesh's too.
-
 import CLinuxShims
 import Glibc
 import Identity
@@ -12,31 +10,47 @@ import SystemIO
 import Transport
 import Workloads
 
-extension Driver: StackClientDelegate {
+/// Handles the traffic on the workload's TAP device: egress on both datapaths, and mesh traffic on `slirp`.
+final class TAPNetwork: StackClientDelegate {
     /// A replacement has usually met its callees again within a tenth of this time.
     private static let reconnectionTimeout = MonotonicTime.Duration.seconds(2)
 
-    private var isSlirp: Bool { network?.datapath == .slirp }
+    private let driver: Driver
+    private var hostNameServersReadAt = MonotonicTime(nanoseconds: 0)
+    private var tapDevice: Int32?
+    private(set) var stack: StackClient?
+    private var stackCounters = StackCounters()
+    /// A process that carried connections is gone.
+    private var hasLostStack = false
+    /// Endpoints that were allowed before the stack existed.
+    private var earlyAllowances: [(Endpoint, MonotonicTime?)] = []
+    private var earlyRanges: [(EgressRange, MonotonicTime?)] = []
+    /// Peers' ports that the workload may dial, on `slirp`.
+    private var stackListeners: Set<StackListener> = []
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    private var isSlirp: Bool { driver.network?.datapath == .slirp }
 
     /// Waits for the workload's first frame. Without a TAP there is no way out, and no stack.
     func startStack() {
-        guard let tap, stack == nil, let own = core.ownAddress?.v4 else { return }
-        let path = instanceDirectory + "/" + MeshPaths.stackLogName
+        guard let tap = tapDevice, stack == nil, let own = driver.core.ownAddress?.v4 else { return }
+        let path = driver.instanceDirectory + "/" + MeshPaths.stackLogName
         let log =
-            launch.logsToStandardError
+            driver.launch.logsToStandardError
             ? dup(STDERR_FILENO) : Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
         let starter = LauncherStackStarter(launcher: Sidecar.launcherSocket, log: log)
         let stack = StackClient(
             StackClient.Settings(
-                tap: tap, own: IPv4Address(number: own), datapath: network?.datapath ?? .veth,
+                tap: tap, own: IPv4Address(number: own), datapath: driver.network?.datapath ?? .veth,
                 starter: starter),
-            events: socketEvents, delegate: self)
+            events: driver.socketEvents, delegate: self)
         stack.start()
         self.stack = stack
         followHostNameServers()
         if isSlirp {
-            stack.serve(range.nameService)
-            feed(.seesRefusedDials)
+            stack.serve(driver.range.nameService)
+            driver.feed(.seesRefusedDials)
         }
         for listener in stackListeners where listener.flowProtocol == .tcp { stack.serve(listener.endpoint) }
         for (endpoint, until) in earlyAllowances { allowEgress(endpoint, until) }
@@ -48,17 +62,17 @@ extension Driver: StackClientDelegate {
     func allowEgress(_ endpoint: Endpoint, _ until: MonotonicTime?) {
         guard let stack else { return earlyAllowances.append((endpoint, until)) }
         if !stack.allow(endpoint, until: until) {
-            logger.warning("egress to \(endpoint) can't be allowed")
+            driver.logger.warning("egress to \(endpoint) can't be allowed")
         }
     }
 
     /// A reload may add a line that leads into the workload's own range, which only a new start can leave.
     func tellOfHiddenEgress() {
-        var choice = RangeChoice(core.configuration)
-        choice.kept = range
-        guard choice.ranges.own != range else { return }
-        logger.warning(
-            "egress names addresses in \(range), which is the mesh to this workload: restart it")
+        var choice = RangeChoice(driver.core.configuration)
+        choice.kept = driver.range
+        guard choice.ranges.own != driver.range else { return }
+        driver.logger.warning(
+            "egress names addresses in \(driver.range), which is the mesh to this workload: restart it")
     }
 
     func revokeEgress(_ endpoint: Endpoint) {
@@ -68,7 +82,7 @@ extension Driver: StackClientDelegate {
 
     func allowEgress(_ range: EgressRange, _ until: MonotonicTime?) {
         guard let stack else { return earlyRanges.append((range, until)) }
-        if !stack.allow(range, until: until) { logger.warning("egress to \(range) can't be allowed") }
+        if !stack.allow(range, until: until) { driver.logger.warning("egress to \(range) can't be allowed") }
     }
 
     func revokeEgress(_ range: EgressRange) {
@@ -76,13 +90,15 @@ extension Driver: StackClientDelegate {
         stack?.revoke(range)
     }
 
+    func attach(_ device: Int32?) { tapDevice = device }
+
     // MARK: TCP to virtual addresses
 
-    package func stack(
+    func stack(
         _ stack: StackClient, asks id: StackQuestionID, from source: Endpoint, to destination: Endpoint
     ) {
         let listener = StackListener(destination, .tcp)
-        if destination == range.nameService || stackListeners.contains(listener) {
+        if destination == driver.range.nameService || stackListeners.contains(listener) {
             return stack.answer(id, .open)
         }
         stack.answer(id, .wait)
@@ -91,61 +107,55 @@ extension Driver: StackClientDelegate {
 
     /// Answers once the callee has been asked for the port.
     private func answer(_ id: StackQuestionID, of stack: StackClient, after dial: RefusedDial) {
-        hold(dial) { [unowned self, weak stack] in
+        driver.dials.hold(dial) { [unowned self, weak stack] in
             guard let stack else { return }
             if stackListeners.contains(StackListener(dial.destination, .tcp)) {
                 return stack.answer(id, .open)
             }
             // A replacement may see a call before it has a session with the callee, whom it can't ask until then.
-            if launch.incarnation > 1,
-                MonotonicTime.current() - startedAt.monotonic < Driver.reconnectionTimeout
+            if driver.launch.incarnation > 1,
+                MonotonicTime.current() - driver.startedAt.monotonic < Self.reconnectionTimeout
             {
-                return socketEvents.later(.milliseconds(20)) { [self] in answer(id, of: stack, after: dial) }
+                return driver.socketEvents.later(.milliseconds(20)) { [self] in
+                    answer(id, of: stack, after: dial)
+                }
             }
-            feed(.dialRefused(dial))
+            driver.feed(.dialRefused(dial))
             stack.answer(id, .refuse)
         }
     }
 
-    package func stack(
+    func stack(
         _ stack: StackClient, opened flow: CInt, for id: StackQuestionID, from source: Endpoint,
         to destination: Endpoint
     ) {
-        if destination == range.nameService { return names.serve(flow) }
-        if destination == range.state {
-            if let state { state.adopt(flow, from: source.description) } else { close(flow) }
+        if destination == driver.range.nameService { return driver.dns.names.serve(flow) }
+        if destination == driver.range.state {
+            if let state = driver.replica.state {
+                state.adopt(flow, from: source.description)
+            } else {
+                close(flow)
+            }
             return
         }
         let connection = StackConnection(id, from: source, to: destination, in: stack)
-        dialled(flow, local: destination, remote: source, stack: connection)
+        driver.router.dialled(flow, local: destination, remote: source, stack: connection)
     }
 
-    package func stack(_ stack: StackClient, ended id: StackQuestionID, isClean: Bool) {
-        stackFlows[id]?.stackEnded(isClean: isClean)
+    func stack(_ stack: StackClient, ended id: StackQuestionID, isClean: Bool) {
+        driver.router.stackConnectionClosed(id, isClean: isClean)
     }
 
     // MARK: UDP to virtual addresses
 
-    package func stack(
+    func stack(
         _ stack: StackClient, received datagram: [UInt8], from source: Endpoint, to destination: Endpoint
     ) {
-        if destination == range.nameService || stack.answersQuestions(at: destination) {
-            return names.received(
+        if destination == driver.range.nameService || stack.answersQuestions(at: destination) {
+            return driver.dns.names.received(
                 datagram, .frames { [weak stack] in stack?.send($0, from: destination, to: source) })
         }
-        let listener = stackDatagrams[destination]
-        if let association = callerPorts.framed(from: destination, to: source, orAnyPort: listener == nil) {
-            return association.answer(ByteBuffer(bytes: datagram), fromPort: source.port)
-        }
-        if let listener { return listener.received(ByteBuffer(bytes: datagram), from: source) }
-        let dial = RefusedDial(source: source, destination: destination, .udp)
-        hold(dial) { [unowned self, weak stack] in
-            if let listener = stackDatagrams[destination] {
-                return listener.received(ByteBuffer(bytes: datagram), from: source)
-            }
-            feed(.dialRefused(dial))
-            stack?.refuse(datagramFrom: source, to: destination)
-        }
+        driver.datagrams.receive(datagram, from: source, to: destination, on: stack)
     }
 
     // MARK: Listeners
@@ -156,45 +166,38 @@ extension Driver: StackClientDelegate {
         stackListeners.insert(StackListener(endpoint, port.protocol))
         if port.protocol == .tcp { stack?.serve(endpoint) }
         guard port.protocol == .udp else { return }
-        let listener = stackDatagrams[endpoint] ?? stackListener(at: endpoint)
-        listener.isServed = true
-        stackDatagrams[endpoint] = listener
-    }
-
-    func stackListener(at endpoint: Endpoint) -> DatagramListener {
-        DatagramListener(
-            endpoint, owner: self,
-            answers: { [unowned self] in
-                stack?.send($0, from: endpoint, to: $1)
-            })
+        driver.datagrams.openStackListener(at: endpoint)
     }
 
     func unlistenInStack(_ address: IPAddress, _ port: ServicePort) {
         let endpoint = Endpoint(address, port.port)
         stackListeners.remove(StackListener(endpoint, port.protocol))
         if port.protocol == .tcp { stack?.withdraw(endpoint) }
-        if port.protocol == .udp { stackDatagrams.removeValue(forKey: endpoint)?.close() }
+        if port.protocol == .udp { driver.datagrams.closeStackListener(at: endpoint) }
     }
 
     // MARK: Egress
 
-    package func stack(_ stack: StackClient, reports egress: EgressReport) {
-        if case .refused(_, let attempts) = egress.event { counters.egressRefusals += UInt64(attempts) }
+    func stack(_ stack: StackClient, reports egress: EgressReport) {
+        if case .refused(_, let attempts) = egress.event {
+            driver.counters.egressRefusals += UInt64(attempts)
+        }
         if egress.tuple.destination.port == WorkloadResolver.port { followHostNameServers() }
-        feed(egress.input)
+        driver.feed(egress.input)
     }
 
-    package func stack(_ stack: StackClient, counts counters: StackCounters) { stackCounters = counters }
+    func stack(_ stack: StackClient, counts counters: StackCounters) { stackCounters = counters }
 
-    package func orphans(of stack: StackClient) -> [FourTuple] {
-        guard launch.incarnation > 1 || hasLostStack else { return [] }
-        return connections().compactMap { connection in
+    func orphans(of stack: StackClient) -> [FourTuple] {
+        guard driver.launch.incarnation > 1 || hasLostStack else { return [] }
+        return driver.program.connections().compactMap { connection in
             let destination = IPv4Address(number: connection.destination)
             // On `veth`, connections within the mesh bypass the stack.
             let isCarried =
-                range.contains(destination)
-                ? isSlirp && range.isDialled(destination) : core.ranges.alias?.contains(destination) != true
-            guard isCarried, connection.source == core.ownAddress?.v4,
+                driver.range.contains(destination)
+                ? isSlirp && driver.range.isDialled(destination)
+                : driver.core.ranges.alias?.contains(destination) != true
+            guard isCarried, connection.source == driver.core.ownAddress?.v4,
                 connection.source != connection.destination
             else { return nil }
             return FourTuple(
@@ -203,10 +206,27 @@ extension Driver: StackClientDelegate {
         }
     }
 
-    package func stack(_ stack: StackClient, ended reason: String) {
+    func stack(_ stack: StackClient, ended reason: String) {
         hasLostStack = true
-        for flow in stackFlows.values { flow.stackEnded(isClean: false) }
-        logger.error("the user-space stack ended, the next frame starts it again: \(reason)")
+        driver.router.handleStackExit()
+        driver.logger.error("the user-space stack ended, the next frame starts it again: \(reason)")
+    }
+
+    /// Answers queries at the addresses of the host's current name servers, which are read at most every 20 ms.
+    ///
+    /// A host program sends queries there after the host has replaced /etc/resolv.conf, until init has mounted the workload's own
+    /// file again. Some resolvers cache the file for seconds.
+    private func followHostNameServers() {
+        let now = MonotonicTime.current()
+        guard driver.core.configuration.image.name.isEmpty, now >= hostNameServersReadAt + .milliseconds(20)
+        else {
+            return
+        }
+        hostNameServersReadAt = now
+        let file: [UInt8] = FileBytes.read("/etc/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? []
+        // The C library uses the first three servers.
+        let servers: [IPAddress] = WorkloadResolver.servers(in: file).prefix(3).filter { !$0.isLoopback }
+        stack?.answerQuestions(at: servers.map { Endpoint($0, WorkloadResolver.port) })
     }
 }
 
@@ -234,7 +254,7 @@ private final class LauncherStackStarter: StackStarter {
     }
 }
 
-struct StackListener: Hashable {
+private struct StackListener: Hashable {
     var endpoint: Endpoint
     var flowProtocol: FlowProtocol
     init(_ endpoint: Endpoint, _ flowProtocol: FlowProtocol) {

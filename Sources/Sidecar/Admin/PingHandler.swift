@@ -1,6 +1,3 @@
-// `POST /ping`: the sidecar's view of another workload, and the round-trip time to it. `POST /ping/large`: whether
-// full packets arrive.
-
 import Identity
 import NIOCore
 import Primitives
@@ -10,25 +7,37 @@ import SystemIO
 import Transport
 import Workloads
 
-extension Driver {
+/// `POST /ping`: the sidecar's view of another workload, and the round-trip time to it. `POST /ping/large`: whether
+/// full-size packets arrive.
+final class PingHandler {
+    private static let pingTimeout = TimeAmount.seconds(4)
+    private static let pongTimeout = TimeAmount.seconds(2)
+
+    private let driver: Driver
+
+    init(_ driver: Driver) { self.driver = driver }
+
     /// - Parameter body: `namespace/name`.
     func ping(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
-        guard let name = Driver.name(in: body, answer) else { return }
-        guard stage == .ready, let view = core.view(of: name, at: Now.current()) else {
-            return answer(.text(409, "\(workload) can't ping \(name): it is itself, or isn't ready"))
+        guard let name = Self.name(in: body, answer) else { return }
+        guard driver.stage == .ready, let view = driver.core.view(of: name, at: Now.current()) else {
+            return answer(.text(409, "\(driver.workload) can't ping \(name): it is itself, or isn't ready"))
         }
         guard view.isCalled || view.session != nil else {
-            return answer(.text(404, "\(name) is neither in the calls of \(workload) nor connected to it"))
+            return answer(
+                .text(404, "\(name) is neither in the calls of \(driver.workload) nor connected to it"))
         }
-        feed(.wanted(name))
-        awaitSession(with: name, until: .now() + Driver.pingTimeout, answer)
+        driver.feed(.wanted(name))
+        awaitSession(with: name, until: .now() + Self.pingTimeout, answer)
     }
 
     /// - Parameter body: `namespace/name` of a workload with which there is a session.
     func pingLarge(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
-        guard let name = Driver.name(in: body, answer) else { return }
-        guard let id = core.view(of: name, at: Now.current())?.session?.link, let link = links[id] else {
-            return answer(.text(409, "\(workload) has no session with \(name)"))
+        guard let name = Self.name(in: body, answer) else { return }
+        guard let id = driver.core.view(of: name, at: Now.current())?.session?.link,
+            let link = driver.sessions.links[id]
+        else {
+            return answer(.text(409, "\(driver.workload) has no session with \(name)"))
         }
         ping(link, isLarge: true) { roundTrip in answer(.json { $0.member("answered", roundTrip != nil) }) }
     }
@@ -42,31 +51,30 @@ extension Driver {
         return nil
     }
 
-    private static let pingTimeout = TimeAmount.seconds(4)
-    private static let pongTimeout = TimeAmount.seconds(2)
-
     /// Waits until there is a session, and the callee has sent its verdicts.
     private func awaitSession(
         with name: WorkloadName, until deadline: NIODeadline, _ answer: @escaping (AdminResponse) -> Void
     ) {
-        let view = core.view(of: name, at: Now.current())
+        let view = driver.core.view(of: name, at: Now.current())
         let isComplete =
             view?.session != nil
             && (view?.outbound != nil && view?.isSettled == true || view?.isCalled == false)
-        guard !isComplete, .now() < deadline, stage == .ready else { return measure(name, answer) }
-        let bound = NIOLoopBound((self, answer), eventLoop: loop)
-        loop.scheduleTask(in: .milliseconds(2)) {
+        guard !isComplete, .now() < deadline, driver.stage == .ready else { return measure(name, answer) }
+        let bound = NIOLoopBound((self, answer), eventLoop: driver.loop)
+        driver.loop.scheduleTask(in: .milliseconds(2)) {
             bound.value.0.awaitSession(with: name, until: deadline, bound.value.1)
         }
     }
 
     private func measure(_ name: WorkloadName, _ answer: @escaping (AdminResponse) -> Void) {
-        let view = core.view(of: name, at: Now.current())
-        guard let id = view?.session?.link, let link = links[id] else {
+        let view = driver.core.view(of: name, at: Now.current())
+        guard let id = view?.session?.link, let link = driver.sessions.links[id] else {
             return answer(pingAnswer(name, roundTrip: nil))
         }
         // The other instances aren't awaited: their results appear in later answers.
-        for other in view?.instances ?? [] where other.link != id { links[other.link]?.ping { _ in } }
+        for other in view?.instances ?? [] where other.link != id {
+            driver.sessions.links[other.link]?.ping { _ in }
+        }
         ping(link, isLarge: false) { [unowned self] in answer(pingAnswer(name, roundTrip: $0)) }
     }
 
@@ -81,15 +89,15 @@ extension Driver {
             answered(roundTrip)
         }
         link.ping(isLarge: isLarge, finish)
-        let bound = NIOLoopBound(finish, eventLoop: loop)
-        loop.scheduleTask(in: isLarge ? Driver.pingTimeout : Driver.pongTimeout) { bound.value(nil) }
+        let bound = NIOLoopBound(finish, eventLoop: driver.loop)
+        driver.loop.scheduleTask(in: isLarge ? Self.pingTimeout : Self.pongTimeout) { bound.value(nil) }
     }
 
     private func pingAnswer(_ name: WorkloadName, roundTrip: MonotonicTime.Duration?) -> AdminResponse {
-        let view = core.view(of: name, at: Now.current())
-        let link = view?.session.flatMap { links[$0.link] }
+        let view = driver.core.view(of: name, at: Now.current())
+        let link = view?.session.flatMap { driver.sessions.links[$0.link] }
         return .json { json in
-            json.member("from", workload.description)
+            json.member("from", driver.workload.description)
             json.member("to", name.description)
             json.member("called", view?.isCalled ?? false)
             json.member("state", view?.state ?? "unknown")
@@ -98,14 +106,14 @@ extension Driver {
             json.member("endpoint", link?.remoteEndpoint?.description)
             json.member(
                 "unsealed",
-                view?.isCalled == true && network?.datapath == .veth && link?.lendsSockets == true)
-            if let session = view?.session { Driver.write(session, link, to: &json) }
+                view?.isCalled == true && driver.network?.datapath == .veth && link?.lendsSockets == true)
+            if let session = view?.session { Self.write(session, link, to: &json) }
             if let roundTrip { json.member("round_trip_us", roundTrip.nanoseconds / 1000) }
             if let outbound = view?.outbound {
-                json.member("verdicts", array: outbound) { Driver.write($1, to: &$0) }
+                json.member("verdicts", array: outbound) { Self.write($1, to: &$0) }
             }
-            json.member("accepts", array: view?.inbound ?? []) { Driver.write($1, to: &$0) }
-            if let view, view.isCalled { writeInstances(of: view, to: &json) }
+            json.member("accepts", array: view?.inbound ?? []) { Self.write($1, to: &$0) }
+            if let view, view.isCalled { writeAllInstances(of: view, to: &json) }
         }
     }
 
@@ -131,6 +139,27 @@ extension Driver {
             $0.member("protocol", port.port.protocol.description)
             $0.member("verdict", port.verdict.name)
             $0.member("rule", port.rule)
+        }
+    }
+
+    /// For `mesh ping`: all instances, including those that take no flows.
+    private func writeAllInstances(of view: PeerView, to json: inout JSONWriter) {
+        json.member("instances", array: view.instances) { writer, known in
+            writer.object {
+                StatusHandler.writeInstance(known, to: &$0)
+                if let roundTrip = driver.sessions.links[known.link]?.roundTrip {
+                    $0.member("round_trip_us", roundTrip.nanoseconds / 1000)
+                }
+            }
+        }
+        json.member("unconnected", array: view.unconnected) { writer, known in
+            writer.object {
+                $0.member("instance", known.instance.description)
+                $0.member("host", known.host)
+                $0.member("zone", known.zone?.name)
+                $0.member("version", known.version)
+                $0.member("why", known.why)
+            }
         }
     }
 }

@@ -1,0 +1,305 @@
+import CLinuxShims
+import Glibc
+import Identity
+import Logging
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Transport
+import Workloads
+
+/// An inbound flow on its way to the workload.
+private struct Delivery {
+    var connector: WorkloadConnector
+    var link: LinkID
+    var stream: StreamID
+    var permit: FlowPermit
+    /// The caller's sidecar lends its connection instead of forwarding the bytes.
+    var lendsSocket: Bool
+}
+
+private struct Offer {
+    var link: PeerLink
+    var stream: StreamID
+    var permit: FlowPermit
+    var lendsSocket: Bool
+}
+
+/// Owns the workload's open flows in both directions, and attaches them to the sessions' streams.
+final class FlowRouter: FlowOwner {
+    private let driver: Driver
+    /// The flows whose sockets lead to the stack.
+    private var stackFlows: [StackQuestionID: FlowSocket] = [:]
+    private(set) var flows: [FlowHandle: any WorkloadFlow] = [:]
+    /// The number of flows that have borrowed the caller's connection.
+    private var borrowedCount = 0
+    /// The number of sockets that still deliver the bytes of an ended flow.
+    private(set) var closingCount = 0
+    /// Whether peers were told that this sidecar borrows connections.
+    private(set) var isBorrowing = true
+    private var deliveries: [FlowHandle: Delivery] = [:]
+    /// Flows that an instance of their callee was asked for, and hasn't taken yet.
+    private var offers: [FlowHandle: Offer] = [:]
+    private var lastFlow: UInt64 = 0
+    private var portsSeenUp: Set<ServicePort> = []
+    private var isTrimScheduled = false
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    /// Each flow has a descriptor; sockets in stock, links and files need some too.
+    var flowsMaximum: Int {
+        min(Limits.flowsMaximum, max(64, driver.counters.descriptorsMaximum - 256))
+    }
+
+    /// A borrowed flow needs two descriptors here, and running out of them would end its whole session.
+    private var hasRoomToBorrow: Bool {
+        flows.count + borrowedCount < driver.counters.descriptorsMaximum - 256
+    }
+
+    func nextFlow() -> FlowHandle {
+        lastFlow += 1
+        return FlowHandle(number: lastFlow)
+    }
+
+    func stackConnectionClosed(_ id: StackQuestionID, isClean: Bool) {
+        stackFlows[id]?.stackEnded(isClean: isClean)
+    }
+
+    func handleStackExit() { for flow in stackFlows.values { flow.stackEnded(isClean: false) } }
+
+    func insert(_ flow: any WorkloadFlow, as id: FlowHandle) { flows[id] = flow }
+
+    func failPendingDeliveries() {
+        for id in deliveries.keys.sorted() { driver.feed(.deliveryFailed(id, .workloadRefused)) }
+    }
+
+    // MARK: Outbound
+
+    /// The workload has connected to a peer's address, by a socket that is ours from now on.
+    func dialled(_ socket: Int32, local: Endpoint, remote: Endpoint, stack: StackConnection? = nil) {
+        if stack == nil { Socket.resetOnClose(socket) }
+        guard driver.stage != .stopping, flows.count + closingCount < flowsMaximum else {
+            driver.counters.refusedConnections += 1
+            stack?.reset()
+            close(socket)
+            return
+        }
+        let flow = FlowSocket(socket, handle: nextFlow(), owner: self, events: driver.socketEvents)
+        flow.stack = stack
+        if let stack { stackFlows[stack.id] = flow }
+        flows[flow.handle] = flow
+        driver.feed(.workloadDialled(flow.handle, source: remote, destination: local, .tcp))
+        flow.begin()
+    }
+
+    func openStream(_ id: FlowHandle, _ linkID: LinkID, _ open: FlowOpen, _ permit: FlowPermit) {
+        if open.port.areChannels { return driver.channels.open(id, on: linkID, open, permit) }
+        guard let flow = flows[id] else { return }
+        var open = open
+        open.lendsSocket = mayLend(flow, over: driver.sessions.links[linkID])
+        guard let link = driver.sessions.links[linkID],
+            let stream = link.openStream(open, permit: permit, end: flow)
+        else {
+            let reason = driver.sessions.links[linkID] == nil ? CloseReason.sessionLost : .limit
+            cut(id, reason)
+            return driver.feed(.flowEnded(id, reason))
+        }
+        driver.feed(.streamOpened(id, stream))
+        join(flow, link, stream, permit, lendsSocket: open.lendsSocket)
+    }
+
+    /// A callee's sidecar on this host, of the same user, can have the workload's connection itself.
+    private func mayLend(_ flow: any WorkloadFlow, over link: PeerLink?) -> Bool {
+        link?.lendsSockets == true && (flow as? FlowSocket)?.isUntouched == true
+    }
+
+    private func join(
+        _ flow: any WorkloadFlow, _ link: PeerLink, _ stream: StreamID, _ permit: FlowPermit,
+        lendsSocket: Bool
+    ) {
+        guard lendsSocket, let own = flow as? FlowSocket else { return flow.join(link, stream) }
+        let lent = LentFlow(own.release(), handle: flow.handle, owner: self)
+        flows[flow.handle] = lent
+        permit.meter = lent
+        lent.join(link, stream)
+        link.hand(stream, to: lent)
+        link.lend(lent.socket, on: stream)
+    }
+
+    // MARK: Inbound
+
+    func deliver(_ id: FlowHandle, to port: ServicePort, by routes: WorkloadRoutes, _ permit: FlowPermit) {
+        guard let opening = driver.opening, opening.flow == id, !opening.lendsSocket || hasRoomToBorrow else {
+            return driver.feed(.deliveryFailed(id, .limit))
+        }
+        if port.areChannels { return driver.channels.hear(id, on: opening.link, opening.stream, permit) }
+        if port.protocol == .udp {
+            return driver.datagrams.deliverDatagrams(id, opening.link, opening.stream, routes, permit)
+        }
+        let connector = WorkloadConnector(
+            routes: routes, loop: driver.loop, sockets: driver.sockets,
+            retryDeadline: portsSeenUp.contains(port) ? .now() : driver.program.startTimeout
+        ) { [unowned self] outcome in
+            switch outcome {
+            case .connected(let socket):
+                portsSeenUp.insert(port)
+                adopt(socket, id)
+            case .failed(let reason):
+                deliveries[id] = nil
+                driver.feed(.deliveryFailed(id, reason))
+            }
+        }
+        deliveries[id] = Delivery(
+            connector: connector, link: opening.link, stream: opening.stream, permit: permit,
+            lendsSocket: opening.lendsSocket)
+        connector.start()
+    }
+
+    /// The last quarter of the descriptors is for flows that need only one.
+    private func tellWhetherBorrowing() {
+        let share = (flows.count + borrowedCount) * 4 / max(1, driver.counters.descriptorsMaximum - 256)
+        guard isBorrowing ? share >= 3 : share < 2 else { return }
+        isBorrowing.toggle()
+        for link in driver.sessions.links.values { link.send(.borrows(isBorrowing)) }
+    }
+
+    func routes(
+        to port: ServicePort, from source: Endpoint, or localSource: Endpoint
+    ) -> WorkloadRoutes {
+        let place = driver.core.place(of: port)
+        return WorkloadRoutes(
+            to: place.port, own: place.address, from: source, or: localSource,
+            isVeth: driver.network?.datapath == .veth
+        ) { [unowned self] in driver.core.ipv6Twin(of: $0) }
+    }
+
+    /// For a client that came by a gateway: the program sees it as one of its own published ports.
+    func routes(to port: ServicePort, of client: Endpoint) -> WorkloadRoutes {
+        let place = driver.core.place(of: port)
+        let ways = ClientSources(
+            isVeth: driver.network?.datapath == .veth && port.protocol == .tcp, own: place.address,
+            substitutes: driver.ports.substitutes)
+        var routes = WorkloadRoutes(ways.way(for: client, by: .client, to: place.port).map { [$0] } ?? [])
+        routes.rest = {
+            PortProxyRoute.allCases.dropFirst().compactMap { ways.way(for: client, by: $0, to: place.port) }
+        }
+        return routes
+    }
+
+    /// The workload took the connection.
+    private func adopt(_ socket: Int32, _ id: FlowHandle) {
+        guard let delivery = deliveries.removeValue(forKey: id) else { return Socket.abort(socket) }
+        guard let link = driver.sessions.links[delivery.link] else { return Socket.abort(socket) }
+        if delivery.lendsSocket { return splice(socket, id, delivery, link) }
+        let flow = FlowSocket(socket, handle: id, owner: self, events: driver.socketEvents, isOutbound: false)
+        flows[id] = flow
+        driver.feed(.delivered(id))
+        // The stream's buffered bytes are delivered during `attach`.
+        flow.join(link, delivery.stream)
+        link.attach(delivery.stream, permit: delivery.permit, end: flow)
+        flow.begin()
+    }
+
+    /// Like `adopt`, for a flow whose caller's connection has been lent, or is on its way.
+    private func splice(_ socket: Int32, _ id: FlowHandle, _ delivery: Delivery, _ link: PeerLink) {
+        let flow = SplicedFlow(
+            socket, handle: id, permit: delivery.permit, owner: self, events: driver.socketEvents)
+        flows[id] = flow
+        borrowedCount += 1
+        tellWhetherBorrowing()
+        driver.feed(.delivered(id))
+        flow.join(link, delivery.stream)
+        link.attach(delivery.stream, permit: delivery.permit, end: flow)
+    }
+
+    // MARK: The end
+
+    func cut(_ id: FlowHandle, _ reason: CloseReason) {
+        offers[id] = nil
+        deliveries.removeValue(forKey: id)?.connector.cancel()
+        remove(id)?.cut(reason)
+        driver.channels.cut(id)
+        driver.datagrams.forgetAssociation(id)
+        driver.ports.clientLeft(id, reason)
+        trimLater()
+    }
+
+    func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) {
+        guard remove(flow.handle) != nil else { return }
+        offers[flow.handle] = nil
+        driver.datagrams.forgetAssociation(flow.handle)
+        driver.ports.clientLeft(flow.handle, reason)
+        driver.feed(.flowEnded(flow.handle, reason))
+        trimLater()
+    }
+
+    func finish(_ socket: ClosingSocket, of flow: FlowHandle) {
+        guard let subject = driver.core.subject(of: flow) else { return socket.abort() }
+        closingCount += 1
+        socket.isAllowed = { [unowned self] in driver.core.allows(subject, at: Now.current()) }
+        socket.completion = { [unowned self] lostBytes in
+            closingCount -= 1
+            guard lostBytes > 0 else { return }
+            driver.logger.notice(
+                "reset a connection whose peer has gone, with \(lostBytes) bytes undelivered")
+        }
+        socket.start()
+    }
+
+    private func remove(_ id: FlowHandle) -> (any WorkloadFlow)? {
+        let flow = flows.removeValue(forKey: id)
+        if !stackFlows.isEmpty, let id = (flow as? FlowSocket)?.stack?.id { stackFlows[id] = nil }
+        if flow is SplicedFlow { borrowedCount -= 1 }
+        if !isBorrowing { tellWhetherBorrowing() }
+        return flow
+    }
+
+    /// A second after traffic stops its buffers go back to the kernel; not sooner, since traffic that
+    /// goes on would want them again.
+    private func trimLater() {
+        guard !isTrimScheduled else { return }
+        isTrimScheduled = true
+        let bound = NIOLoopBound(self, eventLoop: driver.loop)
+        driver.loop.scheduleTask(in: .seconds(1)) {
+            bound.value.isTrimScheduled = false
+            bound.value.driver.socketEvents.trim()
+            mesh_trim_allocator()
+        }
+    }
+
+    // MARK: Offers to one of several instances
+
+    /// Opens a stream that carries nothing yet. The flow's bytes stay in its socket.
+    func offerStream(_ id: FlowHandle, _ linkID: LinkID, _ open: FlowOpen, _ permit: FlowPermit) {
+        guard let flow = flows[id] else { return }
+        var open = open
+        open.lendsSocket = mayLend(flow, over: driver.sessions.links[linkID])
+        guard let link = driver.sessions.links[linkID],
+            let stream = link.openStream(open, permit: permit, end: OfferedEnd())
+        else {
+            offers[id] = nil
+            let reason = driver.sessions.links[linkID] == nil ? CloseReason.sessionLost : .limit
+            return driver.feed(.offerFailed(id, linkID, reason))
+        }
+        offers[id] = Offer(link: link, stream: stream, permit: permit, lendsSocket: open.lendsSocket)
+        driver.feed(.streamOpened(id, stream))
+    }
+
+    /// The instance accepted the offered flow.
+    func joinStream(_ id: FlowHandle) {
+        guard let offer = offers.removeValue(forKey: id), let flow = flows[id] else { return }
+        offer.link.hand(offer.stream, to: flow)
+        join(flow, offer.link, offer.stream, offer.permit, lendsSocket: offer.lendsSocket)
+    }
+}
+
+/// The end of a stream that nobody has taken. The link tells the core what becomes of it.
+private final class OfferedEnd: StreamEnd {
+    func receive(_ bytes: ByteBuffer) {}
+    func receiveDatagram(_ bytes: ByteBuffer) {}
+    func receiveEnd() {}
+    func receiveReset(_ reason: CloseReason) {}
+    func becameSendable() {}
+}

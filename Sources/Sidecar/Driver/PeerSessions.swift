@@ -1,0 +1,236 @@
+import Glibc
+import Identity
+import Logging
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Transport
+import Workloads
+
+/// Dials, accepts and owns the sessions with peers' sidecars.
+final class PeerSessions: PeerLinkDelegate {
+    private let driver: Driver
+    private var peerListener: PeerListener?
+    /// This host's zone, as its node reports it.
+    private var zone: Zone?
+    private(set) var links: [LinkID: PeerLink] = [:]
+    private var acceptedLinkCount: UInt64 = 0
+    /// Links that wait for a callee to connect back.
+    private var awaitedCalls: [CallNumber: (link: LinkID, target: DialTarget)] = [:]
+    private var handshakes = HandshakeSlots<LinkID>()
+    /// Before this time, a failed handshake is counted and not logged.
+    private var nextHandshakeWarning = MonotonicTime(nanoseconds: 0)
+    private var isCipherPrepared = false
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    func send(_ frame: ControlFrame, on link: LinkID) {
+        guard let link = links[link] else { return }
+        if case .reset(let stream, let reason) = frame {
+            link.reset(stream, reason)
+        } else {
+            link.send(frame)
+        }
+    }
+
+    func startListening() throws(SystemError) {
+        peerListener = try PeerListener(
+            driver.core.configuration, on: driver.loop,
+            local: driver.paths.peersSocket(of: driver.launch.instance),
+            called: { [unowned self] in called($0, $1) },
+            accept: { [unowned self] in accept($0) })
+    }
+
+    func stopListening() { peerListener?.close() }
+
+    /// Records how peers reach this host, and announces any change.
+    func setReachable(at endpoints: [Endpoint], relays: [Endpoint], zone: Zone?) {
+        let isElsewhere = peerListener?.isReached(at: endpoints, relays, through: driver.paths.callsSocket)
+        let isOtherZone = zone != self.zone
+        self.zone = zone
+        if isElsewhere == true || isOtherZone { reportEndpoints() }
+    }
+
+    func handleNodeLoss() { peerListener?.nodeLeft() }
+
+    func acceptPeers(using credentials: CredentialSource) throws(SystemError) {
+        try peerListener?.use(credentials.firstFlightKeys)
+    }
+
+    func closeLink(_ link: LinkID, _ reason: CloseReason) {
+        awaitedCalls = awaitedCalls.filter { $0.value.link != link }
+        links.removeValue(forKey: link)?.close(reason)
+    }
+
+    func dial(_ id: LinkID, _ target: DialTarget) {
+        guard let credential = driver.identity.credentials?.current else { return }
+        prepareCipher()
+        links[id] = PeerLink.dial(
+            id: id, target: target, credential: credential, local: target.instance.flatMap(connectLocally),
+            on: driver.socketEvents, delegate: self)
+    }
+
+    /// To a sidecar of this host and user, whose directory lies beside our own.
+    private func connectLocally(to instance: InstanceID) -> Int32? {
+        Socket.connected(to: driver.paths.peersSocket(of: instance), isBlocking: false)
+    }
+
+    /// A peer connected to our listening socket, with a right first flight.
+    private func accept(_ socket: Int32) { accept(socket, .direct) }
+
+    private func accept(_ socket: Int32, _ path: LinkPath) {
+        guard let credentials = driver.identity.credentials, driver.stage != .stopping,
+            links.count < Limits.linksMaximum
+        else {
+            return Socket.abort(socket)
+        }
+        let id = LinkID(number: LinkID.firstAccepted.number + acceptedLinkCount)
+        acceptedLinkCount += 1
+        if let old = handshakes.admit(id) { links[old]?.close(.limit) }
+        links[id] = PeerLink.accept(
+            id: id, socket: socket, credentials: credentials, path: path, on: driver.socketEvents,
+            delegate: self)
+    }
+
+    func linkBeganHandshake(_ link: PeerLink) { prepareCipher() }
+
+    /// libcrypto takes milliseconds to load, which the first large record would wait for; a sidecar
+    /// without sessions needn't have it in its memory.
+    private func prepareCipher() {
+        guard !isCipherPrepared else { return }
+        isCipherPrepared = true
+        try? startThread(named: "mesh-cipher") { prepareBulkCipher() }
+    }
+
+    func linkEstablished(_ link: PeerLink, _ peer: SessionPeer) {
+        driver.counters.handshakes += 1
+        handshakes.leave(link.id)
+        link.send(.finishesStreams)
+        if !driver.router.isBorrowing { link.send(.borrows(false)) }
+        driver.feed(.linkEstablished(link.id, peer, link.path))
+    }
+
+    func linkRenewed(_ link: PeerLink, _ peer: SessionPeer) {
+        driver.counters.handshakes += 1
+        driver.feed(.linkRenewed(link.id, peer))
+    }
+
+    func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpen) {
+        driver.feed(.inboundOpen(driver.router.nextFlow(), link.id, stream, open))
+    }
+
+    func link(_ link: PeerLink, received frame: ControlFrame) {
+        driver.feed(.frame(link.id, frame))
+    }
+
+    func linkClosed(_ link: PeerLink, _ reason: CloseReason, detail: String) {
+        if handshakes.leave(link.id) { handshakeFailed(link, reason, detail) }
+        guard links.removeValue(forKey: link.id) != nil else { return }
+        driver.feed(.linkClosed(link.id, reason, detail: detail))
+        driver.drainer.noteLoss(of: link.id, reason)
+    }
+
+    /// A caller that knew the key didn't become a peer: its version, payload or certificate isn't right, or it
+    /// has gone. One line a second at most, since unauthenticated peers may have recorded a key.
+    private func handshakeFailed(_ link: PeerLink, _ reason: CloseReason, _ detail: String) {
+        driver.counters.failedHandshakes += 1
+        let now = MonotonicTime.current()
+        guard driver.stage != .stopping, now >= nextHandshakeWarning else { return }
+        nextHandshakeWarning = now + Limits.handshakeWarningDuration
+        driver.logger.warning("a caller's handshake failed (\(reason.name)): \(detail)")
+    }
+
+    func reportEndpoints() {
+        guard let peerListener else { return }
+        driver.feed(
+            .listening(
+                peerListener.endpoints, relays: Set(peerListener.relays), callable: peerListener.callable,
+                zone: zone))
+    }
+
+    // MARK: As caller
+
+    func askForCall(_ id: LinkID, _ target: DialTarget) {
+        var generator = SystemRandomNumberGenerator()
+        let bytes = (0..<16).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
+        let ephemeral = X25519KeyPair(secret: .random())
+        guard let number = CallNumber(bytes),
+            let route = driver.core.callRoute(for: id, number, ephemeral: ephemeral, at: .current())
+        else { return }
+        awaitedCalls[number] = (id, target)
+        driver.node.topics.call(route)
+    }
+
+    /// A callee has connected back on request: this side begins the handshake.
+    private func called(_ socket: Int32, _ number: CallNumber) {
+        guard let call = awaitedCalls.removeValue(forKey: number),
+            let credential = driver.identity.credentials?.current
+        else { return Socket.abort(socket) }
+        links[call.link] = PeerLink.begin(
+            id: call.link, target: call.target, credential: credential, over: socket, on: driver.socketEvents,
+            delegate: self)
+    }
+
+    // MARK: As callee
+
+    /// Connects to a caller, or to the relay where it waits, and has it begin the handshake.
+    func connect(to endpoints: [Endpoint], _ number: CallNumber, _ path: LinkPath) {
+        guard let endpoint = endpoints.first, driver.stage == .ready || driver.stage == .starting,
+            let credential = driver.identity.credentials?.current
+        else { return }
+        let flight = number.flight(of: credential.bundle.id, credential.discoveryKey)
+        let timeout = TimeAmount.nanoseconds(Int64(Limits.callBackDuration.nanoseconds / 2))
+        DialledSocket.connect(to: endpoint, atMost: timeout, driver.socketEvents) { [self] outcome in
+            switch outcome {
+            case .success(let socket):
+                // The first bytes of a connection always find room.
+                _ = Glibc.send(socket, flight, flight.count, Int32(MSG_NOSIGNAL))
+                accept(socket, path)
+            case .failure(let error):
+                driver.logger.info("\(endpoint) can't be reached, where a call waits: \(error)")
+                connect(to: Array(endpoints.dropFirst()), number, path)
+            }
+        }
+    }
+
+    // MARK: Leaving
+
+    /// Notifies callers before the program gets its stop signal or a new sidecar.
+    ///
+    /// A PING follows the VERDICTS on each session, and every OPEN in flight arrives before its PONG. A peer's session may
+    /// respond before its core has read the VERDICTS of the same packet, so a second PING follows the first.
+    /// The launcher waits for `left` no longer than `Limits.leavingDuration`.
+    func leave(then done: @escaping () -> Void) {
+        driver.feed(.leaving)
+        let deadline = MonotonicTime.current() + Limits.leavingDuration
+        ping(driver.core.callerLinks) { [self] in
+            ping(driver.core.callerLinks) { [self] in awaitYoungFlows(until: deadline, done) }
+        }
+    }
+
+    /// Calls `done` once each session has answered or ended.
+    private func ping(_ ids: [LinkID], _ done: @escaping () -> Void) {
+        let asked = ids.compactMap { links[$0] }
+        var awaited = asked.count
+        guard awaited > 0 else { return done() }
+        let bound = NIOLoopBound(done, eventLoop: driver.loop)
+        for link in asked {
+            link.ping { [loop = driver.loop] _ in
+                awaited -= 1
+                // Runs after the frames that came with the answer.
+                if awaited == 0 { loop.execute { bound.value() } }
+            }
+        }
+    }
+
+    /// Many programs end at once at their signal, with the requests that they have just been given.
+    private func awaitYoungFlows(until deadline: MonotonicTime, _ done: @escaping () -> Void) {
+        let now = MonotonicTime.current()
+        guard now < deadline, driver.core.hasYoungFlow(at: now) else { return done() }
+        driver.loop.assumeIsolated().scheduleTask(in: .milliseconds(5)) { [self] in
+            awaitYoungFlows(until: deadline, done)
+        }
+    }
+}

@@ -1,0 +1,84 @@
+import Glibc
+import Identity
+import Logging
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Transport
+import Workloads
+
+/// Saves the addresses, configuration and policy that a replacement sidecar needs, and loads policies.
+final class RecoveryFiles {
+    private let driver: Driver
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    private var policyPath: String { driver.instanceDirectory + "/" + MeshPaths.policyName }
+
+    /// Reads the policy that the previous sidecar saved.
+    func readPolicy() {
+        guard driver.launch.incarnation > 1,
+            let bytes = FileBytes.read(policyPath, limit: Limits.smallFileBytesMaximum)
+        else { return }
+        driver.feed(.policy(bytes))
+    }
+
+    /// Saves the policy after the current loop turn, so that the disk can't delay a cut. A replacement sidecar that finds no file
+    /// asks the node, and lets nothing pass until it has the policy that its certificate names.
+    func keep(policy bytes: [UInt8]) {
+        guard bytes == driver.core.signedPolicy?.encoded else { return }
+        let bound = NIOLoopBound(self, eventLoop: driver.loop)
+        driver.loop.execute { bound.value.write(policy: bytes) }
+    }
+
+    private func write(policy bytes: [UInt8]) {
+        guard bytes.count <= Limits.instancePolicyBytesMaximum else {
+            unlink(policyPath)
+            return
+        }
+        do { try FileBytes.replace(policyPath, with: bytes, isDurable: false) } catch {
+            driver.logger.error("the policy isn't saved for a replaced sidecar: \(error)")
+        }
+    }
+
+    /// Parses the policy on a thread of its own: 100,000 rules take seconds, and flows go on meanwhile.
+    func read(policy bytes: [UInt8], as head: PolicyHead) {
+        let bound = NIOLoopBound(self, eventLoop: driver.loop)
+        let loop = driver.loop
+        let read: @Sendable () -> Result<ReadPolicy, PolicyError> = {
+            Result { () throws(PolicyError) in try ReadPolicy(canonical: bytes) }
+        }
+        do {
+            try startThread(named: "mesh-policy") {
+                let result = read()
+                loop.execute { bound.value.driver.feed(.policyRead(result, as: head)) }
+            }
+        } catch {
+            driver.logger.warning("a policy is read on the event loop: \(error)")
+            driver.feed(.policyRead(read(), as: head))
+        }
+    }
+
+    /// Written whole or not at all, before whatever follows.
+    func persist(_ addresses: [UInt8]) {
+        do {
+            try FileBytes.replace(
+                driver.instanceDirectory + "/" + MeshPaths.addressesName, with: addresses, isDurable: false)
+        } catch {
+            // A replacement of this sidecar couldn't know the addresses that its workload holds.
+            driver.logger.error("addresses not saved, a replaced sidecar will give others: \(error)")
+        }
+    }
+
+    func saveConfiguration(_ configuration: WorkloadConfiguration) {
+        do {
+            try FileBytes.replace(
+                driver.instanceDirectory + "/" + MeshPaths.configurationName, with: configuration.encoded(),
+                isDurable: false)
+        } catch {
+            driver.logger.error("the configuration isn't saved for a replaced sidecar: \(error)")
+        }
+    }
+}

@@ -1,0 +1,261 @@
+import CLinuxShims
+import Glibc
+import Identity
+import Logging
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Transport
+import Workloads
+
+/// The state of an outside client's flow, apart from its socket.
+private struct OutsideClient {
+    let line: Publication
+    /// Called once, when the flow is over.
+    let release: () -> Void
+}
+
+/// Serves the published ports, on sockets opened by the launcher or, for ports added by a reload, by this sidecar.
+///
+/// An outside client of a port that leads to a callee becomes an ordinary outbound flow: its socket is lent to a callee on this
+/// host, and its bytes travel over the session to other hosts.
+final class PortPublisher {
+    private let driver: Driver
+    private(set) var portProxy: PortProxy?
+    private var publishedSockets: [Int32] = []
+    /// The TCP listeners that were shut down at the program's exit. The port proxy knows its connections' rules by them.
+    private var closedPorts: [(line: Publication, socket: Int32)] = []
+    let substitutes = SharedSubstituteAddresses()
+    /// The UDP sockets of lines that lead to callees.
+    private var publishedDatagrams: [Int32: PublishedDatagrams] = [:]
+    /// The flows of clients from outside to callees.
+    private var clients: [FlowHandle: OutsideClient] = [:]
+    private lazy var gatewaySockets = GatewaySockets(driver)
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    /// Whether the launcher opens and closes the host's ports on request, so that low ones need no new start. A launcher of 0.2.0
+    /// hands the sites' ports over at the start instead.
+    private var asksForPorts: Bool {
+        driver.isGateway || driver.workload == .sites && publishedSockets.isEmpty
+    }
+
+    var hasClients: Bool { !clients.isEmpty }
+
+    var datagramPortCount: Int { publishedDatagrams.count }
+
+    /// The launcher hands over a socket that it opened for a line of `publish`.
+    func published(_ socket: Int32?) {
+        guard let socket else { return }
+        publishedSockets.append(socket)
+    }
+
+    func openPortProxy(_ rules: PortProxyRules) {
+        // Most workloads publish nothing: no thread and no tables for them.
+        guard portProxy != nil || !rules.entries.isEmpty else { return }
+        let lines = rules.entries.map(\.publication)
+        // After the program's exit the rules still apply to open connections, but no port is opened.
+        let isClosed: Bool = driver.drainer.isDraining && !driver.isGateway
+        let unused = asksForPorts && !isClosed ? gatewaySockets.keepPorts(of: lines) : []
+        // Without a certificate the rules refuse every client, so clients wait in the kernel's queue.
+        guard driver.identity.credentials != nil else { return }
+        do {
+            let portProxy = try self.portProxy ?? makePortProxy(isVeth: driver.network?.datapath == .veth)
+            self.portProxy = portProxy
+            let sockets: [Int32] = lines.map { line in
+                guard !isClosed else {
+                    return closedPorts.first { $0.line.hasSocket(of: line) }?.socket ?? -1
+                }
+                return asksForPorts ? gatewaySockets.socket(of: line) : publishedSocket(for: line)
+            }
+            portProxy.use(rules, takeDatagramSockets(lines, sockets), closing: unused)
+        } catch {
+            driver.logger.error("published ports can't be served: \(error)")
+        }
+    }
+
+    /// Frees the host's ports for the program's successor.
+    func closePublishedPorts() {
+        guard let portProxy else { return }
+        gatewaySockets.stopAsking()
+        for line in driver.core.portProxyRules.entries.map(\.publication) where line.port.protocol == .tcp {
+            let socket: Int32? =
+                asksForPorts ? gatewaySockets.socket(of: line) : publishedSockets.first(where: line.isServed)
+            if let socket { closedPorts.append((line, socket)) }
+        }
+        for id in clients.keys.sorted() { (driver.router.flows[id] as? any Association)?.expire() }
+        for socket in publishedDatagrams.keys {
+            driver.socketEvents.unwatch(socket)
+            close(socket)
+        }
+        publishedDatagrams = [:]
+        portProxy.closePorts()
+    }
+
+    private func makePortProxy(isVeth: Bool) throws(SystemError) -> PortProxy {
+        let bound = NIOLoopBound(self, eventLoop: driver.loop)
+        let loop = driver.loop
+        let logger = driver.logger
+        let portProxy = try PortProxy(
+            sockets: driver.sockets, isVeth: isVeth,
+            servesSites: driver.core.configuration.workload == .sites,
+            substitutes: substitutes,
+            descriptorsMaximum: driver.counters.descriptorsMaximum,
+            log: { logger.warning("\($0)") },
+            report: { reports, arrivals in
+                loop.execute {
+                    if !reports.isEmpty { bound.value.driver.feed(.cameToPortProxy(reports)) }
+                    for arrival in arrivals { bound.value.arrived(arrival) }
+                }
+            })
+        if driver.program.workloadProcess != nil {
+            // Ports that are published later: what is left of the time in which the program may still be starting.
+            let left = UInt64(max(0, (driver.program.startTimeout - .now()).nanoseconds))
+            portProxy.programRuns(timeout: MonotonicTime.current() + .init(nanoseconds: left))
+        }
+        return portProxy
+    }
+
+    /// Why a new configuration can't be applied: a port that this host refuses.
+    func publishingProblem(_ configuration: WorkloadConfiguration) -> String? {
+        if driver.isGateway, !configuration.isGateway {
+            return
+                "publish: a launch without a program needs ports that all name a workload, as in 80:web:8080"
+        }
+        guard driver.network != nil, !asksForPorts, !driver.drainer.isDraining else { return nil }
+        for publication in configuration.publish where publishedSocket(for: publication) < 0 {
+            return
+                "publish \(publication.spelling): port \(publication.port) of this host can't be opened; a port below "
+                + "1024 needs a new start, and any other is taken (ss -lnp sport = :\(publication.port.port))"
+        }
+        return nil
+    }
+
+    /// Returns -1, and logs why, if the host refuses the socket.
+    private func publishedSocket(for publication: Publication) -> Int32 {
+        if let known = publishedSockets.first(where: { publication.isServed(by: $0) }) { return known }
+        let address = publication.address?.bytes ?? []
+        let isStream: Int32 = publication.port.protocol == .tcp ? 1 : 0
+        let socket = mesh_publish(address, address.count, publication.port.port, isStream)
+        guard socket >= 0 else {
+            driver.logger.error("\(publication.spelling) isn't published: \(SystemError("bind"))")
+            return -1
+        }
+        publishedSockets.append(socket)
+        return socket
+    }
+
+    func stopTakingClients() {
+        portProxy?.stopAccepting()
+        for socket in publishedDatagrams.keys { driver.socketEvents.unwatch(socket) }
+    }
+
+    /// Writes the published ports, the clients they allow, and the addresses by which the workload sees its clients.
+    func writePortProxy(to json: inout JSONWriter) {
+        let substitutes = substitutes.all
+        guard !driver.core.portProxyRules.entries.isEmpty || !substitutes.isEmpty else { return }
+        let seen = portProxy?.look() ?? []
+        json.member("published", array: driver.core.portProxyRules.entries) { writer, entry in
+            let publication = entry.publication
+            writer.object {
+                $0.member("address", publication.address?.description)
+                $0.member("port", publication.port.port)
+                $0.member("protocol", publication.port.protocol.description)
+                $0.member("to", publication.target)
+                $0.member("from", strings: publication.from.map(\.description))
+                if let callee = publication.callee { $0.member("workload", callee.description) }
+                let listens = !asksForPorts || gatewaySockets.socket(of: publication) >= 0
+                $0.member("listens", listens)
+                if let code = gatewaySockets.failure(of: publication) { $0.member("errno", code) }
+                $0.member("open", entry.decision.isAllowed && listens)
+                $0.member("rule", entry.decision.rule)
+                $0.member(
+                    "clients",
+                    UInt64(
+                        seen.count { $0.rule == entry.decision.rule }
+                            + clients.values.count { $0.line.hasSocket(of: publication) }))
+            }
+        }
+        json.member("stand_ins", array: substitutes) { writer, pair in
+            writer.object {
+                $0.member("address", pair.address.description)
+                $0.member("client", pair.client.description)
+            }
+        }
+    }
+
+    func sweepListeners(at now: MonotonicTime) {
+        for port in publishedDatagrams.values { port.listener.sweep(at: now) }
+    }
+
+    func isClient(_ id: FlowHandle) -> Bool { clients[id] != nil }
+
+    /// - Parameter release: called once, when the client's flow ends.
+    func addClient(_ id: FlowHandle, of line: Publication, release: @escaping () -> Void) {
+        clients[id] = OutsideClient(line: line, release: release)
+    }
+
+    /// Handles the launcher's response to a request for a port.
+    func portCame(_ line: Publication, _ socket: Int32?, failure: Int32) {
+        if gatewaySockets.store(socket, for: line, failure: failure) {
+            openPortProxy(driver.core.portProxyRules)
+        }
+    }
+
+    // MARK: Outside clients
+
+    private func arrived(_ arrival: PortProxyArrival) {
+        guard driver.stage != .stopping, driver.router.flows.count < driver.router.flowsMaximum else {
+            driver.counters.refusedConnections += 1
+            arrival.load.add(-1)
+            return Socket.abort(arrival.socket)
+        }
+        let flow = FlowSocket(
+            arrival.socket, handle: driver.router.nextFlow(), owner: driver.router,
+            events: driver.socketEvents)
+        flow.preface = arrival.header
+        flow.isLendable = arrival.client.port != 0
+        driver.router.insert(flow, as: flow.handle)
+        clients[flow.handle] = OutsideClient(line: arrival.line) { [load = arrival.load] in load.add(-1) }
+        driver.feed(.clientCame(flow.handle, arrival.client, by: arrival.line))
+        flow.begin()
+    }
+
+    func clientLeft(_ id: FlowHandle, _ reason: CloseReason) {
+        guard !clients.isEmpty, let client = clients.removeValue(forKey: id) else { return }
+        client.release()
+        if client.line.isForwarded, reason != .finished, reason != .workloadReset {
+            driver.launcher.tellLauncher(.clientRefused)
+        }
+    }
+
+    /// The event loop reads the UDP sockets that lead to callees.
+    ///
+    /// - Parameter sockets: one for each line; -1 where it isn't open.
+    /// - Returns: the same with -1 for those that were taken.
+    private func takeDatagramSockets(_ lines: [Publication], _ sockets: [Int32]) -> [Int32] {
+        var former = publishedDatagrams
+        publishedDatagrams = [:]
+        defer { for socket in former.keys { driver.socketEvents.unwatch(socket) } }
+        return zip(lines, sockets).map { line, socket in
+            guard socket >= 0, line.callee != nil, line.port.protocol == .udp else { return socket }
+            let port = former.removeValue(forKey: socket) ?? PublishedDatagrams(socket, line, driver)
+            port.adopt(line)
+            publishedDatagrams[socket] = port
+            return -1
+        }
+    }
+}
+
+extension Publication {
+    fileprivate func isServed(by socket: Int32) -> Bool {
+        let type = Socket.value(.general(SO_TYPE), of: socket)
+        guard let local = Socket.localEndpoint(of: socket), local.port == port.port,
+            (type == Int32(SOCK_STREAM.rawValue)) == (port.protocol == .tcp)
+        else { return false }
+        let isAny = local.address.high == 0 && local.address.low == 0
+        return address.map { $0 == local.address } ?? isAny
+    }
+}

@@ -1,0 +1,139 @@
+import CLinuxShims
+import Identity
+import Logging
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+/// Queries the kernel for the program's listeners and connections.
+final class ProgramSockets {
+    private let driver: Driver
+    private lazy var ownPorts = OwnPorts(sockets: driver.sockets, events: driver.socketEvents)
+    /// Asks the kernel where the workload listens; made at its first use.
+    private var diagnosis: Int32?
+    private(set) var workloadProcess: Int32?
+    /// Until then a port that has never been up is one that the workload is about to open.
+    private(set) var startTimeout = NIODeadline.distantFuture
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    /// Finds the ports on which the program listens. Does nothing before it runs.
+    func findPorts() {
+        guard workloadProcess != nil, !driver.drainer.isDraining, driver.core.configuration.servesWhatListens
+        else { return }
+        do throws(SystemError) {
+            let own = driver.core.ownAddress
+            let twin = driver.core.ownAddress.flatMap { driver.core.ipv6Twin(of: $0) }
+            let found = try listeningSockets(hasDatagrams: driver.core.configuration.findsDatagramPorts)
+                .compactMap {
+                    (listener: mesh_listener) -> ProgramListener? in
+                    let isLocal = listener.is_loopback != 0
+                    // UDP sockets at other addresses are this sidecar's own, for deliveries.
+                    guard let kind = FlowProtocol(rawValue: listener.protocol),
+                        kind == .tcp || isLocal || listener.place.isReached(own: own, twin: twin),
+                        !isLocal || listener.is_connected == 0
+                    else { return nil }
+                    return ProgramListener(
+                        ServicePort(listener.port, kind), isLocal: isLocal,
+                        isConnected: listener.is_connected != 0)
+                }
+            driver.feed(.listens(found))
+        } catch {
+            driver.logger.error("where the program listens can't be seen, name its ports in serves: \(error)")
+        }
+    }
+
+    /// Asks the kernel for listening sockets only. Reading /proc/net/tcp would walk its table of all connections, which takes
+    /// milliseconds on a large host.
+    private func listeningSockets(hasDatagrams: Bool) throws(SystemError) -> [mesh_listener] {
+        let socket = try diagnosisSocket()
+        var found = [mesh_listener](repeating: mesh_listener(), count: Limits.listenersMaximum)
+        let count = mesh_listeners(socket, hasDatagrams ? 1 : 0, &found, Int32(found.count))
+        guard count >= 0 else { throw SystemError("sock_diag") }
+        return found[..<Int(count)].filter {
+            !driver.dns.names.loopbackEndpoints.contains($0.endpoint)
+                && !($0.protocol == FlowProtocol.tcp.rawValue && ownPorts.listens(at: $0.endpoint))
+        }
+    }
+
+    private func diagnosisSocket() throws(SystemError) -> Int32 {
+        if let diagnosis { return diagnosis }
+        let socket = try driver.sockets.take(.diagnosis)
+        diagnosis = socket
+        return socket
+    }
+
+    /// The workload's TCP connections.
+    func connections() -> [mesh_connection] {
+        guard let socket = try? diagnosisSocket() else { return [] }
+        var found = [mesh_connection](repeating: mesh_connection(), count: 4_096)
+        let count = Int(mesh_connections(socket, &found, Int32(found.count)))
+        return Array(found.prefix(max(0, count)))
+    }
+
+    /// Uses only the kernel's table, since a test connection would be the program's first, or take another's place. A port whose
+    /// state can't be seen counts as open: the next caller finds out.
+    func probe(_ port: ServicePort) {
+        driver.feed(.probed(port, isUp: port.protocol != .tcp || isListening(for: port) != false))
+    }
+
+    /// Whether a delivery to this TCP port would find the program; nil where that can't be seen.
+    private func isListening(for port: ServicePort) -> Bool? {
+        guard let listening = try? listeningSockets(hasDatagrams: false),
+            listening.count < Limits.listenersMaximum
+        else { return nil }
+        let place = driver.core.place(of: port)
+        let twin = place.address.flatMap { driver.core.ipv6Twin(of: $0) }
+        return listening.contains {
+            $0.port == place.port && $0.place.isReached(own: place.address, twin: twin)
+        }
+    }
+
+    func takesDatagram(from source: Endpoint, to destination: Endpoint) -> Bool {
+        guard let socket = try? diagnosisSocket() else { return false }
+        var datagram = mesh_connection(
+            source: source.address.v4 ?? 0, destination: destination.address.v4 ?? 0,
+            source_port: source.port,
+            destination_port: destination.port)
+        return mesh_takes_datagram(socket, &datagram) != 0
+    }
+
+    /// The program reaches a port that it serves as its peers do: also on 127.0.0.1, or where `serves` leads.
+    func callsItself(_ dialled: Endpoint) {
+        let port = ServicePort(dialled.port, .tcp)
+        findPorts()
+        let isPublished = driver.core.configuration.publish.contains {
+            $0.callee == nil && $0.target == port.port
+        }
+        guard driver.stage == .ready, driver.core.serves.contains(port) || isPublished,
+            isListening(for: port) == true
+        else { return }
+        do { try ownPorts.expect(at: dialled, leadingTo: driver.core.place(of: port).port) } catch {
+            driver.logger.warning("the program can't reach itself at \(dialled): \(error)")
+        }
+    }
+
+    func handleStart(of process: Int32) {
+        workloadProcess = process
+        startTimeout = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
+        findPorts()
+    }
+
+    /// The number of bytes left in the exited program's sockets; nil if the kernel can't be queried.
+    func closingByteCount() -> Int? {
+        guard let socket = try? diagnosisSocket() else { return nil }
+        return Int(clamping: mesh_closing_bytes(socket))
+    }
+}
+
+extension mesh_listener {
+    fileprivate var place: ListeningScope { ListeningScope(endpoint.address, isIPv6Only: is_ipv6_only != 0) }
+
+    fileprivate var endpoint: Endpoint {
+        let bytes = withUnsafeBytes(of: address) { Array($0.prefix(Int(address_size))) }
+        return Endpoint(IPAddress(bytes) ?? IPAddress(v4: 0), port)
+    }
+}

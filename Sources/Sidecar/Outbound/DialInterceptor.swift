@@ -1,0 +1,113 @@
+import Identity
+import Logging
+import NIOCore
+import Primitives
+import SidecarLogic
+import SystemIO
+import Transport
+import Workloads
+
+/// Listens at peers' VIPs for the workload's dials. A dial that finds no listener is held while its callee is asked.
+final class DialInterceptor {
+    private let driver: Driver
+    private(set) lazy var meshListeners = MeshListeners(sockets: driver.sockets, loop: driver.loop) {
+        [unowned self] in
+        driver.launcher.tellLauncher($0, $1)
+    }
+    private lazy var listeners = Listeners(events: driver.socketEvents, sockets: meshListeners) {
+        [unowned self] in
+        driver.router.dialled($0, local: $1, remote: $2)
+    }
+    /// The workload's dials that found no listener, held until their callee has been asked.
+    private var heldDials: [HeldDialID: () -> Void] = [:]
+    private var lastHeldDial: UInt64 = 0
+    /// Whether the kernel holds such dials in M.
+    private var holdsDials = false
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    func listen(_ address: IPAddress, _ port: ServicePort) {
+        // A gateway has no network.
+        guard let network = driver.network else { return }
+        if Endpoint(address, port.port) == driver.range.state {
+            driver.replica.startState()
+            return driver.replica.listenForState()
+        }
+        if network.datapath == .slirp { return driver.tap.listenInStack(address, port) }
+        do {
+            switch port.protocol {
+            case .tcp: try listeners.listen(Endpoint(address, port.port))
+            case .udp: try driver.datagrams.listenForDatagrams(Endpoint(address, port.port))
+            }
+        } catch {
+            driver.logger.error("no listener for a peer: \(error)")
+        }
+    }
+
+    func unlisten(_ address: IPAddress, _ port: ServicePort) {
+        guard !driver.isGateway else { return }
+        if driver.network?.datapath == .slirp { return driver.tap.unlistenInStack(address, port) }
+        switch port.protocol {
+        case .tcp: listeners.unlisten(Endpoint(address, port.port))
+        case .udp: driver.datagrams.closeListener(at: Endpoint(address, port.port))
+        }
+    }
+
+    func enableKernelHolding() { holdsDials = true }
+
+    /// Stops accepting, and leaves the listeners open for the next sidecar.
+    func handOverListeners() {
+        meshListeners.leaveOpen()
+        listeners.stopAccepting()
+    }
+
+    /// - Parameter release: called once, when there is a listener or the callee has none. The code that holds the dial checks
+    ///   which.
+    func hold(_ dial: RefusedDial, release: @escaping () -> Void) {
+        guard heldDials.count < Limits.heldDialsMaximum, driver.stage != .stopping else { return release() }
+        lastHeldDial += 1
+        let id = HeldDialID(number: lastHeldDial)
+        heldDials[id] = release
+        driver.feed(.dialHeld(id, dial))
+    }
+
+    func releaseDial(_ id: HeldDialID) { heldDials.removeValue(forKey: id)?() }
+
+    /// On `veth` the kernel holds such dials, where it can.
+    func held(_ dials: [HeldPacket]) {
+        for packet in dials {
+            guard let dial = RefusedDial(sent: packet.bytes) else {
+                driver.launcher.tellLauncher(.goOn(packet.number))
+                continue
+            }
+            hold(dial) { [unowned self] in driver.launcher.tellLauncher(.goOn(packet.number)) }
+        }
+    }
+
+    /// The kernel holds these in W, on both datapaths: pings, multicast, and calls to the own address.
+    func judge(_ packets: [HeldPacket]) {
+        for packet in packets {
+            var passes = true
+            if let sent = SentPacket(packet.bytes), sent.isICMP {
+                passes = driver.core.passesPing(to: sent.destination)
+                driver.feed(.pinged(sent.destination))
+            } else if let dial = RefusedDial(sent: packet.bytes) {
+                if dial.flowProtocol == .udp {
+                    driver.feed(.dialRefused(dial))
+                } else {
+                    driver.program.callsItself(dial.destination)
+                }
+            }
+            driver.launcher.tellLauncher(.verdict(packet.number, passes: passes))
+        }
+    }
+
+    /// Handles dials that the kernel has refused. Where the kernel couldn't hold them the callee is asked all the same, for the
+    /// next try.
+    func refused(_ dials: [RefusedDial]) {
+        for dial in dials {
+            driver.feed(.dialRefused(dial))
+            if !holdsDials { hold(dial) {} }
+        }
+    }
+}

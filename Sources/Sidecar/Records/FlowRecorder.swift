@@ -1,0 +1,65 @@
+import Identity
+import Logging
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+/// Passes flow records to the record file, the metrics and the span exporter.
+final class FlowRecorder {
+    let records: RecordWriter
+    private(set) var metrics = FlowMetrics()
+    /// Nil where the config names no collector.
+    private(set) var spans: SpanExporter?
+    private let workload: WorkloadName
+    private let instance: InstanceID
+    private let loop: any EventLoop
+    private let logger: Logger
+    /// Set by `watchPressure`. The record writer's thread reports through it.
+    private let onPressure: NIOLoopBoundBox<((Bool) -> Void)?>
+
+    init(
+        _ configuration: WorkloadConfiguration, launch: SidecarStart, paths: MeshPaths, loop: any EventLoop,
+        logger: Logger
+    ) {
+        workload = configuration.workload
+        instance = launch.instance
+        self.loop = loop
+        self.logger = logger
+        let handler = NIOLoopBoundBox<((Bool) -> Void)?>.makeEmptyBox(eventLoop: loop)
+        onPressure = handler
+        records = RecordWriter(
+            path: paths.recordsFile(configuration.workload, launch.instance),
+            fileBytes: configuration.recordBound.fileBytes,
+            sweeper: RecordSweeper(
+                paths: paths, workload: configuration.workload, instance: launch.instance,
+                bound: configuration.recordBound, rights: configuration.rights),
+            signer: RecordSigner(instance: launch.instance, incarnation: launch.incarnation),
+            warn: { logger.error("\($0)") },
+            pressed: { isPressed in
+                loop.execute { handler.value?(isPressed) }
+            })
+    }
+
+    /// Begins, changes or ends the export of spans, as the configuration says.
+    func exportSpans(for configuration: WorkloadConfiguration) {
+        let wanted = configuration.telemetry
+        guard wanted != spans?.endpoint else { return }
+        spans = wanted.map { endpoint in
+            let source = SpanSource(
+                workload: workload, version: configuration.statedVersion, instance: instance)
+            return SpanExporter(endpoint, source: source, on: loop) { [logger] in logger.warning("\($0)") }
+        }
+    }
+
+    /// Calls `handler` on the event loop when the record writer falls behind or recovers.
+    func watchPressure(_ handler: @escaping (Bool) -> Void) { onPressure.value = handler }
+
+    func append(_ record: FlowRecord) {
+        metrics.count(record)
+        records.append(record)
+        spans?.append(record)
+    }
+}
