@@ -1,7 +1,7 @@
 import AgentLogic
 import Primitives
 
-/// Work that the agent runs in a process of its own, whenever its `JobSchedule` allows.
+/// Work that the agent runs in a child process, whenever its `JobSchedule` allows.
 package struct AgentJob {
     package enum Key: Hashable {
         case volume(VolumeJob)
@@ -9,12 +9,12 @@ package struct AgentJob {
     }
 
     package let key: Key
-    /// For the log.
+    /// The job's description in log messages.
     package let subject: String
-    /// The wait after a failure.
+    /// The delay before retrying after a failure.
     package private(set) var retry: MonotonicTime.Duration
     package private(set) var interval: MonotonicTime.Duration = VolumeController.renewalInterval
-    /// The longest pause of a service that the job may need.
+    /// The longest time for which the job may pause a service.
     package private(set) var pause: MonotonicTime.Duration = .seconds(0)
     package let body: () throws -> Void
 

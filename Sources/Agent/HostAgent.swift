@@ -1,10 +1,11 @@
-// `mesh host-agent`: answers other hosts, copies and backs up this host's volumes, and tends its sites. The runner starts it
-// once there are other hosts, backups to make or sites to serve, and it ends with the runner.
+// `mesh host-agent` serves requests from other hosts, copies and backs up this host's volumes, and manages
+// its sites. The runner starts it once there are other hosts, backups or sites, and it exits with the runner.
 //
 // Theory of operation
 //
-//   It listens as `mesh/agent-HOST`, and compares the orders with this host's volumes when the runner's state changes, or
-//   a job ends or is due. Each connection and each job has a process of its own, so that a slow disk or host holds up nothing else. All state is on the disk.
+//   The agent listens as `mesh/agent-HOST`. It reconciles this host's volumes with the orders when the
+//   runner's state changes, or a job finishes or is due. Each connection and job runs in a separate process,
+//   so that a slow disk or host blocks nothing else. All state is on disk.
 
 import AgentLogic
 import CLinuxShims
@@ -21,21 +22,21 @@ import Workloads
 final class HostAgent {
     /// A hidden subcommand.
     static let subcommand = "host-agent"
-    /// The shortest time between two looks.
-    private static let lookMilliseconds = 2_000
+    /// The minimum interval between routine reconciliations.
+    private static let minimumIntervalMilliseconds = 2_000
 
     private let paths = MeshPaths.current()
     private var host = ""
-    /// Nil while this host is alone.
+    /// The listener for other hosts; nil until the domain has a second host.
     private var socket: HostSocket?
     private let caller = SharedCaller(.current())
     private var schedule = JobSchedule<AgentJob.Key>()
-    /// The time of the last look, by the schedule's clock.
+    /// The time of the last reconciliation, on the schedule's clock.
     private var scheduledAt = MonotonicTime.current()
-    /// Each with a descriptor that has input once the job has ended.
-    private var jobs: [pid_t: (key: AgentJob.Key, end: Int32)] = [:]
+    /// The running jobs. Each pidfd becomes readable when its process exits.
+    private var jobs: [pid_t: (key: AgentJob.Key, pidfd: Int32)] = [:]
     private var watch: RevisionWatch?
-    private var pace = LookPace(at: monotonicMilliseconds())
+    private var backoff = LookPace(at: monotonicMilliseconds())
     private var connections: Set<pid_t> = []
     private let slots = RequestSlots()
     private var volumes = VolumeJobs(.current())
@@ -54,12 +55,12 @@ final class HostAgent {
     }
 
     private func serve() throws {
-        var (lookedAt, nextCheckAt) = (0, 0)
+        var (reconciledAt, nextReconcileAt) = (0, 0)
         while true {
             let sources: [Int32] =
-                descriptors + [caller.requests, watch?.descriptor ?? -1] + jobs.values.map(\.end)
+                descriptors + [caller.requests, watch?.descriptor ?? -1] + jobs.values.map(\.pidfd)
             var polled = sources.map(Poll.Source.input)
-            Poll.wait(for: &polled, milliseconds: max(0, nextCheckAt - monotonicMilliseconds()))
+            Poll.wait(for: &polled, milliseconds: max(0, nextReconcileAt - monotonicMilliseconds()))
             guard !polled[1].isReady else {
                 throw CommandError("mesh/agent-\(host) exited", fix: "it will be restarted")
             }
@@ -67,11 +68,11 @@ final class HostAgent {
             if polled[0].isReady { accept() }
             if polled[2].isReady { caller.serveRequest() }
             if polled[3].isReady, watch?.waitForChange(milliseconds: 0) == true {
-                pace.noteChange(at: monotonicMilliseconds())
+                backoff.noteChange(at: monotonicMilliseconds())
             }
-            nextCheckAt = min(nextCheckAt, nextLook(after: lookedAt))
-            guard monotonicMilliseconds() >= nextCheckAt else { continue }
-            (lookedAt, scheduledAt) = (monotonicMilliseconds(), .current())
+            nextReconcileAt = min(nextReconcileAt, nextReconcileTime(after: reconciledAt))
+            guard monotonicMilliseconds() >= nextReconcileAt else { continue }
+            (reconciledAt, scheduledAt) = (monotonicMilliseconds(), .current())
             if watch?.isOpen != true { watch = RevisionWatch(paths) }
             _ = socket?.launch.drainStandardError()
             caller.releaseIfStale()
@@ -79,21 +80,21 @@ final class HostAgent {
             if socket != nil, ImageHost.ownName(paths) != host { return }
             do { try reconcile() } catch {
                 HostAgent.log("volumes", error)
-                pace.noteChange(at: lookedAt)
+                backoff.noteChange(at: reconciledAt)
             }
-            nextCheckAt = nextLook(after: lookedAt)
+            nextReconcileAt = nextReconcileTime(after: reconciledAt)
         }
     }
 
-    private func nextLook(after lookedAt: Int) -> Int {
-        let shortest: Int = HostAgent.lookMilliseconds
+    private func nextReconcileTime(after reconciledAt: Int) -> Int {
+        let minimum: Int = HostAgent.minimumIntervalMilliseconds
         if volumes.controller.isTakeoverPending || socket == nil && !host.isEmpty {
-            return lookedAt + shortest / 4
+            return reconciledAt + minimum / 4
         }
-        guard !volumes.controller.isWaiting, watch?.isOpen == true else { return lookedAt + shortest }
+        guard !volumes.controller.isWaiting, watch?.isOpen == true else { return reconciledAt + minimum }
         let untilJob: Int =
             schedule.next(after: scheduledAt).map { Int(($0 - scheduledAt).milliseconds) + 1 } ?? .max
-        return lookedAt + max(shortest, min(untilJob, pace.pause(atLeast: shortest, at: lookedAt)))
+        return reconciledAt + max(minimum, min(untilJob, backoff.pause(atLeast: minimum, at: reconciledAt)))
     }
 
     // MARK: Processes
@@ -111,7 +112,7 @@ final class HostAgent {
 
     private func fork(_ subject: String, _ body: () throws -> Void) -> pid_t? {
         ChildProcess.fork(parentDeathSignal: SIGKILL) {
-            for descriptor in descriptors + jobs.values.map(\.end) { close(descriptor) }
+            for descriptor in descriptors + jobs.values.map(\.pidfd) { close(descriptor) }
             watch = nil
             caller.enterJob()
             do { try body() } catch {
@@ -122,7 +123,7 @@ final class HostAgent {
         }
     }
 
-    /// Runs a job unless it runs, or has run a short time ago.
+    /// Starts a job, unless it is already running or not yet due.
     private func start(_ job: AgentJob) {
         guard
             schedule.begin(
@@ -144,11 +145,11 @@ final class HostAgent {
         var status: Int32 = 0
         while case let child = waitpid(-1, &status, WNOHANG), child > 0 {
             connections.remove(child)
-            guard let (key, end) = jobs.removeValue(forKey: child) else { continue }
-            close(end)
+            guard let (key, pidfd) = jobs.removeValue(forKey: child) else { continue }
+            close(pidfd)
             schedule.end(key, hasSucceeded: status == 0, at: .current())
-            // A volume's job may make the next one due.
-            if case .volume = key { pace.noteChange(at: monotonicMilliseconds()) }
+            // Finishing a volume job may make another job due.
+            if case .volume = key { backoff.noteChange(at: monotonicMilliseconds()) }
         }
     }
 
@@ -156,20 +157,21 @@ final class HostAgent {
 
     private func reconcile() throws {
         let paths: MeshPaths = paths
-        let known = try VolumeGroup.known(paths)
+        let groups = try VolumeGroup.known(paths)
         let hasSites = SiteAgent.isNeeded(paths)
         if hasSites { start("sites", retry: .seconds(0)) { try SiteAgent(paths).run() } }
-        // The agent's queries would keep an idle runner alive.
-        if !hasSites, DomainHosts.running(paths) == nil, known.allSatisfy(\.backups.isEmpty) {
+        // Exit if there is no work, because the agent's queries would keep an idle runner alive.
+        if !hasSites, DomainHosts.running(paths) == nil, groups.allSatisfy(\.backups.isEmpty) {
             exit(0)
         }
-        let own = ImageHost.ownName(paths)
-        let domain: DomainHosts? = own == nil ? nil : DomainHosts.ofVolumes(paths)
+        let ownName = ImageHost.ownName(paths)
+        let domain: DomainHosts? = ownName == nil ? nil : DomainHosts.ofVolumes(paths)
         let view: VolumeView? = try domain?.volumeView()
-        for job in volumes.wanted(for: known, domain, view) { start(job) }
-        host = own ?? ""
-        guard let domain, let own, let hosts = view?.hosts else { return }
-        // Another name lets the job run at once, when an order has changed or an instance has moved.
+        for job in volumes.desiredJobs(for: groups, domain, view) { start(job) }
+        host = ownName ?? ""
+        guard let domain, let ownName, let hosts = view?.hosts else { return }
+        // The job's key includes a hash of the orders and assignments, so a change skips the delay between
+        // runs.
         var hasher = Hasher()
         hasher.combine(try domain.placed().works.map(\.version))
         hasher.combine(hosts.map { Set($0.hostStatus.assignments.keys) })
@@ -177,18 +179,18 @@ final class HostAgent {
             if let domain = DomainHosts.ofVolumes(paths) { try FrozenOrders.disarm(domain) }
             try FrozenOrders.setDirectoriesAside(paths)
         }
-        if socket == nil, hosts.count > 1 { socket = try HostSocket(listeningAs: own, paths) }
-        // An order that this host couldn't read before changes its refusals.
-        hasher.combine(view?.status(of: own)?.refusals)
+        if socket == nil, hosts.count > 1 { socket = try HostSocket(listeningAs: ownName, paths) }
+        // The host's refusals change when an order becomes readable, which must also trigger a fetch.
+        hasher.combine(view?.status(of: ownName)?.refusals)
         start("project files (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
             ProjectStore(paths).sweep()
             try ProjectTransfer(paths).fetchMissing()
         }
-        fetchImagesOfCopies()
-        if let view { try troubles.note(known, view, domain) }
+        fetchStandbyImages()
+        if let view { try troubles.note(groups, view, domain) }
     }
 
-    private func fetchImagesOfCopies() {
+    private func fetchStandbyImages() {
         let copies: [VolumeRecord] = VolumeRecords(paths: paths).all.filter(\.isCopy)
         let namespaces = Set(copies.flatMap(\.volumes).map { String($0.prefix { $0 != "/" }) })
         guard !namespaces.isEmpty else { return }
@@ -198,7 +200,7 @@ final class HostAgent {
     }
 }
 
-/// The agent and its processes, which are hidden subcommands.
+/// Dispatches the hidden subcommands that run the agent and its worker processes.
 package enum AgentProcesses {
     package static func runIfNamed(_ words: [String]) {
         OrphanedChanges.runIfNamed(words)

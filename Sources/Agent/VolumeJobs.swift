@@ -1,4 +1,4 @@
-// Gathers the facts for the `VolumeController`, and carries its jobs out.
+// Collects this host's state for the `VolumeController`, and executes the jobs that it chooses.
 
 import AgentLogic
 import HostClient
@@ -14,18 +14,19 @@ package struct VolumeJobs {
 
     package init(_ paths: MeshPaths) { self.paths = paths }
 
-    /// The jobs that are wanted now.
+    /// Returns the jobs that the current state requires.
     ///
     /// - Parameters:
-    ///   - groups: those of this host's own orders, and those of the domain.
-    ///   - domain: nil if this host is in none.
-    package mutating func wanted(for groups: [VolumeGroup], _ domain: DomainHosts?, _ view: VolumeView?)
+    ///   - groups: the volume groups of this host's local orders and of the domain's orders.
+    ///   - domain: nil if this host is not in a domain.
+    package mutating func desiredJobs(for groups: [VolumeGroup], _ domain: DomainHosts?, _ view: VolumeView?)
         -> [AgentJob]
     {
-        let decided: [VolumeJob] = controller.decide(groups, view, facts(of: groups, domain), at: .current())
+        let decided: [VolumeJob] = controller.decide(
+            groups, view, localState(of: groups, domain), at: .current())
         var jobs: [AgentJob] = decided.compactMap { [self] job in
             groups.first(where: job.isFor).map { group in
-                AgentJob(job, subject: subject(of: job, group)) { try self.carryOut(job, group, view) }
+                AgentJob(job, subject: subject(of: job, group)) { try self.execute(job, group, view) }
             }
         }
         guard let view else { return jobs }
@@ -35,11 +36,11 @@ package struct VolumeJobs {
                     try BackupKey.needed(for: group, paths)
                 })
         }
-        return jobs + cleanups(besides: groups.filter { !$0.home.isEmpty })
+        return jobs + cleanupJobs(keeping: groups.filter { !$0.home.isEmpty })
     }
 
     /// Finishes interrupted transfers, and removes the snapshots that no group needs.
-    private func cleanups(besides groups: [VolumeGroup]) -> [AgentJob] {
+    private func cleanupJobs(keeping groups: [VolumeGroup]) -> [AgentJob] {
         let copies: [VolumeRecord] = VolumeRecords(paths: paths).all.filter(\.isCopy)
         var jobs: [AgentJob] = copies.filter { HeldCopy.isUnfinished($0, paths) }.map { record in
             AgentJob("the copy of \(record.volumes[0])") { _ = try HeldCopy(of: record.volumes, paths) }
@@ -58,21 +59,21 @@ package struct VolumeJobs {
         return jobs
     }
 
-    private func facts(of groups: [VolumeGroup], _ domain: DomainHosts?) -> VolumeController.Local {
+    private func localState(of groups: [VolumeGroup], _ domain: DomainHosts?) -> VolumeController.Local {
         let own: String? = ImageHost.ownName(paths)
         var local = VolumeController.Local()
         local.records = VolumeRecords(paths: paths).all
         local.lineages = LineageRecords(paths: paths).all
         for group in groups {
-            let here: [String] = group.volumes.filter {
+            let localVolumes: [String] = group.volumes.filter {
                 FileStatus(ManagedVolume($0, in: paths).directory) != nil
             }
-            local.present.formUnion(here)
+            local.present.formUnion(localVolumes)
             local.operated.formUnion(
                 group.members.map(\.spec.workload).filter { domain?.mayOperate($0) == true })
             guard group.home.isEmpty || group.home == own else {
-                if !here.isEmpty, !VolumeWriters(of: here, in: paths).launches.isEmpty {
-                    local.written.formUnion(here)
+                if !localVolumes.isEmpty, !VolumeWriters(of: localVolumes, in: paths).launches.isEmpty {
+                    local.written.formUnion(localVolumes)
                 }
                 if FileStatus(CopySender.receipt(group, paths)) != nil { local.moved.insert(group.volumes) }
                 continue
@@ -91,7 +92,7 @@ package struct VolumeJobs {
         return index.map { $0.modified < WallClock.now() - 600 } ?? false
     }
 
-    /// For the log.
+    /// Describes a job for log messages.
     private func subject(of job: VolumeJob, _ group: VolumeGroup) -> String {
         switch job.kind {
         case .takeOver: "the takeover of \(group.title) from \(group.home) in epoch \(group.epoch)"
@@ -106,8 +107,8 @@ package struct VolumeJobs {
         }
     }
 
-    /// Runs in a process of its own.
-    private func carryOut(_ job: VolumeJob, _ group: VolumeGroup, _ view: VolumeView?) throws {
+    /// Executes a job. Called in the job's child process.
+    private func execute(_ job: VolumeJob, _ group: VolumeGroup, _ view: VolumeView?) throws {
         switch job.kind {
         case .takeOver(let host):
             if let line = try HomeChange.takeOver(job, by: host, paths) { AgentLog.write(line) }

@@ -1,4 +1,5 @@
-// When the agent's jobs run: each once at a time, again after a minute, and sooner after a failure or if the job is cheap.
+// Schedules the agent's jobs. A job never overlaps itself. It repeats after a minute, or sooner if it failed
+// or is cheap.
 
 import Primitives
 
@@ -7,7 +8,7 @@ package struct JobSchedule<Key: Hashable> {
         var isRunning: Bool
         var due: MonotonicTime
         let retry: MonotonicTime.Duration
-        let begin: MonotonicTime
+        let startedAt: MonotonicTime
         let pause: MonotonicTime.Duration
     }
 
@@ -29,12 +30,12 @@ package struct JobSchedule<Key: Hashable> {
         entries = entries.filter { $0.value.isRunning || $0.value.due > now }
         guard entries[key] == nil else { return false }
         entries[key] = Entry(
-            isRunning: true, due: now + interval, retry: retry, begin: now,
+            isRunning: true, due: now + interval, retry: retry, startedAt: now,
             pause: pause)
         return true
     }
 
-    /// When the next job that has run may begin again.
+    /// The earliest time at which a finished job may run again.
     package func next(after now: MonotonicTime) -> MonotonicTime? {
         entries.values.filter { !$0.isRunning && $0.due > now }.map(\.due).min()
     }
@@ -42,11 +43,13 @@ package struct JobSchedule<Key: Hashable> {
     package mutating func end(_ key: Key, hasSucceeded: Bool, at now: MonotonicTime) {
         guard var entry = entries[key] else { return }
         entry.isRunning = false
-        let duration: MonotonicTime.Duration = now - entry.begin
-        // A job that is repeated within the minute takes at most a twentieth of the time.
-        let rested: MonotonicTime = entry.begin + min(duration * 20, VolumeController.renewalInterval)
+        let duration: MonotonicTime.Duration = now - entry.startedAt
+        // A job that repeats more than once a minute may run for at most 5% of the time.
+        let earliestRepeat: MonotonicTime =
+            entry.startedAt + min(duration * 20, VolumeController.renewalInterval)
         entry.due = max(
-            hasSucceeded ? max(entry.due, rested) : now + entry.retry, now + min(duration, entry.pause) * 10)
+            hasSucceeded ? max(entry.due, earliestRepeat) : now + entry.retry,
+            now + min(duration, entry.pause) * 10)
         entries[key] = entry
     }
 }

@@ -1,4 +1,5 @@
-// How soon an agent looks at its host again. Changes wake it; the looks in between are for what only time brings. Pure.
+// The backoff between an agent's periodic reconciliations. Changes wake the agent, so periodic runs are
+// needed only for time-based work.
 
 package struct LookPace {
     private static let longestMilliseconds = 30_000
@@ -10,7 +11,8 @@ package struct LookPace {
 
     package mutating func noteChange(at now: Int) { changedAt = now }
 
-    /// A quarter of the time since the last change, since most that follows from a change follows soon.
+    /// Returns the delay: a quarter of the time since the last change, because most effects of a change
+    /// appear soon after it.
     package func pause(atLeast shortest: Int, at now: Int) -> Int {
         max(shortest, min((now - changedAt) / 4, LookPace.longestMilliseconds))
     }

@@ -9,12 +9,12 @@ import Workloads
 struct LaunchPreparation {
     let arguments: LaunchArguments
     let programs: Programs
-    /// Descriptors of the caller's that the program keeps.
+    /// The caller's descriptors that the program inherits.
     let handed: [Int32]
     /// The account that starts the launcher, whose node and trust domain are used.
     let account = Account.current()
     /// Stays empty unless the action is a launch.
-    let beginning = EarlyLaunch()
+    let earlyLaunch = EarlyLaunch()
 
     /// The configuration to run, from the config file and the flags.
     func configuration() throws(LaunchFailure) -> WorkloadConfiguration {
@@ -165,7 +165,7 @@ struct LaunchPreparation {
                 images.first { $0.identity.writer != .anybody }?.identity ?? image.identity
             } else { try IdentityPlan.choose(configuration.user, account: account) }
         guard arguments.action == .launch else { return identity }
-        try beginning.begin(
+        try earlyLaunch.start(
             in: try InstanceDirectory(instance, in: paths), try programs.own("mesh-sidecar"), identity,
             logs: !arguments.logsToStandardError)
         return identity

@@ -1,4 +1,4 @@
-// The builder: a short-lived process that makes the network namespaces, and starts init in them.
+// The builder: a short-lived process that creates the network namespaces and starts init in them.
 //
 // Theory of operation
 //
@@ -6,8 +6,8 @@
 //                              → descriptors to the launcher → clone init → ends
 //
 //   Init is cloned as the builder's sibling, so that it is the launcher's child. The builder closes its
-//   descriptors of the namespaces before init exists: one that a child inherits would keep them alive after
-//   the launcher's end.
+//   namespace descriptors first, because inherited copies would keep the namespaces alive after the launcher
+//   exits.
 
 import CLinuxShims
 import Glibc
@@ -20,14 +20,14 @@ struct Builder {
     let channel: Int32
     /// User namespace A, which the sidecar is in (EarlyLaunch).
     let userNamespace: Int32
-    /// For init.
+    /// Init's end of its socket to the launcher.
     let initChannel: Int32
-    let initStart: Int32
+    let startPipe: Int32
     /// The launcher's ends, which no process but the launcher may hold.
-    let foreign: [Int32]
+    let launcherDescriptors: [Int32]
 
     func run() -> Never {
-        for descriptor in foreign { close(descriptor) }
+        for descriptor in launcherDescriptors { close(descriptor) }
         mesh_set_parent_death_signal(SIGKILL)
         do throws(LaunchFailure) {
             try build()
@@ -46,13 +46,13 @@ struct Builder {
         try makeNetworks(maker)
         maker.closeAll()
         // A sibling, not a child: the launcher is its parent.
-        let initial = try checked(
+        let initProcess = try checked(
             mesh_clone(UInt64(MESH_SIBLING | MESH_NEW_PROCESS_IDS | MESH_NEW_MOUNTS), 0),
             "cannot start the workload's init process", fix: ProcessLimits.fix)
-        if initial == 0 {
-            InitialProcess(plan: plan, signals: signals, channel: initChannel, start: initStart).run()
+        if initProcess == 0 {
+            InitialProcess(plan: plan, signals: signals, channel: initChannel, start: startPipe).run()
         }
-        report(.initial(processID: initial))
+        report(.initial(processID: initProcess))
     }
 
     private func makeNetworks(_ maker: KernelNetworkMaker) throws(LaunchFailure) {

@@ -5,9 +5,9 @@
 //   launcher ── config ── directory ── clone (A) ── maps ── surveys, plans ── builder ── init ── …
 //                                      └ mesh-sidecar: loads itself meanwhile, and then waits for its first message
 //
-//   Nothing else of a launch takes as long as the sidecar's start does. So it comes first, as soon as it is known for
-//   whom the workload runs. It is executed in user namespace A, which is made with its process; the builder enters A
-//   later. Where the plan fails after all, both are taken back.
+//   Starting the sidecar is the slowest part of a launch, so it happens as soon as the workload's user is
+//   known. The sidecar is cloned into a new user namespace, A, which the builder enters later. If planning
+//   fails, the sidecar is killed and the directory removed.
 
 import CLinuxShims
 import Glibc
@@ -17,63 +17,64 @@ final class EarlyLaunch {
     private(set) var directory: InstanceDirectory?
     private(set) var sidecar: FirstSidecar?
 
-    func begin(
+    func start(
         in directory: InstanceDirectory, _ executable: String, _ identity: IdentityPlan, logs: Bool
     ) throws(LaunchFailure) {
         self.directory = directory
         sidecar = try FirstSidecar(executable, identity, log: logs ? directory.log : nil)
     }
 
-    /// The launch has failed.
+    /// Kills the sidecar and removes the directory after a failed launch.
     func abandon() {
-        sidecar?.end()
+        sidecar?.terminate()
         directory?.remove()
     }
 }
 
 struct FirstSidecar {
     let processID: pid_t
-    /// The launcher's end of its socket.
+    /// The launcher's end of the control socket.
     let control: Int32
     /// User namespace A.
     let userNamespace: Int32
 
     /// - Parameter log: standard output and error; nil to keep the launcher's.
     init(_ executable: String, _ identity: IdentityPlan, log: Int32?) throws(LaunchFailure) {
-        let (control, theirs) = try Packet.pair()
-        let (gate, theirGate) = try Packet.pair()
+        let (control, childControl) = try Packet.pair()
+        let (gate, childGate) = try Packet.pair()
         defer { close(gate) }
-        let seed = SidecarSpawnPlan(executable: executable, control: theirs, log: log, launcher: getpid())
+        let spawnPlan = SidecarSpawnPlan(
+            executable: executable, control: childControl, log: log, launcher: getpid())
         let child = try checked(
             mesh_clone(UInt64(MESH_NEW_USER), SIGCHLD), "cannot create a user namespace",
             fix: FirstSidecar.fix)
         if child == 0 {
             close(gate)
-            // An exec without maps would take the capabilities away.
-            guard case .packet = Packet.receive(from: theirGate) else { _exit(ExitCode.ownFailure) }
+            // Wait for the ID maps: an exec without them would drop all capabilities.
+            guard case .packet = Packet.receive(from: childGate) else { _exit(ExitCode.ownFailure) }
             mesh_allow_processors_of(getppid())
-            seed.become()
+            spawnPlan.become()
         }
-        close(theirs)
-        close(theirGate)
+        close(childControl)
+        close(childGate)
         do throws(LaunchFailure) {
             try identity.write(child)
             userNamespace = try checked(
                 open("/proc/\(child)/ns/user", O_RDONLY | O_CLOEXEC), "cannot open the user namespace")
         } catch {
-            FirstSidecar.end(child)
+            FirstSidecar.terminate(child)
             throw error
         }
         processID = child
         self.control = control
-        // In a virtual machine the scheduler wakes it on this processor, although another is idle.
+        // In a virtual machine the scheduler would wake the child on this CPU even if another is idle.
         mesh_keep_off_own_processor(child)
         Packet.send([0], to: gate)
     }
 
-    func end() { FirstSidecar.end(processID) }
+    func terminate() { FirstSidecar.terminate(processID) }
 
-    private static func end(_ process: pid_t) {
+    private static func terminate(_ process: pid_t) {
         kill(process, SIGKILL)
         ChildProcess.wait(for: process)
     }

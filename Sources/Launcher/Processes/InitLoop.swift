@@ -1,4 +1,4 @@
-// The main loop of init: it reaps, passes signals on, and starts programs by order.
+// Init's main loop: reaps children, forwards signals, and starts additional programs on request.
 
 import CLinuxShims
 import Glibc
@@ -9,25 +9,25 @@ import Workloads
 struct InitLoop {
     let workload: pid_t
     let channel: Int32
-    private var leftBehind: OrphanedProcesses
+    private var orphans: OrphanedProcesses
     private var agents: AgentNotices
     private let follower: HostFollower?
     /// The signal that the program gets in place of SIGTERM.
     private let stopSignal: Int32
-    private let isOfImage: Bool
+    private let usesImage: Bool
     private var ordered: OrderedPrograms
     private var direct = DirectSignals()
-    /// The workload has been asked to end.
-    private var isEnding = false
+    /// Whether the workload has been asked to stop.
+    private var isStopping = false
     /// Set if the workload's program is process 1.
     private var processOne: ProcessOne?
-    /// When init suggests `init: true`, since process 1 hasn't ended.
-    private var advisesAt: MonotonicTime?
-    /// Until when a service that ends well has most likely put itself into the background.
-    private var detachesUntil: MonotonicTime?
+    /// When to suggest `init: true` if the program, as PID 1, still hasn't exited.
+    private var initHintAt: MonotonicTime?
+    /// A service that exits successfully before this time has probably daemonized.
+    private var daemonizeDeadline: MonotonicTime?
 
-    /// Shorter than the default stop timeout, after which nobody is left to say it.
-    private static let adviceSeconds: UInt64 = 8
+    /// Shorter than the default stop timeout, after which init is killed.
+    private static let initHintSeconds: UInt64 = 8
 
     init(
         _ plan: LaunchPlan, workload: pid_t, channel: Int32, context: ExecutionContext,
@@ -36,15 +36,15 @@ struct InitLoop {
         self.agents = agents
         self.follower = follower
         stopSignal = plan.stopSignal
-        isOfImage = plan.image != nil
+        usesImage = plan.image != nil
         self.workload = workload
         self.channel = channel
-        leftBehind = OrphanedProcesses(program: plan.command[0].description)
+        orphans = OrphanedProcesses(program: plan.command[0].description)
         ordered = OrderedPrograms(
             context: context, contexts: contexts, leader: plan.configuration.leader?.name)
         guard context.namespace != nil else { return }
         processOne = ProcessOne(workload)
-        if plan.isService { detachesUntil = MonotonicTime.current() + .seconds(2) }
+        if plan.isService { daemonizeDeadline = MonotonicTime.current() + .seconds(2) }
     }
 
     mutating func run() -> Never {
@@ -57,9 +57,9 @@ struct InitLoop {
                 ([signals, channel] + listeners + ordered.connections).map(Poll.Source.input)
                 + tables.map { Poll.Source($0, events: POLLPRI) }
             IdlePoll.wait(for: &polled, milliseconds: timeout())
-            // Signals first: an order may be the echo of one of them.
-            takeSignals(signals)
-            if polled[1].isReady { takeOrder(signals) }
+            // Signals are handled first, because a command may forward a signal that also arrived directly.
+            handleSignals(signals)
+            if polled[1].isReady { handleLauncherCommand(signals) }
             for entry in polled[2...] where entry.isReady {
                 if tables.contains(entry.descriptor) {
                     follower?.requestUpdate()
@@ -69,31 +69,31 @@ struct InitLoop {
                     ordered.take(from: entry.descriptor)
                 }
             }
-            advise()
+            printInitHintIfDue()
         }
     }
 
     private func timeout() -> Int32 {
-        guard let due = MonotonicTime?.earlier(advisesAt, follower?.dueAt) else { return -1 }
+        guard let due = MonotonicTime?.earlier(initHintAt, follower?.dueAt) else { return -1 }
         return Int32(clamping: (due - MonotonicTime.current()).milliseconds + 1)
     }
 
-    /// node, for one, catches SIGTERM and raises it again, which the kernel then drops.
-    private mutating func advise() {
-        guard let due = advisesAt, due <= MonotonicTime.current() else { return }
-        advisesAt = nil
+    /// Suggests `init: true`. Node.js, for example, re-raises SIGTERM, which the kernel drops for PID 1.
+    private mutating func printInitHintIfDue() {
+        guard let due = initHintAt, due <= MonotonicTime.current() else { return }
+        initHintAt = nil
         StandardStreams.printError(
-            "\(leftBehind.program) is still running \(InitLoop.adviceSeconds) s after the stop signal; "
+            "\(orphans.program) is still running \(InitLoop.initHintSeconds) s after the stop signal; "
                 + "if it ignores signals as PID 1, set init: true")
     }
 
-    private mutating func takeSignals(_ descriptor: Int32) {
+    private mutating func handleSignals(_ descriptor: Int32) {
         var signal = mesh_signal()
         while mesh_read_signal(descriptor, &signal) == 0 {
             if signal.number == SIGCHLD, signal.code > 0 {
                 reap()
             } else if follower?.take(signal) != true {
-                noteEnd(signal.number)
+                recordStopRequest(signal.number)
                 // The launcher doesn't pass on a terminal's signals.
                 if signal.code <= 0 {
                     direct.note(signal.number, at: MonotonicTime.current().nanoseconds)
@@ -104,32 +104,32 @@ struct InitLoop {
         }
     }
 
-    private mutating func takeOrder(_ signals: Int32) {
+    private mutating func handleLauncherCommand(_ signals: Int32) {
         switch Packet.receive(from: channel) {
         case .nothing: return
-        // Without a launcher there is nobody left to run for.
+        // The workload must not outlive its launcher.
         case .end: _exit(ExitCode.ownFailure)
         case .packet(let packet):
-            takeSignals(signals)
+            handleSignals(signals)
             switch InitOrder(packet.bytes) {
             case .forward(let signal, let value):
-                noteEnd(signal)
-                if signal == SIGTERM, processOne != nil, advisesAt == nil {
-                    advisesAt = MonotonicTime.current() + .seconds(InitLoop.adviceSeconds)
+                recordStopRequest(signal)
+                if signal == SIGTERM, processOne != nil, initHintAt == nil {
+                    initHintAt = MonotonicTime.current() + .seconds(InitLoop.initHintSeconds)
                 }
                 if direct.consume(signal, at: MonotonicTime.current().nanoseconds), isInOurGroup {
                     processOne?.takeDefaultAction(of: signal)
                     return
                 }
-                let meant = signal == SIGTERM ? stopSignal : signal
-                guard processOne?.takeDefaultAction(of: meant) != true else { return }
+                let effectiveSignal = signal == SIGTERM ? stopSignal : signal
+                guard processOne?.takeDefaultAction(of: effectiveSignal) != true else { return }
                 if let value {
-                    mesh_queue_signal(workload, meant, Int(value))
+                    mesh_queue_signal(workload, effectiveSignal, Int(value))
                 } else {
-                    ProgramSignal.send(meant, to: workload)
+                    ProgramSignal.send(effectiveSignal, to: workload)
                 }
             case .hangUp(let signal):
-                noteEnd(signal)
+                recordStopRequest(signal)
                 if processOne?.takeDefaultAction(of: signal) != true, !isInOurGroup {
                     ProgramSignal.send(signal, to: workload)
                 }
@@ -140,16 +140,16 @@ struct InitLoop {
         }
     }
 
-    private mutating func noteEnd(_ signal: Int32) {
-        if [SIGTERM, SIGINT, SIGQUIT, SIGHUP].contains(signal) { isEnding = true }
+    private mutating func recordStopRequest(_ signal: Int32) {
+        if [SIGTERM, SIGINT, SIGQUIT, SIGHUP].contains(signal) { isStopping = true }
     }
 
-    /// The group is the launcher's, which has no number in this namespace: getpgid(2) says 0.
+    /// Whether the workload is in the launcher's process group, whose ID is 0 in this namespace.
     private var isInOurGroup: Bool { getpgid(workload) == getpgid(0) }
 
     private mutating func reap() {
         var status: Int32 = 0
-        leftBehind.look(at: workload)
+        orphans.look(at: workload)
         // The label can be read only until the process is reaped.
         let label: SecurityModule.Label? = SecurityModule.label(of: workload)
         while true {
@@ -164,8 +164,8 @@ struct InitLoop {
             case .stopped(let signal): report(.stopped(signal: signal))
             case .continued: report(.continued)
             case .exited, .killed:
-                if status == 0, !isEnding { warnOfDaemons() }
-                if status != 0, !isEnding, let label, label.canDeny { mention(label) }
+                if status == 0, !isStopping { warnAboutDaemons() }
+                if status != 0, !isStopping, let label, label.canDeny { warnAboutProfile(label) }
                 follower?.finish()
                 report(.ended(waitStatus: processOne?.status(status) ?? status))
                 _exit(0)
@@ -174,18 +174,19 @@ struct InitLoop {
     }
 
     /// A program reports a denial as "Permission denied", which suggests a wrong owner or mode.
-    private func mention(_ label: SecurityModule.Label) {
+    private func warnAboutProfile(_ label: SecurityModule.Label) {
         StandardStreams.printError(
-            "\(leftBehind.program) ran under the host's AppArmor profile \(label.profile); "
+            "\(orphans.program) ran under the host's AppArmor profile \(label.profile); "
                 + "check the kernel log for denials (journalctl -k)"
-                + (isOfImage ? "; mesh check explains how to keep such profiles out of images" : ""))
+                + (usesImage ? "; mesh check explains how to keep such profiles out of images" : ""))
     }
 
-    /// The kernel has killed all that process 1 left behind, so there only the time tells.
-    private func warnOfDaemons() {
-        guard processOne != nil else { return leftBehind.warn(besides: ordered.processes) }
-        if let until = detachesUntil, MonotonicTime.current() < until {
-            StandardStreams.printError(leftBehind.textForEarlyEnd)
+    /// Warns if the program seems to have daemonized. If it was PID 1, the kernel has already killed its
+    /// children, so an early exit is the only evidence.
+    private func warnAboutDaemons() {
+        guard processOne != nil else { return orphans.warn(besides: ordered.processes) }
+        if let until = daemonizeDeadline, MonotonicTime.current() < until {
+            StandardStreams.printError(orphans.textForEarlyEnd)
         }
     }
 

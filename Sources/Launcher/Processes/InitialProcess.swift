@@ -2,14 +2,14 @@
 //
 // Theory of operation
 //
-//   It makes the mounts, starts the workload in B, and then waits: for its children, which it reaps; for
-//   orders of the launcher, which it carries out on the workload; for its own death, which takes every
-//   process of the namespace with it. It dies by SIGKILL when the launcher does.
+//   Init sets up the mounts and starts the workload in the inner user namespace, B. It then reaps children
+//   and executes the launcher's commands (`InitLoop`). It receives SIGKILL when the launcher dies, and its
+//   exit kills every process in the namespace.
 //
 //   It also follows the host's changes (`HostFollower`), from a mount namespace without masks.
 //
-//   It stays in A, where B's root has no power, and is non-dumpable before the workload's first
-//   instruction. Stop signals don't stop it: the kernel spares pid 1.
+//   It stays in the outer user namespace, A, where B's root has no privileges, and becomes non-dumpable
+//   before the workload starts. As PID 1 it is immune to stop signals.
 
 import CLinuxShims
 import Glibc
@@ -19,9 +19,9 @@ import Workloads
 struct InitialProcess {
     let plan: LaunchPlan
     let signals: InheritedSignals
-    /// To the launcher: reports out, orders in.
+    /// The socket to the launcher, for sending reports and receiving commands.
     let channel: Int32
-    /// Yields a byte when the workload may begin; ends without one when it must not.
+    /// A pipe that yields a byte when the workload may start, or EOF if the launch is aborted.
     let start: Int32
 
     func run() -> Never {
@@ -79,7 +79,7 @@ struct InitialProcess {
             contexts[part.name] = own
         }
         InitName.take()
-        // From here on nobody else may read this process, and its files in /proc are root's.
+        // This stops other processes from reading init's memory, and makes root own its files in /proc.
         mesh_set_dumpable(0)
         _ = write(mapped[1], [1], 1)
         close(mapped[1])

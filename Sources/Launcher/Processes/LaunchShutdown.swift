@@ -1,10 +1,11 @@
-// The end of a launch: everything that it started is ended, and then the launcher exits as its workload did.
+// Shutdown: stops everything that the launcher started, then exits with the workload's status.
 //
 // Theory of operation
 //
-//   The sidecar may still be delivering the program's last bytes, and says so every second. The launcher waits for it, but first
-//   gives up everything that a successor or a pipeline waits for: published ports, standard input and output, the control
-//   group, the image's changes, and the runner's attention. A signal to stop ends the wait.
+//   The sidecar may still be draining the program's last bytes, and reports its progress every second. The
+//   launcher waits for it, but first releases everything that a new instance or a pipeline waits for:
+//   published ports, standard input and output, the cgroup and the image's writable layer. It also reports
+//   the exit to the runner. A stop signal aborts the drain.
 
 import CLinuxShims
 import Glibc
@@ -21,10 +22,10 @@ final class LaunchShutdown {
     private let supervisor: Supervisor
     private let outcome: Outcome
     private let startedAt: UInt64 = MonotonicTime.current().nanoseconds
-    /// When a silent sidecar is killed, in nanoseconds.
+    /// When an unresponsive sidecar is killed, in nanoseconds.
     private var deadline: UInt64 = 0
     private var isReleased = false
-    private var hasMentionedDrain = false
+    private var hasReportedDrain = false
 
     init(of supervisor: Supervisor, after outcome: Outcome) {
         self.supervisor = supervisor
@@ -35,18 +36,18 @@ final class LaunchShutdown {
         if case .workload(let status, _) = outcome { status } else { ExitCode.ownFailure << 8 }
     }
 
-    func end() -> Never {
-        stopStarting()
+    func run() -> Never {
+        abortStartup()
         let exceeded = supervisor.finishLog(outcome)
         supervisor.closeListeners()
         supervisor.sidecar.finish(waitStatus)
-        // The terminal's keys must reach this process during a drain.
+        // Ctrl-C must reach this process during a drain.
         JobControl.takeTerminalBack()
-        supervisor.tidy(isLast: true)
+        supervisor.cleanUpAfterStart(isExiting: true)
         reapAll()
-        takeSidecarMessages()
+        readSidecarMessages()
         supervisor.refusals.finish()
-        supervisor.sidecar.leaveTAP()
+        supervisor.sidecar.persistTAP()
         supervisor.directory.remove()
         RunViewStore.remove(of: supervisor.plan.instance)
         releaseResources()
@@ -66,12 +67,12 @@ final class LaunchShutdown {
         }
     }
 
-    /// Whatever is still being made ends by itself once the launcher's ends are closed; what is known is
-    /// killed right away.
-    private func stopStarting() {
-        if supervisor.start >= 0 { close(supervisor.start) }
+    /// Kills the builder and init. Processes that aren't known yet exit when the launcher closes its
+    /// channels.
+    private func abortStartup() {
+        if supervisor.startPipe >= 0 { close(supervisor.startPipe) }
         supervisor.docker?.end()
-        for process in [supervisor.builder, supervisor.initial] where process > 0 {
+        for process in [supervisor.builder, supervisor.initProcess] where process > 0 {
             kill(process, SIGKILL)
         }
     }
@@ -86,13 +87,13 @@ final class LaunchShutdown {
             let child = waitpid(-1, &status, WNOHANG | Int32(bitPattern: UInt32(__WALL)))
             if child > 0 {
                 _ = supervisor.sidecar.children.reaped(child)
-                if child == supervisor.sidecar.processID { sidecarEnded(status) }
+                if child == supervisor.sidecar.processID { sidecarExited(status) }
                 continue
             }
             if child < 0 { return }
             let now = MonotonicTime.current().nanoseconds
             if now >= deadline {
-                // A process that even SIGKILL doesn't end hangs in the kernel, and is left to it.
+                // A process that survives SIGKILL is stuck in the kernel, so stop waiting.
                 guard !wasKilled else { return }
                 wasKilled = true
                 deadline = now &+ 1_000_000_000
@@ -105,8 +106,8 @@ final class LaunchShutdown {
                 .input(supervisor.signalDescriptor), .input(supervisor.sidecar.control),
             ]
             Poll.wait(for: &sources, milliseconds: Int((due &- min(now, due)) / 1_000_000 + 1))
-            takeSidecarMessages()
-            takeSignals()
+            readSidecarMessages()
+            handleSignals()
         }
     }
 
@@ -115,10 +116,10 @@ final class LaunchShutdown {
         if supervisor.sidecar.children.has(.state) { deadline &+= Limits.stateClosingDuration.nanoseconds }
     }
 
-    private func sidecarEnded(_ status: Int32) {
-        takeSidecarMessages()
-        supervisor.sidecar.hungUp()
-        // The workload's last bytes leave by the stack, so that runs as long as its sidecar lives.
+    private func sidecarExited(_ status: Int32) {
+        readSidecarMessages()
+        supervisor.sidecar.closeControl()
+        // The user-space stack carries the workload's last bytes, so it is stopped only after the sidecar.
         supervisor.sidecar.children.end(nil)
         guard isReleased, status != 0 else { return }
         StandardStreams.printError(
@@ -126,7 +127,7 @@ final class LaunchShutdown {
                 + "delivered; the affected connections were reset")
     }
 
-    private func takeSignals() {
+    private func handleSignals() {
         var signal = mesh_signal()
         while mesh_read_signal(supervisor.signalDescriptor, &signal) == 0 {
             // A runner that asks for a replacement grants the stop timeout, and signals again after it.
@@ -138,21 +139,21 @@ final class LaunchShutdown {
         }
     }
 
-    private func takeSidecarMessages() {
+    private func readSidecarMessages() {
         while supervisor.sidecar.control >= 0 {
             switch Packet.receive(from: supervisor.sidecar.control) {
             case .nothing: return
-            case .end: supervisor.sidecar.hungUp()
+            case .end: supervisor.sidecar.closeControl()
             case .packet(let packet):
-                take(try? SidecarMessage(canonical: packet.bytes), packet.descriptors)
+                handle(try? SidecarMessage(canonical: packet.bytes), packet.descriptors)
                 for descriptor in packet.descriptors { close(descriptor) }
             }
         }
     }
 
-    private func take(_ message: SidecarMessage?, _ descriptors: [Int32]) {
+    private func handle(_ message: SidecarMessage?, _ descriptors: [Int32]) {
         switch message {
-        case .draining(let bytes): draining(bytes)
+        case .draining(let bytes): handleDrainProgress(bytes)
         case .undelivered(let text): StandardStreams.printError(text)
         case .refused(let what): supervisor.refusals.tell(what)
         // A short program's first frame may be seen only after its exit.
@@ -165,7 +166,7 @@ final class LaunchShutdown {
 
     // MARK: Draining
 
-    private func draining(_ bytes: UInt64) {
+    private func handleDrainProgress(_ bytes: UInt64) {
         extendDeadline()
         if !isReleased {
             supervisor.directory.markDraining()
@@ -173,10 +174,10 @@ final class LaunchShutdown {
             releaseResources()
             supervisor.plan.exitNotice?.send(waitStatus: waitStatus)
         }
-        guard !hasMentionedDrain,
+        guard !hasReportedDrain,
             MonotonicTime.current().nanoseconds &- startedAt >= LaunchShutdown.noticeDelay
         else { return }
-        hasMentionedDrain = true
+        hasReportedDrain = true
         StandardStreams.printError(
             "the program has exited; delivering the last \(bytes) bytes that it sent (press Ctrl-C to abort)")
     }
@@ -190,14 +191,14 @@ final class LaunchShutdown {
         supervisor.plan.image?.changes.unlock()
     }
 
-    /// Dies as the workload died, but without a core file of its own.
+    /// Terminates this process with the given signal, without dumping core.
     static func die(by signal: Int32) -> Never {
         var none = rlimit(rlim_cur: 0, rlim_max: 0)
         setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &none)
         mesh_set_dumpable(0)
         ChildProcess.resetSignals()
         kill(getpid(), signal)
-        // A signal that ended the workload, and doesn't end this process, has no better answer.
+        // If the signal didn't terminate this process, use the shell's convention.
         exit(128 + signal)
     }
 }

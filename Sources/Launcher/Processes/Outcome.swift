@@ -2,10 +2,10 @@ import Glibc
 
 /// How a launch ended.
 enum Outcome {
-    /// The program's wait status, with the reason where it couldn't be executed.
+    /// The program's wait status, with the reason if it couldn't be executed.
     case workload(waitStatus: Int32, failure: LaunchFailure?)
     case failure(LaunchFailure)
-    /// A signal, before there was a program to give it to.
+    /// A terminating signal arrived while there was no program to forward it to.
     case signal(Int32)
 }
 

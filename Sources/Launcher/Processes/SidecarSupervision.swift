@@ -1,18 +1,19 @@
-// The sidecar of one launch, through all its incarnations.
+// Supervises a workload's sidecar across restarts.
 //
 // Theory of operation
 //
-//   first: EarlyLaunch ──► ready ──► ended ──► pause ──► started by the launcher ──► ready …
+//   first: EarlyLaunch ──► ready ──► exited ──► backoff ──► started by the launcher ──► ready …
 //
-//   A sidecar that ends while the workload lives is replaced, under the next incarnation number, and told
-//   everything that the first was told, with the same descriptors. The pause doubles from 10 ms to 1 s,
-//   and begins again once a sidecar has served for a while. The launcher never gives up.
+//   A sidecar that exits while the workload is running is restarted with the next incarnation number, and
+//   receives the same messages and descriptors as the first. The backoff doubles from 10 ms to 1 s, and
+//   resets once a sidecar has been stable. Restarts are unlimited.
 //
-//   The next one may be of another release. It first states its protocol level; one that doesn't is of an early release, and is
-//   treated as it was then.
+//   The new sidecar may be from another release, so it first reports its protocol level. A sidecar that
+//   reports none is from an early release, and gets that release's protocol.
 //
-//   A gateway that hands over lives on beside the next one, until its last client has gone. Callees keep one session for
-//   each instance id, so the next one gets another id. The id's first half, which names the directory, stays.
+//   After a handover, the old gateway runs alongside the new one until its last client disconnects. Callees
+//   keep one session per instance ID, so the new gateway gets a new ID. The first half of the ID, which names
+//   the directory, is unchanged.
 
 import CLinuxShims
 import Glibc
@@ -22,31 +23,31 @@ import SystemIO
 import Workloads
 
 struct SidecarSupervision {
-    static let pauseMinimum: UInt64 = 10_000_000
-    static let pauseMaximum: UInt64 = 1_000_000_000
-    /// A sidecar that has served for so long, in nanoseconds, isn't failing at its start.
-    static let settled: UInt64 = 5_000_000_000
-    /// The time within which a sidecar states its protocol level, if it does.
-    static let wordTimeout: UInt64 = 2_000_000_000
+    static let backoffMinimum: UInt64 = 10_000_000
+    static let backoffMaximum: UInt64 = 1_000_000_000
+    /// How long a sidecar must have been ready for the backoff to reset, in nanoseconds.
+    static let stableUptime: UInt64 = 5_000_000_000
+    /// How long to wait for a sidecar to report its protocol level, in nanoseconds.
+    static let protocolLevelTimeout: UInt64 = 2_000_000_000
 
-    /// 0 while none runs.
+    /// The sidecar's process ID; 0 if no sidecar is running.
     private(set) var processID: pid_t
-    /// The launcher's end; -1 while none runs.
+    /// The launcher's end of the control socket; -1 if no sidecar is running.
     private(set) var control: Int32
     private(set) var isReady = false
-    /// When the next one is due, in nanoseconds.
+    /// When the next restart is due, in nanoseconds.
     private var restartAt: UInt64?
-    /// When a silent sidecar is taken for one of an early release; nil if that doesn't matter.
-    private var wordBy: UInt64?
+    /// When to assume that the sidecar is from an early release; nil if not waiting for its level.
+    private var protocolLevelDeadline: UInt64?
     /// The sidecar's `LaunchProtocolLevel`; 0 until it has stated it.
-    private var speech: UInt64 = 0
-    private var kept = RetainedSockets()
+    private var protocolLevel: UInt64 = 0
+    private var retained = RetainedSockets()
 
     private let plan: LaunchPlan
     private let log: Int32?
     private let digest: GrantedExecutable?
     private var incarnation: UInt64 = 1
-    private var pause = SidecarSupervision.pauseMinimum
+    private var backoff = SidecarSupervision.backoffMinimum
     private var readySince: UInt64 = 0
     /// User namespace A.
     let userNamespace: Int32
@@ -55,7 +56,7 @@ struct SidecarSupervision {
     var children = SidecarChildren()
     /// Gateways that have handed over, with the launcher's ends of their sockets.
     private var predecessors: [pid_t: Int32] = [:]
-    /// Nil while the sidecar has the launch's own id.
+    /// The sidecar's instance ID after a handover; nil while it uses the original ID.
     private var instance: InstanceID?
 
     /// - Parameters:
@@ -68,129 +69,133 @@ struct SidecarSupervision {
         self.log = log
         self.digest = digest
         Descriptors.makeNonBlocking(control)
-        begin()
+        sendStart()
     }
 
     /// Whether a connection of the program waits for a sidecar to accept it.
-    var hasWaitingCalls: Bool { kept.hasWaitingConnection }
+    var hasWaitingCalls: Bool { retained.hasWaitingConnection }
 
-    // MARK: What the launcher learns
+    // MARK: Events
 
     mutating func becameReady(at now: UInt64) {
         isReady = true
         readySince = now
     }
 
-    /// - Parameter descriptors: W, M (veth), TAP (where there is one).
-    mutating func networkIsMade(_ message: SidecarNetwork, descriptors: [Int32]) {
+    /// - Parameter descriptors: the workload's network namespace, the sidecar's (veth only), and the TAP
+    ///   device, if any.
+    mutating func setNetwork(_ message: SidecarNetwork, descriptors: [Int32]) {
         network = (message, descriptors)
         sendNetwork()
     }
 
-    /// - Parameter socket: of M, by which calls can be held there.
-    mutating func dialsCanBeHeld(by socket: Int32) {
-        kept.dials.socket = socket
+    /// - Parameter socket: the netlink socket that queues connection attempts in the sidecar's network
+    ///   namespace.
+    mutating func setDialQueue(_ socket: Int32) {
+        retained.dials.socket = socket
         holdDials()
     }
 
-    /// - Parameter socket: the same of W.
-    mutating func packetsCanBeHeld(by socket: Int32) {
-        kept.packets.socket = socket
+    /// - Parameter socket: the netlink socket that queues packets in the workload's network namespace.
+    mutating func setPacketQueue(_ socket: Int32) {
+        retained.packets.socket = socket
         holdPackets()
     }
 
-    mutating func speaks(_ version: UInt64) {
-        guard speech == 0, version > 0 else { return }
-        speech = version
+    mutating func setProtocolLevel(_ version: UInt64) {
+        guard protocolLevel == 0, version > 0 else { return }
+        protocolLevel = version
         send(.speaks(LaunchProtocolLevel.own))
-        if wordBy != nil { introduce() }
+        if protocolLevelDeadline != nil { replayState() }
         holdDials()
         holdPackets()
     }
 
-    mutating func keep(_ name: String, _ descriptors: [Int32]) {
-        if let descriptor = descriptors.first { kept.keep(name, descriptor) }
+    mutating func retain(_ name: String, _ descriptors: [Int32]) {
+        if let descriptor = descriptors.first { retained.keep(name, descriptor) }
     }
 
-    mutating func release(_ name: String) { kept.release(name) }
+    mutating func release(_ name: String) { retained.release(name) }
 
-    func goOn(_ dial: UInt32) { kept.dials.judge(dial, passes: true) }
+    func resumeDial(_ dial: UInt32) { retained.dials.judge(dial, passes: true) }
 
-    func judge(_ packet: UInt32, passes: Bool) { kept.packets.judge(packet, passes: passes) }
+    func setVerdict(_ packet: UInt32, passes: Bool) { retained.packets.judge(packet, passes: passes) }
 
-    mutating func workloadRuns(_ process: pid_t) {
+    mutating func workloadStarted(_ process: pid_t) {
         workload = process
         send(.workload(processID: process))
     }
 
-    /// The sidecar has closed its end of the socket: it has ended, or is ending.
-    mutating func hungUp() {
+    /// Closes the control socket after the sidecar has closed its end.
+    mutating func closeControl() {
         if control >= 0 { close(control) }
         control = -1
     }
 
-    mutating func handsOver(at now: UInt64) {
+    mutating func startHandover(at now: UInt64) {
         guard plan.configuration.isGateway, isReady, control >= 0 else { return }
         predecessors[processID] = control
         control = -1
         var bytes = plan.instance.bytes
         for index in 0..<8 { bytes[8 + index] ^= UInt8(truncatingIfNeeded: incarnation >> (8 * index)) }
         instance = InstanceID(bytes)
-        ended(at: now, inOrder: true)
+        exited(at: now, isClean: true)
     }
 
-    func endPredecessors() {
+    func stopPredecessors() {
         for control in predecessors.values {
             Packet.send(LauncherMessage.finish(waitStatus: 0).encoded(), to: control)
         }
     }
 
-    /// The process is gone.
+    /// Resets the state of the sidecar that exited or handed over, and schedules a restart.
     ///
-    /// - Parameter inOrder: it has made way for the next one, which is no sign of a failure.
-    mutating func ended(at now: UInt64, inOrder: Bool) {
-        if isReady, inOrder || now &- readySince >= SidecarSupervision.settled {
-            pause = SidecarSupervision.pauseMinimum
+    /// - Parameter isClean: whether the sidecar stopped in order to be replaced, rather than failing.
+    mutating func exited(at now: UInt64, isClean: Bool) {
+        if isReady, isClean || now &- readySince >= SidecarSupervision.stableUptime {
+            backoff = SidecarSupervision.backoffMinimum
         }
         if control >= 0 { close(control) }
         control = -1
         processID = 0
-        speech = 0
-        wordBy = nil
-        kept.sidecarEnded()
+        protocolLevel = 0
+        protocolLevelDeadline = nil
+        retained.sidecarEnded()
         children.end(nil)
         isReady = false
-        restartAt = now &+ pause
+        restartAt = now &+ backoff
         // If no sidecar stays up, the program gets errors instead of waiting for the next.
-        if pause == SidecarSupervision.pauseMaximum { kept.giveUp() }
-        pause = min(pause * 2, SidecarSupervision.pauseMaximum)
+        if backoff == SidecarSupervision.backoffMaximum { retained.giveUp() }
+        backoff = min(backoff * 2, SidecarSupervision.backoffMaximum)
     }
 
     // MARK: Actions
 
-    /// When `act` is to be called, in nanoseconds.
-    var next: UInt64? { [nextStart, wordBy].compactMap { $0 }.min() }
+    /// When to call `handleTimers`, in nanoseconds.
+    var nextDeadline: UInt64? { [nextStart, protocolLevelDeadline].compactMap { $0 }.min() }
 
-    /// The last sidecar's state holds its directory's lock until it is gone. A sidecar beside it would take another directory.
+    /// The restart time; nil until the previous state process has exited. That process locks its directory,
+    /// so a new sidecar would choose a different one.
     private var nextStart: UInt64? { children.has(.state) ? nil : restartAt }
 
-    mutating func act(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
-        if let wordBy, now >= wordBy {
-            kept.giveUp()
-            introduce()
+    mutating func handleTimers(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
+        if let protocolLevelDeadline, now >= protocolLevelDeadline {
+            retained.giveUp()
+            replayState()
         }
         if let nextStart, now >= nextStart { try restart(at: now, launcher: launcher) }
     }
 
-    /// Starts the next incarnation. A failure is tried again after the next pause.
+    /// Starts the next incarnation. A failure is retried after the backoff.
     private mutating func restart(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
-        restartAt = now &+ pause
+        restartAt = now &+ backoff
         guard network != nil || plan.configuration.isGateway else { return }
-        let (own, theirs) = try Packet.pair()
-        defer { close(theirs) }
-        let seed = SidecarSpawnPlan(executable: plan.sidecar, control: theirs, log: log, launcher: launcher)
+        let (own, childControl) = try Packet.pair()
+        defer { close(childControl) }
+        let spawnPlan = SidecarSpawnPlan(
+            executable: plan.sidecar, control: childControl, log: log, launcher: launcher)
         do throws(LaunchFailure) {
-            processID = try seed.start(in: userNamespace)
+            processID = try spawnPlan.start(in: userNamespace)
         } catch {
             close(own)
             throw error
@@ -199,21 +204,27 @@ struct SidecarSupervision {
         restartAt = nil
         control = own
         Descriptors.makeNonBlocking(control)
-        begin()
-        // Sockets that the sidecar would open itself may be open here.
-        if kept.isEmpty { introduce() } else { wordBy = now &+ SidecarSupervision.wordTimeout }
+        sendStart()
+        // Retained sockets would conflict with those of a sidecar that can't adopt them, so wait for its
+        // level.
+        if retained.isEmpty {
+            replayState()
+        } else {
+            protocolLevelDeadline = now &+ SidecarSupervision.protocolLevelTimeout
+        }
     }
 
-    /// Tells a later sidecar what the first was told by and by.
-    private mutating func introduce() {
-        wordBy = nil
-        if speech >= LaunchProtocolLevel.keeping { kept.handOver { send(.kept($0), [$1]) } }
+    /// Sends a restarted sidecar the retained sockets, the network and the workload's process ID.
+    private mutating func replayState() {
+        protocolLevelDeadline = nil
+        if protocolLevel >= LaunchProtocolLevel.keeping { retained.handOver { send(.kept($0), [$1]) } }
         sendNetwork()
         if let workload { send(.workload(processID: workload)) }
     }
 
     private mutating func holdDials() {
-        guard speech >= LaunchProtocolLevel.keeping, network != nil, let dials = kept.dials.begin(own: 0)
+        guard protocolLevel >= LaunchProtocolLevel.keeping, network != nil,
+            let dials = retained.dials.begin(own: 0)
         else {
             return
         }
@@ -221,9 +232,9 @@ struct SidecarSupervision {
     }
 
     private mutating func holdPackets() {
-        guard speech > 0 else { return }
-        guard speech >= LaunchProtocolLevel.judging else { return kept.packets.end() }
-        if let packets = kept.packets.begin(own: plan.ownAddress.v4) { send(.packets, [packets]) }
+        guard protocolLevel > 0 else { return }
+        guard protocolLevel >= LaunchProtocolLevel.judging else { return retained.packets.end() }
+        if let packets = retained.packets.begin(own: plan.ownAddress.v4) { send(.packets, [packets]) }
     }
 
     /// Starts a process that the sidecar asks for.
@@ -231,7 +242,7 @@ struct SidecarSupervision {
     /// - Parameter descriptors: its end of the channel, its log, and any that it needs besides. The caller closes them.
     mutating func start(_ kind: SidecarChildren.Kind, _ descriptors: [Int32], launcher: pid_t) {
         guard descriptors.count >= 2 else { return }
-        var given: [Int32] = [descriptors[0]] + descriptors[2...]
+        var childDescriptors: [Int32] = [descriptors[0]] + descriptors[2...]
         let arguments: [String]
         var variables: [String] = []
         switch kind {
@@ -239,8 +250,8 @@ struct SidecarSupervision {
             guard let network, network.message.hasTAP, let tap = network.descriptors.last else { return }
             let own = IPv4Address(number: plan.ownAddress.v4)
             arguments = [StackLaunch.subcommand, network.message.datapath.rawValue, own.description]
-            given = [descriptors[0], tap]
-            // First, so that the former stack can't turn them on again.
+            childDescriptors = [descriptors[0], tap]
+            // Stop the old stack first, so that it can't re-enable the TAP offloads.
             children.end(.stack)
             if mesh_set_tap_offloads(tap, 0) == 0 { variables = ["\(MESH_TAP_OFFLOADS_VARIABLE)=1"] }
         case .scripts: arguments = [ScriptLaunch.subcommand]
@@ -248,13 +259,13 @@ struct SidecarSupervision {
             arguments = [StateLaunch.subcommand]
             Packet.send(StateLaunch.receipt, to: descriptors[0])
         }
-        let seed = SidecarChildSpawnPlan(
-            command: [plan.sidecar] + arguments, descriptors: given, variables: variables,
+        let spawnPlan = SidecarChildSpawnPlan(
+            command: [plan.sidecar] + arguments, descriptors: childDescriptors, variables: variables,
             log: descriptors[1], launcher: launcher)
-        children.start(kind, seed, in: userNamespace)
+        children.start(kind, spawnPlan, in: userNamespace)
     }
 
-    /// - Returns: false where the process is none that was started for a sidecar.
+    /// - Returns: whether the process was an old gateway or was started for a sidecar.
     mutating func reapedChild(_ process: pid_t, status: WaitStatus) -> Bool {
         guard let control = predecessors.removeValue(forKey: process) else {
             return children.reaped(process, status: status)
@@ -263,39 +274,40 @@ struct SidecarSupervision {
         return true
     }
 
-    /// Leaves the TAP to its namespace, which the kernel takes down in the background. Otherwise the
-    /// launcher's exit would wait for that, some 30 ms.
-    func leaveTAP() {
+    /// Makes the TAP device persistent, so that the kernel destroys it asynchronously with its namespace.
+    /// Otherwise the launcher's exit would block for about 30 ms.
+    func persistTAP() {
         guard let network, network.message.hasTAP, let tap = network.descriptors.last else { return }
         mesh_keep_tap(tap)
     }
 
-    /// Asks the sidecar to tell its callers that the program is about to end. False: it can't.
+    /// Asks the sidecar to notify callers that the program is stopping. Returns false if it can't.
     func leave() -> Bool {
-        guard isReady, control >= 0, speech >= LaunchProtocolLevel.leaving else { return false }
+        guard isReady, control >= 0, protocolLevel >= LaunchProtocolLevel.leaving else { return false }
         send(.leave)
         return true
     }
 
     func finish(_ waitStatus: Int32) {
         send(.finish(waitStatus: waitStatus))
-        endPredecessors()
+        stopPredecessors()
     }
 
-    func directoryWasRenewed() { if speech > 0 { send(.rewriteFiles) } }
+    func directoryWasRenewed() { if protocolLevel > 0 { send(.rewriteFiles) } }
 
-    func stopDraining() { if speech >= LaunchProtocolLevel.draining { send(.stopDraining) } }
+    func stopDraining() { if protocolLevel >= LaunchProtocolLevel.draining { send(.stopDraining) } }
 
-    private func begin() {
+    private func sendStart() {
         send(
             .start(
-                plan.sidecarStart(incarnation: incarnation, digest: digest, current: reloaded, as: instance)))
+                plan.sidecarStart(
+                    incarnation: incarnation, digest: digest, current: reloadedConfiguration, as: instance)))
         guard !plan.configuration.isGateway else { return }
         for socket in plan.published { send(.published, [socket]) }
     }
 
     /// The config as `mesh reload` has changed it since the launch, saved by the last sidecar.
-    private var reloaded: [UInt8]? {
+    private var reloadedConfiguration: [UInt8]? {
         guard incarnation > 1 else { return nil }
         let file = plan.paths.instanceDirectory(plan.instance) + "/" + MeshPaths.configurationName
         return FileBytes.read(file).flatMap { (try? WorkloadConfiguration(canonical: $0)) == nil ? nil : $0 }
@@ -306,7 +318,7 @@ struct SidecarSupervision {
         send(.network(network.message), network.descriptors)
     }
 
-    /// A sidecar that can't be told is dead or dying, which is seen elsewhere.
+    /// Sends a message. A failure means that the sidecar is exiting, which is handled when it is reaped.
     func send(_ message: LauncherMessage, _ descriptors: [Int32] = []) {
         guard control >= 0 else { return }
         Packet.send(message.encoded(), descriptors: descriptors, to: control)

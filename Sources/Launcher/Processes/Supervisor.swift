@@ -1,14 +1,14 @@
-// The launcher, once it has something to watch over.
+// The launcher's event loop, which supervises the builder, init and the sidecar.
 //
 // Theory of operation
 //
-//   starting ── sidecar ready, networks made, workload prepared ──► running ── workload ended ──► Ending
+//   starting ── sidecar ready, network up, workload prepared ──► running ── workload exited ──► shutdown
 //
-//   One loop waits for signals (all of them are blocked, and read from a descriptor), the builder's, the
-//   init's and the sidecar's messages, and the workload's notifications. In `starting` any failure, and
-//   any signal that would end a program, ends the launch. In `running` only the workload's end does.
+//   One loop polls for signals (all blocked, and read from a descriptor), messages from the builder, init and
+//   the sidecar, and the workload's notifications. While starting, any failure or terminating signal aborts
+//   the launch. Once running, only the workload's exit ends the loop.
 //
-//   A launch without a program has a sidecar alone, and ends by a signal.
+//   A gateway has a sidecar but no program, and is stopped by a signal.
 
 import CLinuxShims
 import Glibc
@@ -18,7 +18,7 @@ import SystemIO
 import Workloads
 
 final class Supervisor {
-    /// How long a first sidecar may take until it is ready, in nanoseconds.
+    /// The timeout for the first sidecar to become ready, in nanoseconds.
     static let startTimeout: UInt64 = 30_000_000_000
 
     let plan: LaunchPlan
@@ -28,12 +28,12 @@ final class Supervisor {
     let signalDescriptor: Int32
     let launcher = getpid()
     var builder: pid_t
-    var initial: pid_t = 0
+    var initProcess: pid_t = 0
     var sidecar: SidecarSupervision
-    /// The launcher's ends; -1 when closed.
+    /// The launcher's ends of the channels; -1 once closed.
     private var builderChannel: Int32
     private var initChannel: Int32
-    private(set) var start: Int32
+    private(set) var startPipe: Int32
     private var notify: NotifyRelay?
     private(set) var docker: DockerSocket?
     var refusals: RefusalNotices
@@ -42,51 +42,51 @@ final class Supervisor {
     private var group: ProgramGroup?
 
     private var ports: GatewayPorts
-    /// When the program gets its stop signal though the sidecar hasn't said `left`, in nanoseconds.
-    private var leaveBy: UInt64?
+    /// When to send the stop signal even if the sidecar hasn't reported `left`, in nanoseconds.
+    private var leaveDeadline: UInt64?
 
     private var hasNetwork = false
-    /// The workload's process id on the host, once it waits to begin.
+    /// The workload's process ID on the host; 0 until it is ready to start.
     private var workload: pid_t = 0
     private var isRunning = false
     private var failure: LaunchFailure?
     private var waitStatus: Int32?
     private(set) var outcome: Outcome?
-    /// Children that ended before anybody said what they were.
+    /// The wait statuses of children that exited before their process IDs were reported.
     private var unknownChildren: [pid_t: Int32] = [:]
-    /// How often the sidecar has missed the node since it began.
+    /// How many times the sidecar has asked for the node to be started.
     private var nodeRequests = 0
-    /// Nil once the launch waits for its volumes without a limit.
-    private var readyBy: UInt64?
+    /// When startup times out, in nanoseconds; nil while waiting indefinitely for volumes.
+    private var startDeadline: UInt64?
     private var lateStart = LateStart()
-    /// When the work deferred past the program's start is due, in nanoseconds; nil once it is done.
-    private var tidyAt: UInt64?
-    /// For a workload that `mesh apply` keeps, once it runs.
+    /// When `cleanUpAfterStart` is due, in nanoseconds; nil once it has run.
+    private var cleanupAt: UInt64?
+    /// Watches the runner. Set only for a managed workload, once it is running.
     private var runner: RunnerWatch?
     var lease = LeaseWatch()
     private var calls = WaitingCalls()
-    /// The program has the processors first.
-    private static let tidyPause: UInt64 = 1_000_000_000
+    /// Cleanup is delayed so that it doesn't compete with the program's startup for CPU.
+    private static let cleanupDelay: UInt64 = 1_000_000_000
 
     init(
-        _ launched: Launched, plan: LaunchPlan, signals: InheritedSignals, directory: InstanceDirectory,
+        _ handles: LaunchHandles, plan: LaunchPlan, signals: InheritedSignals, directory: InstanceDirectory,
         sidecar: SidecarSupervision, log: OutputLog?
     ) {
         self.plan = plan
         self.log = log
         self.signals = signals
         self.directory = directory
-        signalDescriptor = launched.signals
-        builder = launched.builder
-        builderChannel = launched.builderChannel
-        initChannel = launched.initChannel
-        start = launched.start
-        notify = launched.notify
-        docker = launched.docker
+        signalDescriptor = handles.signals
+        builder = handles.builder
+        builderChannel = handles.builderChannel
+        initChannel = handles.initChannel
+        startPipe = handles.startPipe
+        notify = handles.notify
+        docker = handles.docker
         self.sidecar = sidecar
         ports = GatewayPorts(plan)
         refusals = RefusalNotices(plan)
-        readyBy = MonotonicTime.current().nanoseconds &+ Supervisor.startTimeout
+        startDeadline = MonotonicTime.current().nanoseconds &+ Supervisor.startTimeout
         for descriptor in [builderChannel, initChannel] { Descriptors.makeNonBlocking(descriptor) }
     }
 
@@ -109,53 +109,53 @@ final class Supervisor {
             polled[9].descriptor = isRunning ? ports.channel : -1
             polled[10].descriptor = docker?.watched ?? -1
             if let group {
-                polled.replaceSubrange(
-                    11..., with: group.descriptors.map(Poll.Source.input))
+                polled.replaceSubrange(11..., with: group.descriptors.map(Poll.Source.input))
             }
             IdlePoll.wait(for: &polled, milliseconds: timeout())
-            // Messages first: a process that has ended said why before.
-            if polled[1].isReady { takeBuilderReports() }
-            if polled[2].isReady { takeInitReports() }
-            if polled[3].isReady { takeSidecarMessages() }
+            // Messages are read before signals, because a child reports its error before it exits.
+            if polled[1].isReady { readBuilderReports() }
+            if polled[2].isReady { readInitReports() }
+            if polled[3].isReady { readSidecarMessages() }
             if polled[4].isReady { notify?.relay() }
             if polled[5].isReady { log?.take(0) }
             if polled[6].isReady { log?.take(1) }
-            if polled[7].isReady { admitOrders() }
+            if polled[7].isReady { acceptExecClients() }
             if polled[8].isReady { runner?.runnerEnded(at: MonotonicTime.current().nanoseconds) }
-            if polled[9].isReady, !ports.takeForwarded(for: sidecar) { endGateway() }
+            if polled[9].isReady, !ports.takeForwarded(for: sidecar) { stopGateway() }
             if polled[10].isReady { docker?.startServer() }
             for entry in polled[11...] where entry.isReady { group?.take(entry.descriptor) }
-            if polled[0].isReady { takeSignals() }
-            actOnTime()
+            if polled[0].isReady { handleSignals() }
+            handleTimers()
         }
     }
 
     // MARK: Time
 
     private func timeout() -> Int32 {
-        let dues =
+        let deadlines =
             isRunning
             ? [
-                sidecar.next, group?.next, tidyAt, runner?.next, lease?.next, leaveBy, calls.next,
+                sidecar.nextDeadline, group?.next, cleanupAt, runner?.next, lease?.next, leaveDeadline,
+                calls.next,
                 recovery.next,
-            ] : [readyBy]
-        guard let due = dues.compactMap({ $0 }).min() else { return -1 }
+            ] : [startDeadline]
+        guard let due = deadlines.compactMap({ $0 }).min() else { return -1 }
         let now = MonotonicTime.current().nanoseconds
         return due <= now ? 0 : Int32(min((due - now) / 1_000_000 + 1, 60_000))
     }
 
-    private func actOnTime() {
+    private func handleTimers() {
         let now = MonotonicTime.current().nanoseconds
         if !isRunning {
-            if let readyBy, now >= readyBy, outcome == nil { handleLateStart() }
+            if let startDeadline, now >= startDeadline, outcome == nil { handleLateStart() }
             return
         }
         lease?.act(at: now)
-        // Failures meanwhile belong in the sidecar's own log; the next try comes by itself.
-        try? sidecar.act(at: now, launcher: launcher)
-        if let due = tidyAt, now >= due { tidy() }
-        if let due = leaveBy, now >= due { left() }
-        if let due = recovery.next, now >= due { recover() }
+        // Errors are ignored here, because a failed restart is retried after a backoff.
+        try? sidecar.handleTimers(at: now, launcher: launcher)
+        if let due = cleanupAt, now >= due { cleanUpAfterStart() }
+        if let due = leaveDeadline, now >= due { finishLeaving() }
+        if let due = recovery.next, now >= due { recoverDirectory() }
         runner?.act(at: now)
         group?.act()
         if let status = group?.outcome, outcome == nil {
@@ -165,106 +165,106 @@ final class Supervisor {
 
     private func handleLateStart() {
         let step: LateStart.Step = !sidecar.isReady ? .sidecar : hasNetwork ? .files : .network
-        switch lateStart.review(step, of: sidecar.isReady ? [builder, initial] : [sidecar.processID], plan) {
-        case .waitAgain: readyBy = MonotonicTime.current().nanoseconds &+ Supervisor.startTimeout
-        case .waitWithoutLimit: readyBy = nil
+        switch lateStart.review(
+            step, of: sidecar.isReady ? [builder, initProcess] : [sidecar.processID], plan)
+        {
+        case .waitAgain: startDeadline = MonotonicTime.current().nanoseconds &+ Supervisor.startTimeout
+        case .waitWithoutLimit: startDeadline = nil
         case .fail(let what, let seen): fail(what, fix: seen + (sidecar.isReady ? "" : directory.logTail()))
         }
     }
 
-    /// Makes the instance's files again if they were removed.
-    private func recover() {
+    /// Recreates the instance's files if they were removed.
+    private func recoverDirectory() {
         guard let renewed = recovery.check(directory, plan) else { return }
         directory = renewed
-        if let former = notify, let new = plan.notify.flatMap({ try? NotifyRelay($0) }) {
-            former.relay()
-            close(former.socket)
+        if let previous = notify, let new = plan.notify.flatMap({ try? NotifyRelay($0) }) {
+            previous.relay()
+            close(previous.socket)
             notify = new
         }
         ports.rewriteFile()
         sidecar.directoryWasRenewed()
-        order(.followHost)
+        sendToInit(.followHost)
     }
 
     // MARK: Messages
 
-    private func takeBuilderReports() {
+    private func readBuilderReports() {
         while builderChannel >= 0 {
             switch Packet.receive(from: builderChannel) {
             case .nothing: return
             case .end:
                 close(builderChannel)
                 builderChannel = -1
-            case .packet(let packet): take(BuilderReport(packet.bytes), packet.descriptors)
+            case .packet(let packet): handle(BuilderReport(packet.bytes), packet.descriptors)
             }
         }
     }
 
-    private func take(_ report: BuilderReport?, _ descriptors: [Int32]) {
+    private func handle(_ report: BuilderReport?, _ descriptors: [Int32]) {
         switch report {
         case .network(let network):
             guard !descriptors.isEmpty else { return }
             hasNetwork = true
-            sidecar.networkIsMade(network, descriptors: descriptors)
+            sidecar.setNetwork(network, descriptors: descriptors)
         case .dials:
-            if let socket = descriptors.first { sidecar.dialsCanBeHeld(by: socket) }
+            if let socket = descriptors.first { sidecar.setDialQueue(socket) }
         case .packets:
-            if let socket = descriptors.first { sidecar.packetsCanBeHeld(by: socket) }
+            if let socket = descriptors.first { sidecar.setPacketQueue(socket) }
         case .initial(let process):
-            initial = process
-            if let status = unknownChildren.removeValue(forKey: process) { initialEnded(status) }
-        case .failed(let why): fail(why, fix: "")
+            initProcess = process
+            if let status = unknownChildren.removeValue(forKey: process) { initExited(status) }
+        case .failed(let reason): fail(reason, fix: "")
         case nil: return
         }
-        beginIfPossible()
+        startWorkloadIfReady()
     }
 
-    private func takeInitReports() {
+    private func readInitReports() {
         while initChannel >= 0 {
             switch Packet.receive(from: initChannel) {
             case .nothing: return
             case .end:
-                // Init is ending. Until it is gone, with everything in its namespace, there is nothing to hear.
+                // Init is exiting. The outcome is set when it is reaped.
                 close(initChannel)
                 initChannel = -1
-            case .packet(let packet): take(InitReport(packet.bytes), from: packet.sender)
+            case .packet(let packet): handle(InitReport(packet.bytes), from: packet.sender)
             }
         }
     }
 
-    private func take(_ report: InitReport?, from sender: pid_t) {
+    private func handle(_ report: InitReport?, from sender: pid_t) {
         switch report {
         case .prepared:
             workload = sender
-            beginIfPossible()
-        case .failed(let why): fail(why, fix: "")
+            startWorkloadIfReady()
+        case .failed(let reason): fail(reason, fix: "")
         case .notExecuted(let code): failure = LaunchFailure(executing: plan.command[0], code: code)
-        case .stopped(let signal):
-            JobControl.stop(with: signal, until: initChannel)
+        case .stopped(let signal): JobControl.stop(with: signal, until: initChannel)
         case .ended(let status): waitStatus = status
         case .continued, nil: return
         }
     }
 
-    private func takeSidecarMessages() {
+    private func readSidecarMessages() {
         while sidecar.control >= 0 {
             switch Packet.receive(from: sidecar.control) {
             case .nothing: return
-            case .end: sidecar.hungUp()
+            case .end: sidecar.closeControl()
             case .packet(let packet):
-                take(try? SidecarMessage(canonical: packet.bytes), packet.descriptors)
+                handle(try? SidecarMessage(canonical: packet.bytes), packet.descriptors)
                 for descriptor in packet.descriptors { close(descriptor) }
             }
         }
     }
 
-    private func take(_ message: SidecarMessage?, _ descriptors: [Int32]) {
+    private func handle(_ message: SidecarMessage?, _ descriptors: [Int32]) {
         switch message {
         case .ready:
             sidecar.becameReady(at: MonotonicTime.current().nanoseconds)
-            beginIfPossible()
-        case .failed(let why):
-            if !isRunning { fail(why, fix: "") }
+            startWorkloadIfReady()
+        case .failed(let reason): if !isRunning { fail(reason, fix: "") }
         case .needsNode: startNode()
         case .startStack: sidecar.start(.stack, descriptors, launcher: launcher)
         case .endStack: sidecar.children.end(.stack)
@@ -273,27 +273,27 @@ final class Supervisor {
         case .startState: sidecar.start(.state, descriptors, launcher: launcher)
         case .endState: sidecar.children.end(.state)
         case .refused(let what): refusals.tell(what)
-        case .speaks(let version): sidecar.speaks(version)
-        case .keep(let name): sidecar.keep(name, descriptors)
+        case .speaks(let version): sidecar.setProtocolLevel(version)
+        case .keep(let name): sidecar.retain(name, descriptors)
         case .release(let name): sidecar.release(name)
-        case .goOn(let dial): sidecar.goOn(dial)
-        case .verdict(let packet, let passes): sidecar.judge(packet, passes: passes)
-        case .left: left()
+        case .goOn(let dial): sidecar.resumeDial(dial)
+        case .verdict(let packet, let passes): sidecar.setVerdict(packet, passes: passes)
+        case .left: finishLeaving()
         case .openPort(let line):
             if plan.configuration.isGateway || plan.configuration.workload == .sites {
                 ports.open(line, for: sidecar)
             }
-        // A predecessor takes no new config, and mustn't serve clients that this one shuts out.
-        case .keepPorts(let lines): if ports.keep(lines) { sidecar.endPredecessors() }
-        case .handsOver: if isRunning { sidecar.handsOver(at: MonotonicTime.current().nanoseconds) }
+        // Old gateways get no config updates, so they must not serve clients that the new config rejects.
+        case .keepPorts(let lines): if ports.keep(lines) { sidecar.stopPredecessors() }
+        case .handsOver: if isRunning { sidecar.startHandover(at: MonotonicTime.current().nanoseconds) }
         case .clientRefused: ports.tellForward()
         case .draining, .undelivered, .unknown, nil: return
         }
     }
 
-    /// Once no process of the workload runs.
+    /// Flushes the logs and records the outcome. Call after all of the workload's processes have exited.
     ///
-    /// - Returns: the limit that it ended by, if any.
+    /// - Returns: a description of the resource limit that killed the workload, if any.
     func finishLog(_ outcome: Outcome) -> String? {
         group?.finish()
         let exceeded = plan.limited?.newKillReason()
@@ -301,7 +301,7 @@ final class Supervisor {
         return exceeded
     }
 
-    /// Closes the launcher's copies of the host's ports, and the socket for further programs.
+    /// Closes the launcher's copies of the published ports, and the socket for `mesh exec`.
     func closeListeners() {
         recovery.stop()
         close(directory.orders.listener)
@@ -310,9 +310,9 @@ final class Supervisor {
         _ = ports.keep([])
     }
 
-    /// Starts the node as at the launch. If the node is root's, only root can start the next.
+    /// Starts the node if it isn't running. Does nothing for the system node, which only root can start.
     private func startNode() {
-        // A node ends when its directory is removed, and the instance's may have gone with it.
+        // A node exits when its directory is removed, so the instance's directory may be gone too.
         if isRunning { recovery.schedule() }
         var status = stat()
         guard lstat(plan.paths.nodeDirectory, &status) != 0 || status.st_mode & S_IFMT == S_IFDIR else {
@@ -320,19 +320,21 @@ final class Supervisor {
         }
         nodeRequests += 1
         do throws(LaunchFailure) {
-            // A node that can't start says why, and would fail again.
-            if !isRunning, nodeRequests > Limits.nodeStartsMaximum, let why = NodeStart.lastError(plan.paths)
+            // After repeated failures, report the node's error instead of retrying.
+            if !isRunning, nodeRequests > Limits.nodeStartsMaximum,
+                let reason = NodeStart.lastError(plan.paths)
             {
-                throw LaunchFailure(why, fix: "")
+                throw LaunchFailure(reason, fix: "")
             }
             try NodeStart.ensure(plan.paths, programs: try Programs.beside())
         } catch {
-            // Under a program that runs the sidecar goes on asking; its log and `mesh check` say so.
+            // Once the program is running, the sidecar retries, and its log and `mesh check` report the
+            // problem.
             if !isRunning { fail(error.description, fix: "") }
         }
     }
 
-    private func beginIfPossible() {
+    private func startWorkloadIfReady() {
         guard !isRunning, outcome == nil, sidecar.isReady,
             hasNetwork && workload != 0 || plan.configuration.isGateway
         else { return }
@@ -343,30 +345,30 @@ final class Supervisor {
         if plan.configuration.isGateway {
             ports.tellForward()
         } else {
-            _ = write(start, [1], 1)
-            close(start)
-            start = -1
+            _ = write(startPipe, [1], 1)
+            close(startPipe)
+            startPipe = -1
             if !plan.configuration.programs.isEmpty { group = ProgramGroup(plan, channel: initChannel) }
-            sidecar.workloadRuns(workload)
+            sidecar.workloadStarted(workload)
         }
-        tidyAt = MonotonicTime.current().nanoseconds &+ Supervisor.tidyPause
+        cleanupAt = MonotonicTime.current().nanoseconds &+ Supervisor.cleanupDelay
         runner = RunnerWatch(plan.paths, at: MonotonicTime.current().nanoseconds)
     }
 
-    /// Removes what killed launches left, and gives back what only the start needed.
-    func tidy(isLast: Bool = false) {
-        guard tidyAt != nil else { return }
-        tidyAt = nil
+    /// Removes files left by killed launchers, and releases memory that was needed only for startup.
+    func cleanUpAfterStart(isExiting: Bool = false) {
+        guard cleanupAt != nil else { return }
+        cleanupAt = nil
         InstanceDirectory.sweep(plan.paths)
         RunViewStore.sweep()
-        guard !isLast else { return }
-        recover()
+        guard !isExiting else { return }
+        recoverDirectory()
         mesh_release_start_memory()
     }
 
     // MARK: Signals and children
 
-    private func takeSignals() {
+    private func handleSignals() {
         var signal = mesh_signal()
         while mesh_read_signal(signalDescriptor, &signal) == 0 {
             // The log has reached this process's file size limit; the signal isn't the program's.
@@ -374,54 +376,53 @@ final class Supervisor {
             if recovery.take(signal) { continue }
             switch SignalRoute(signal: signal.number, code: signal.code) {
             case .reap: reap()
-            case _ where !isRunning || plan.configuration.isGateway: takeEarly(signal.number)
+            case _ where !isRunning || plan.configuration.isGateway: applyDefaultAction(signal.number)
             case _
             where signal.number == SIGTERM && signal.code == -1
                 && signal.value == LaunchProtocolLevel.leaveValue:
-                leave()
-            case let route where group != nil: passToPrograms(signal, route)
+                startLeaving()
+            case let route where group != nil: forwardToPrograms(signal, route)
             case .ignore: continue
             case .forward:
-                // SI_QUEUE brings a value.
+                // A signal sent with sigqueue(3) (SI_QUEUE) carries a value.
                 let value = signal.code == -1 ? Int64(signal.value) : nil
-                order(.forward(signal: signal.number, value: value))
-            case .forwardToOutsider: order(.hangUp(signal: signal.number))
+                sendToInit(.forward(signal: signal.number, value: value))
+            case .forwardToOutsider: sendToInit(.hangUp(signal: signal.number))
             }
         }
     }
 
-    /// The runner ends this instance for another one: the callers hear of it before the program does.
-    private func leave() {
-        guard leaveBy == nil else { return }
-        leaveBy = MonotonicTime.current().nanoseconds &+ Limits.leavingDuration.nanoseconds
-        if !sidecar.leave() { left() }
+    /// Notifies callers before stopping the program, when the runner replaces this instance.
+    private func startLeaving() {
+        guard leaveDeadline == nil else { return }
+        leaveDeadline = MonotonicTime.current().nanoseconds &+ Limits.leavingDuration.nanoseconds
+        if !sidecar.leave() { finishLeaving() }
     }
 
-    private func left() {
-        guard leaveBy != nil else { return }
-        leaveBy = nil
+    private func finishLeaving() {
+        guard leaveDeadline != nil else { return }
+        leaveDeadline = nil
         if group != nil {
             group?.pass(SIGTERM, isLast: true)
         } else {
-            order(.forward(signal: SIGTERM, value: nil))
+            sendToInit(.forward(signal: SIGTERM, value: nil))
         }
     }
 
-    private func endGateway() {
+    private func stopGateway() {
         if outcome == nil { outcome = .workload(waitStatus: 0, failure: nil) }
     }
 
-    /// Programs in sessions of their own have nothing from the terminal, and hear of its keys here.
-    private func passToPrograms(_ signal: mesh_signal, _ route: SignalRoute) {
+    /// Forwards a signal to all programs. Terminal signals don't reach their separate sessions.
+    private func forwardToPrograms(_ signal: mesh_signal, _ route: SignalRoute) {
         guard route == .forward || [SIGINT, SIGQUIT, SIGHUP].contains(signal.number) else { return }
-        // kill -HUP asks programs to read their files again; a terminal that is gone asks them to end.
+        // SIGHUP from kill(1) requests a reload, but SIGHUP from a closed terminal requests a stop.
         let isLast = [SIGTERM, SIGINT, SIGQUIT].contains(signal.number) || route == .forwardToOutsider
         group?.pass(signal.number, isLast: isLast)
     }
 
-    /// A signal before the program's first instruction does to the launch what it would do to a program
-    /// that hasn't said otherwise.
-    private func takeEarly(_ signal: Int32) {
+    /// Applies a signal's default action to the launcher while there is no program to receive it.
+    private func applyDefaultAction(_ signal: Int32) {
         guard outcome == nil, !signals.ignores(signal) else { return }
         if SignalRoute.endsByDefault(signal) {
             outcome = .signal(signal)
@@ -430,12 +431,12 @@ final class Supervisor {
         }
     }
 
-    private func order(_ order: InitOrder) {
+    private func sendToInit(_ order: InitOrder) {
         if initChannel >= 0 { Packet.send(order.encoded(), to: initChannel) }
     }
 
-    /// Hands clients that ask for further programs on to init, which starts them.
-    private func admitOrders() {
+    /// Accepts clients that request additional programs, and passes their connections to init.
+    private func acceptExecClients() {
         while let connection = directory.orders.accept() {
             if initChannel >= 0 {
                 Packet.send(InitOrder.serve.encoded(), descriptors: [connection], to: initChannel)
@@ -446,17 +447,17 @@ final class Supervisor {
 
     private func reap() {
         // The children's last messages are in the sockets by now.
-        takeBuilderReports()
-        takeInitReports()
-        takeSidecarMessages()
+        readBuilderReports()
+        readInitReports()
+        readSidecarMessages()
         var status: Int32 = 0
         while true {
             let child = waitpid(-1, &status, WNOHANG | Int32(bitPattern: UInt32(__WALL)))
             guard child > 0 else { return }
             switch child {
-            case builder: builderEnded(status)
-            case sidecar.processID: sidecarEnded(status)
-            case initial: initialEnded(status)
+            case builder: builderExited(status)
+            case sidecar.processID: sidecarExited(status)
+            case initProcess: initExited(status)
             case _ where sidecar.reapedChild(child, status: WaitStatus(raw: status)): continue
             case _ where docker?.reaped(child, status: status) == true: continue
             default: unknownChildren[child] = status
@@ -464,34 +465,34 @@ final class Supervisor {
         }
     }
 
-    private func builderEnded(_ status: Int32) {
+    private func builderExited(_ status: Int32) {
         builder = 0
         let status = WaitStatus(raw: status)
         guard status != .exited(code: 0) else { return }
         fail("the namespace setup process failed with \(status.text)", fix: "")
     }
 
-    private func sidecarEnded(_ status: Int32) {
-        sidecar.ended(at: MonotonicTime.current().nanoseconds, inOrder: status == 0)
+    private func sidecarExited(_ status: Int32) {
+        sidecar.exited(at: MonotonicTime.current().nanoseconds, isClean: status == 0)
         guard !isRunning else { return }
         fail(
             "mesh-sidecar ended with \(WaitStatus(raw: status).text) before it was ready",
             fix: "sidecar log:" + directory.logTail())
     }
 
-    private func initialEnded(_ status: Int32) {
-        initial = 0
+    private func initExited(_ status: Int32) {
+        initProcess = 0
         // Init may have reported and exited since the last reading.
-        takeInitReports()
+        readInitReports()
         guard isRunning else {
             return fail("the workload's init process ended with \(WaitStatus(raw: status).text)", fix: "")
         }
         guard outcome == nil else { return }
-        // Killed from outside, it took the program with it by the same signal.
+        // If init was killed, the program died with it, so init's status is used.
         outcome = .workload(waitStatus: waitStatus ?? status, failure: failure)
     }
 
-    /// The first failure is the one that counts.
+    /// Fails the launch, unless it already has an outcome.
     private func fail(_ what: String, fix: String) {
         guard outcome == nil else { return }
         outcome = .failure(LaunchFailure(what, fix: fix))
