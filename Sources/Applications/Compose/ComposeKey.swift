@@ -19,16 +19,17 @@ package struct ComposeKey: Sendable {
         package var text: String {
             switch self {
             case .notes: "only other tools read it"
-            case .limits: "only memory, processors and processes are limited"
+            case .limits: "only memory, CPU and process limits are enforced"
             case .networks:
-                "each program has a network of its own, where names lead to others, and names outside are looked up as "
-                    + "its host does"
-            case .terminals: "a managed workload has no terminal; mesh exec -it gives one"
-            case .development: "files aren't watched; mesh apply takes changes over"
-            case .updates: "a service that was changed is restarted at once"
-            case .kernel: "the kernel's settings are the host's, and mesh decides which rights a program has"
-            case .pauses: "it starts again after 0.1 s, then after growing delays of up to a minute"
-            case .mounts: "a mount always includes those below it, and has no further options"
+                "each program has its own network, in which service names resolve, and external "
+                    + "names resolve as "
+                    + "on the host"
+            case .terminals: "a managed workload has no terminal; use mesh exec -it"
+            case .development: "files aren't watched; run mesh apply to deploy changes"
+            case .updates: "a changed service is restarted immediately"
+            case .kernel: "kernel settings come from the host, and mesh sets the program's privileges"
+            case .pauses: "the program restarts after 0.1 s, with a backoff of up to a minute"
+            case .mounts: "mounts are always recursive, and have no other options"
             case .spreading: "hosts are chosen by their free capacity"
             }
         }
@@ -112,7 +113,7 @@ struct ComposeInspection {
                     tell(
                         entry, location,
                         .refused(
-                            "\(entry.key) is a list, and has to be a mapping", fix: "take its dashes away"))
+                            "\(entry.key) must be a mapping, not a list", fix: "remove the dashes"))
                 }
                 inspect(entry.value, by: below, at: location)
             case .named(let below):
@@ -154,10 +155,10 @@ struct ComposeInspection {
         let near = SpellingSuggestion.nearest(to: entry.key, among: keys.map(\.name))
         let isOwn = ["copies", "backup", "takeover", "egress"].contains(entry.key)
         return .refused(
-            "no file of compose has the key \(entry.key) here",
+            "unknown compose key \(entry.key)",
             fix: isOwn
-                ? "write it below x-mesh: in a service"
-                : near.map { "did you mean \($0)?" } ?? "take it out, or write x- before it")
+                ? "move it under x-mesh: in a service"
+                : near.map { "did you mean \($0)?" } ?? "remove it, or prefix it with x-")
     }
 }
 

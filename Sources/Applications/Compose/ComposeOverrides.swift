@@ -41,7 +41,8 @@ package struct ComposeOverrides: Sendable {
             return root
         }
         if let unknown = counts.keys.sorted().first(where: { services[$0] == nil }) {
-            throw services.note("there is no service \(unknown) to scale", fix: "name one of this file")
+            throw services.note(
+                "there is no service \(unknown) to scale", fix: "use a service from this file")
         }
         var changed: [ComposeValue.Entry] = []
         for entry in entries {

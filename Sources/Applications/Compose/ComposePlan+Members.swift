@@ -55,11 +55,13 @@ extension ComposePlan {
         while let name = ComposePlan.networkOwner(of: owner.value) {
             guard let next = project.services.first(where: { $0.key == name }) else {
                 throw ConfigurationError(
-                    "there is no service \(name), or its profiles aren't chosen", fix: "name one that runs")
+                    "there is no service \(name), or its profiles aren't enabled",
+                    fix: "use an enabled service")
             }
             guard seen.insert(name).inserted else {
                 throw ConfigurationError(
-                    "\(name) takes its network from itself", fix: "give one of them a network of its own")
+                    "the network_mode of \(name) forms a cycle",
+                    fix: "give one of the services its own network")
             }
             owner = next
         }
@@ -68,20 +70,22 @@ extension ComposePlan {
                 continue
             }
             throw ConfigurationError(
-                "\(key) belongs to the network, which is \(owner.key)'s", fix: "move it to \(owner.key)")
+                "\(key) is a network setting, and the network belongs to \(owner.key)",
+                fix: "move it to \(owner.key)")
         }
         guard guest.configuration.placement.count == .number(1) || project.hasNone(entry.key) else {
             throw ConfigurationError(
                 "\(entry.key) runs once in each instance of \(owner.key)",
-                fix: "give the number to \(owner.key)")
+                fix: "set the number of replicas on \(owner.key)")
         }
         let awaited = Need(workload: guest.configuration.workload, condition: .completed)
         for other in workloads where other.services[0].configuration.needs.contains(awaited) {
             let value = project.root["services"]?[other.service]
             guard value.flatMap(ComposePlan.networkOwner) != owner.key else { continue }
             throw ConfigurationError(
-                "\(other.service) waits for the end of \(entry.key), which would be a part of \(owner.key)",
-                fix: "take network_mode out, and call \(owner.key) by its name in place of localhost")
+                "\(other.service) waits for \(entry.key) to exit, but that service would be part "
+                    + "of \(owner.key)",
+                fix: "remove network_mode, and connect to \(owner.key) by name instead of localhost")
         }
         return owner.key
     }
@@ -92,7 +96,7 @@ extension ComposePlan {
         let image = owner.services[0].configuration.image
         guard !image.name.isEmpty else {
             throw ConfigurationError(
-                "\(owner.service) runs no image", fix: "call it by its name in place of localhost")
+                "\(owner.service) runs no image", fix: "connect to it by name instead of localhost")
         }
         // Services that share the owner's network rely on its tunnel, and their traffic would silently bypass it.
         guard !image.volumes.contains(where: { $0.target == "/dev/net/tun" }),
@@ -100,7 +104,7 @@ extension ComposePlan {
         else {
             throw ConfigurationError(
                 "\(owner.service) can't change the network, so traffic of \(guest.service) would not pass through its tunnel",
-                fix: "run the VPN on the host; or take NET_ADMIN and /dev/net/tun out, if there is no tunnel")
+                fix: "run the VPN on the host, or remove NET_ADMIN and /dev/net/tun if there is no tunnel")
         }
         var joined = owner
         if joined.members.isEmpty {
@@ -146,7 +150,8 @@ extension ComposePlan {
         owner = joined
         let isEarly = other.needs.contains(Need(workload: own.workload, condition: .healthy))
         return .otherwise(
-            "it is the program \(program.name) of \(own.workload): both are changed together, and share their limits and their log"
+            "runs as the program \(program.name) of \(own.workload): both are updated together, and share "
+                + "their limits and log"
                 + (isEarly ? "; it starts once \(owner.service) has started, healthy or not" : ""))
     }
 

@@ -38,14 +38,14 @@ package struct ComposePlan {
             guard project.isChosen(entry) else {
                 let profiles = entry.value["profiles"]?.items.compactMap(\.text).joined(separator: ", ") ?? ""
                 inspection.tell(
-                    entry, location, .otherwise("left out, since its profiles aren't chosen: \(profiles)"))
+                    entry, location, .otherwise("skipped, because its profiles aren't enabled: \(profiles)"))
                 continue
             }
             guard let workload = names.workloads[entry.key] else {
                 inspection.tell(
                     entry, location,
                     .refused(
-                        "another service is called \(ProgramName.label(entry.key)), too",
+                        "another service is also named \(ProgramName.label(entry.key))",
                         fix: "rename one of them"))
                 continue
             }
@@ -98,7 +98,7 @@ package struct ComposePlan {
         return .refused(
             "the file has no services",
             fix: isFirstVersion
-                ? "write services: above them, and move them to its right"
+                ? "indent the services under a services: key"
                 : "add services: {NAME: {image: …}}")
     }
 
@@ -115,7 +115,7 @@ package struct ComposePlan {
                 ComposeFinding(
                     file: other.file, line: other.line, key: "services.\(other.service).restart",
                     fate: .otherwise(
-                        "it isn't started again after exit code 0, since other services wait for that")))
+                        "not restarted after exit code 0, because other services wait for it to complete")))
         }
     }
 }

@@ -155,12 +155,14 @@ private struct Loader {
                 1,
                 ConfigurationError(
                     "the project has more than \(Limits.composeFilesMaximum) files",
-                    fix: "look for files that include each other, or put some together"), file: source.path)
+                    fix: "check for files that include each other, or merge some files"), file: source.path)
         }
         let trees = try readerContext.tree(source)
         for tree in trees {
             guard case .mapping = tree.content else {
-                throw tree.note("the file holds \(tree.spelling)", fix: "begin with \"services:\"")
+                throw tree.note(
+                    "the file must contain a mapping, but contains \(tree.spelling)",
+                    fix: "start it with \"services:\"")
             }
         }
         known[key] = trees
@@ -192,7 +194,7 @@ private struct Loader {
             if let base = whole { value = try ComposeMerge.merged(base, value) }
             whole = ComposeMerge.settled(value)
         }
-        guard let whole else { throw FileNote(1, "there is no file", fix: "name one") }
+        guard let whole else { throw FileNote(1, "no compose file was given", fix: "specify a file") }
         return whole
     }
 
@@ -229,7 +231,7 @@ private struct Loader {
             for name in missed where missing[name] == nil {
                 missing[name] = value.note(
                     "the variable \(name) isn't set, and has no default",
-                    fix: "write \(name)=… into .env beside the file, or $$ for a plain $")
+                    fix: "set \(name)=… in .env next to the file, or write $$ for a literal $")
             }
             // A variable's value is a text, however it looks.
             return value.with(.text(expanded, isPlain: isPlain && expanded == text))
@@ -299,13 +301,14 @@ private struct Loader {
         guard way.count < Limits.composeFilesMaximum, !way.contains(step),
             !(way.isEmpty && path == tree.source.path && base == service.key)
         else {
-            throw order.note("\(base) extends itself", fix: "take one of its extends out")
+            throw order.note("\(base) extends itself", fix: "remove one extends from the cycle")
         }
         let found =
             other["services"]?.entry(named: base)
             ?? (path == tree.source.path ? earlier?["services"]?.entry(named: base) : nil)
         guard let found else {
-            throw order.note("there is no service \"\(base)\" in \(path)", fix: "name one that is there")
+            throw order.note(
+                "there is no service \"\(base)\" in \(path)", fix: "use a service from that file")
         }
         let whole = try extended(found, in: other, beside: earlier, way: way + [step])
         // `extends` is resolved now, so drop the key.
@@ -323,10 +326,10 @@ private struct Loader {
             let paths = try (item["path"] ?? item).strings("include")
             let files = paths.map { item.source.whole($0, home: readerContext.home) }
             guard let first = files.first else {
-                throw item.note("include names no file", fix: "add path: FILE")
+                throw item.note("include has no path", fix: "add path: FILE")
             }
             if let again = files.first(where: including.contains) {
-                throw item.note("\(again) includes itself", fix: "take one of its includes out")
+                throw item.note("\(again) includes itself", fix: "remove one include from the cycle")
             }
             var directory = String(first[..<(first.lastIndex(of: "/") ?? first.startIndex)])
             if let given = item["project_directory"] {
@@ -336,7 +339,7 @@ private struct Loader {
             guard inclusions <= Limits.composeInclusionsMaximum else {
                 throw item.note(
                     "files are included more than \(Limits.composeInclusionsMaximum) times",
-                    fix: "include each file in one place")
+                    fix: "include each file only once")
             }
             let outer = (variables, bases)
             defer { (variables, bases) = outer }
@@ -361,7 +364,7 @@ private struct Loader {
         for path in files {
             guard let text = try readerContext.read(path) else {
                 if item["env_file"] == nil { continue }
-                throw item.note("the env_file \(path) can't be read", fix: "make it, or correct its name")
+                throw item.note("cannot read env_file \(path)", fix: "create it, or correct the path")
             }
             do throws(FileNote) {
                 for variable in try DotEnv.read(text, outer: lookup, earlier: own) {

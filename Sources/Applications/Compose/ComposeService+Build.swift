@@ -70,7 +70,8 @@ extension ComposeService {
             } else if text.hasPrefix("service:") {
                 let service = String(text.dropFirst("service:".count))
                 guard let other = names.workloads[service] else {
-                    throw entry.value.note("there is no service \(service)", fix: "name one of this file")
+                    throw entry.value.note(
+                        "there is no service \(service)", fix: "use a service from this file")
                 }
                 build.images[entry.key] =
                     project.root["services"]?[service]?["image"]?.text ?? ComposeBuild.imageName(of: other)
@@ -84,7 +85,8 @@ extension ComposeService {
         for item in value["secrets"]?.items ?? [] {
             let name = try (item["source"] ?? item).string("secrets")
             guard let entry = project.root["secrets"]?.entries.first(where: { $0.key == name }) else {
-                throw item.note("\(name) isn't below secrets:", fix: "add \"\(name): {file: …}\" there")
+                throw item.note(
+                    "\(name) isn't defined in the top-level secrets", fix: "add \"\(name): {file: …}\" there")
             }
             build.secrets[item["target"]?.text ?? name] = try source(of: entry, isSecret: true)
         }

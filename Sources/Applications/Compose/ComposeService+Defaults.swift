@@ -50,7 +50,7 @@ extension ComposePlan {
                     file: item.source.path, line: item.line, key: "x-mesh.\(key)",
                     fate: .refused(
                         "no service mounts \(item.text ?? "that")",
-                        fix: "name a source as a service's volumes: has it, such as ./cache"))
+                        fix: "use a source as written in a service's volumes, such as ./cache"))
             }
         }
     }

@@ -21,7 +21,7 @@ extension ComposeService {
             }
             if !permissions.contains("r") || !permissions.contains("w") {
                 tell(
-                    .otherwise("the program has your own rights to \(path), not :\(permissions)"),
+                    .otherwise("the program has your user's permissions on \(path), not :\(permissions)"),
                     at: item.line)
             }
             try mount(.path(path), at: target, item)
@@ -41,7 +41,7 @@ extension ComposeService {
                 } else if count == "all" || count == "-1" {
                     names = ["all"]
                 } else {
-                    throw item.note("\"\(count)\" is no number of devices", fix: "write all, or 1")
+                    throw item.note("\"\(count)\" is not a valid device count", fix: "use all or a number")
                 }
             }
             for name in names {

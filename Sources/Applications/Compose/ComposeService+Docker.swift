@@ -15,7 +15,7 @@ extension ComposeService {
         configuration.image.volumes.append(.dockerSocket(at: location))
         tell(
             .otherwise(
-                "\(location) is mesh's Docker API, which shows this project alone and changes nothing"),
+                "\(location) is mesh's Docker API, which is read-only and shows only this project"),
             at: item.line)
     }
 

@@ -6,9 +6,10 @@ import Workloads
 
 extension ComposeService {
     static let noEngine = ComposeKey.Fate.refused(
-        "no container engine is here that could answer",
+        "there is no container engine to connect to",
         fix:
-            "mesh ps and mesh logs show what runs, and Caddy leads to services by their names (docs/guides/compose.md)"
+            "use mesh ps and mesh logs for status, and Caddy to route to services by name "
+            + "(docs/guides/compose.md)"
     )
 
     private static let engineSockets = ["containerd.sock", "crio.sock"]
@@ -50,7 +51,7 @@ extension ComposeService {
             case "rbind", "bind": break
             default:
                 throw item.note(
-                    "the volume \"\(text)\" has the option \(option), which isn't known",
+                    "the volume \"\(text)\" has an unknown option \(option)",
                     fix: "write ro or rw")
             }
         }
@@ -81,7 +82,7 @@ extension ComposeService {
             let location = try source.map { (name) throws(FileNote) in try named(name, item) }
             try mount(location ?? .named(nameless(target)), at: target, isReadOnly: isReadOnly, item)
         case "bind":
-            guard let source else { throw item.note("a bind has no source", fix: "add source: /DIR") }
+            guard let source else { throw item.note("a bind mount has no source", fix: "add source: /DIR") }
             let path = item.source.whole(source, home: readerContext.home)
             let isMade =
                 try item["bind"]?["create_host_path"]?.flag("create_host_path") ?? !ComposeService.isFile(
@@ -94,7 +95,7 @@ extension ComposeService {
         case "tmpfs":
             try mount(.memory(try item["tmpfs"]?["size"]?.bytes("size") ?? 0), at: target, item)
         case let type:
-            throw item.note("a volume of type \(type) isn't known here", fix: "write volume, bind or tmpfs")
+            throw item.note("unsupported volume type \(type)", fix: "use volume, bind or tmpfs")
         }
     }
 
@@ -118,7 +119,7 @@ extension ComposeService {
     func named(_ name: String, _ item: ComposeValue) throws(FileNote) -> Volume.Source {
         guard let entry = project.root["volumes"]?.entry(named: name) else {
             throw item.note(
-                "the volume \(name) isn't below volumes:",
+                "the volume \(name) isn't defined in the top-level volumes",
                 fix: name.contains("/")
                     ? "write ./\(name) for a directory"
                     : "add \"\(name):\" there, or write ./\(name) for a directory")
@@ -131,8 +132,8 @@ extension ComposeService {
         let driver = try value["driver"]?.string("driver") ?? "local"
         guard driver == "local" || driver.isEmpty else {
             throw value.note(
-                "the volume \(name) wants the driver \(driver), which isn't here",
-                fix: "mount it on the host, and write its directory in place of the volume")
+                "the volume \(name) uses the unsupported driver \(driver)",
+                fix: "mount it on the host, and bind-mount that directory instead")
         }
         let options = value["driver_opts"]
         // Variables that aren't set leave empty texts.
@@ -149,8 +150,8 @@ extension ComposeService {
             source = .memory(UInt64(size ?? 0))
         } else {
             throw value.note(
-                "the volume \(name) is a mount of the type \(type), which only the host can make",
-                fix: "mount it there, and write its directory in place of the volume")
+                "the volume \(name) has type \(type), which only the host can mount",
+                fix: "mount it on the host, and bind-mount that directory instead")
         }
         return source
     }
@@ -166,7 +167,7 @@ extension ComposeService {
         guard parts.count > 1, parts.first == "run", hidden.contains(String(parts[parts.startIndex + 1]))
         else { return nil }
         return
-            "its sockets lead around the sidecar; x-mesh: {sockets: [PATH]} lets the program have one of them"
+            "its sockets bypass the sidecar; allow a single socket with x-mesh: {sockets: [PATH]}"
     }
 
     mutating func mount(
@@ -177,10 +178,10 @@ extension ComposeService {
             return try mountDockerSocket(at: target, item)
         }
         if case .path(let path) = source, let why = ComposeService.obstacle(to: path) {
-            return tell(.otherwise("\(path) is left out, since \(why)"), at: item.line)
+            return tell(.otherwise("\(path) isn't mounted, because \(why)"), at: item.line)
         }
         if case .path(let path) = source, path.contains(":") || path.contains(",") {
-            throw item.note("the path \(path) has a colon or a comma", fix: "give it another name")
+            throw item.note("the path \(path) contains a colon or a comma", fix: "rename it")
         }
         let location = try item.checked { () throws(ConfigurationError) in
             try ConfigurationGrammar.volumeTarget(target)
@@ -220,13 +221,14 @@ extension ComposeService {
             guard let name = parts.first, name != "container", let owner = names.workloads[name],
                 let other = project.root["services"]?.entry(named: name)
             else {
-                throw item.note("there is no service to take volumes from", fix: "name one of this file")
+                throw item.note(
+                    "volumes_from refers to an unknown service", fix: "use a service from this file")
             }
             guard seen.insert(name).inserted else { continue }
             guard seen.count <= Limits.composeFilesMaximum else {
                 throw item.note(
                     "volumes come from more than \(Limits.composeFilesMaximum - 1) services",
-                    fix: "name the volumes instead")
+                    fix: "use named volumes instead")
             }
             workload.volumeSources.append(.init(workload: owner, isReadOnly: isReadOnly))
             var reader = ComposeService(
@@ -283,13 +285,15 @@ extension ComposeService {
         for item in value.items {
             let name = try (item["source"] ?? item).string(section)
             guard let entry = project.root[section]?.entry(named: name) else {
-                throw item.note("\(name) isn't below \(section):", fix: "add \"\(name): {file: …}\" there")
+                throw item.note(
+                    "\(name) isn't defined in the top-level \(section)",
+                    fix: "add \"\(name): {file: …}\" there")
             }
             let target = try item["target"]?.string("target") ?? name
             let location = target.hasPrefix("/") ? target : directory + target
             let content = try source(of: entry, isSecret: section == "secrets")
             if case .output(let command) = content {
-                tell(.otherwise("mesh apply takes \(name) from \(command.words[0])"), at: item.line)
+                tell(.otherwise("mesh apply reads \(name) from \(command.words[0])"), at: item.line)
             }
             let hasOwner = ["uid", "gid", "mode"].contains { item[$0] != nil }
             if case .copy(let file) = content, !hasOwner {
@@ -329,8 +333,8 @@ extension ComposeService {
         }
         guard let text = project.variable(name, for: entry.value) else {
             throw entry.value.note(
-                "the variable \(name) isn't set, which \(entry.key) consists of",
-                fix: "write \(name)=… into .env beside the file")
+                "the variable \(name) isn't set, but \(entry.key) requires it",
+                fix: "set \(name)=… in .env next to the file")
         }
         return text
     }

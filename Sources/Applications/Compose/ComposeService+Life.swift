@@ -20,10 +20,11 @@ extension ComposeService {
                 let isThere = project.root["services"]?[entry.key] != nil
                 throw entry.value.note(
                     isThere
-                        ? "\(entry.key) is left out, since its profiles aren't chosen"
+                        ? "\(entry.key) is skipped, because its profiles aren't enabled"
                         : "there is no service \(entry.key)",
                     fix: isThere
-                        ? "choose one by --profile, or write required: false" : "name one of this file")
+                        ? "enable a profile with --profile, or set required: false"
+                        : "use a service from this file")
             }
             // Don't wait for a service without instances.
             if project.hasNone(entry.key) { continue }
@@ -45,7 +46,7 @@ extension ComposeService {
             return
         }
         guard let test = value["test"], !test.isNull else {
-            return tell(.otherwise("the image's own check holds, at the image's own pauses"))
+            return tell(.otherwise("the image's health check applies, with the image's intervals"))
         }
         let check: HealthCheck?
         if let text = test.text {
@@ -93,7 +94,7 @@ extension ComposeService {
         // Without quotes, `no` is a truth value to some writers of YAML.
         var text = try value.string("restart")
         if text.lowercased().hasPrefix("on-failure:") {
-            tell(.otherwise("it is retried indefinitely with growing delays"))
+            tell(.otherwise("the program is restarted indefinitely, with backoff"))
             text = "on-failure"
         }
         guard !text.isEmpty else { return }
@@ -121,7 +122,7 @@ extension ComposeService {
     mutating func readLogging(_ value: ComposeValue) throws(FileNote) {
         let driver = try value["driver"]?.string("driver") ?? "json-file"
         guard ["json-file", "local", "journald", ""].contains(driver) else {
-            return tell(.otherwise("mesh logs has its output, and \(driver) gets none of it"))
+            return tell(.otherwise("output goes to mesh logs, not to \(driver)"))
         }
         guard let size = value["options"]?["max-size"]?.text else { return }
         let files = value["options"]?["max-file"]?.text.map { ",keep=\($0)" } ?? ""
@@ -148,14 +149,14 @@ extension ComposeService {
             configuration.restart = .onFailure
             workload.job.isDeclared = true
         case let mode:
-            throw value.note("the mode \(mode) isn't known", fix: "write replicated or global")
+            throw value.note("unknown mode \(mode)", fix: "use replicated or global")
         }
         if let condition = try value["restart_policy"]?["condition"]?.string("condition") {
             // Files have the words of `restart` here, too.
             let restart = condition == "any" ? .always : try? ConfigurationGrammar.restart(condition)
             guard let restart else {
                 throw value.note(
-                    "the condition \(condition) isn't known", fix: "write any, on-failure or none")
+                    "unknown condition \(condition)", fix: "use any, on-failure or none")
             }
             configuration.restart = restart
             workload.forbidsRestart = restart == .never
@@ -194,7 +195,7 @@ extension ComposeService {
         let subjects = [("node.hostname", "host"), ("node.labels.", ""), ("engine.labels.", "")]
         guard let (subject, label) = subjects.first(where: { text.hasPrefix($0.0) }) else {
             return tell(
-                .otherwise("hosts are told apart by their names and labels alone, and not by \(text)"))
+                .otherwise("hosts are selected only by name and label, not by \(text)"))
         }
         let condition = try value.checked { () throws(ConfigurationError) in
             try ConfigurationGrammar.condition(label + text.dropFirst(subject.count))
@@ -215,7 +216,7 @@ extension ComposeService {
         for entry in value.entries {
             guard let resource = ComposeService.limitNumbers[entry.key] else {
                 throw entry.value.note(
-                    "there is no limit \(entry.key)", fix: "write nofile, nproc, memlock or their like")
+                    "unknown ulimit \(entry.key)", fix: "use a name such as nofile, nproc or memlock")
             }
             let soft = try ComposeService.amount(entry.value["soft"] ?? entry.value["hard"] ?? entry.value)
             let hard = try ComposeService.amount(entry.value["hard"] ?? entry.value["soft"] ?? entry.value)
@@ -227,7 +228,8 @@ extension ComposeService {
         let text = try value.string("ulimits")
         if text == "-1" || text == "unlimited" { return .max }
         guard let number = UInt64(text) else {
-            throw value.note("the limit \"\(text)\" is no number", fix: "write a number, or -1 for none")
+            throw value.note(
+                "the limit \"\(text)\" is not a number", fix: "use a number, or -1 for unlimited")
         }
         return number
     }
@@ -235,13 +237,13 @@ extension ComposeService {
     mutating func readRuntime(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("runtime")
         guard !["runc", "crun", "io.containerd.runc.v2", "nvidia", ""].contains(text) else { return }
-        throw value.note("the runtime \(text) isn't here", fix: "take it out")
+        throw value.note("unsupported runtime \(text)", fix: "remove it")
     }
 
     /// Refuses a setting that would share something that each service has to itself.
     mutating func readSharing(_ value: ComposeValue, _ what: String) throws(FileNote) {
         let text = try value.string(what)
         guard !["", "private", "shareable", "none"].contains(text) else { return }
-        throw value.note("a service has \(what) of its own, and not those of \(text)", fix: "take it out")
+        throw value.note("a service can't share its \(what) with \(text)", fix: "remove the key")
     }
 }

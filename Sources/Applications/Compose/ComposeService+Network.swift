@@ -14,13 +14,15 @@ extension ComposeService {
         _ = try value["expose"]?.strings("expose")
         for network in try ComposeNames.networks(of: value) where !names.known.contains(network) {
             throw (value["networks"] ?? value).note(
-                "the network \(network) isn't below networks:", fix: "add \"\(network):\" there")
+                "the network \(network) isn't defined in the top-level networks",
+                fix: "add \"\(network):\" there")
         }
         let crowd = names.largestNetwork(of: entry.key)
         guard crowd - 1 <= Limits.configurationListMaximum || value["x-mesh"]?["calls"] != nil else {
             throw (value["networks"] ?? value).note(
-                "\(crowd) services are in one network, and each calls at most \(Limits.configurationListMaximum) others",
-                fix: "put them into smaller networks")
+                "\(crowd) services are in one network, but each can call at most "
+                    + "\(Limits.configurationListMaximum) others",
+                fix: "split them into smaller networks")
         }
         let neighbours = names.neighbours(of: entry.key)
         configuration.calls = neighbours.map(\.call)
@@ -54,17 +56,18 @@ extension ComposeService {
         case "", "bridge", "default", "none", "service": break
         case "host":
             throw value.note(
-                "a service has a network of its own, and not the host's",
+                "a service can't use the host's network",
                 fix:
-                    "name its ports by ports:; it can call the local network anyway, and finds its devices by x-mesh: {lan: discover}"
+                    "list its ports under ports:; it can already reach the local network, and x-mesh: {lan: "
+                    + "discover} enables device discovery"
             )
         case "container":
             throw value.note(
-                "\(text.dropFirst("container:".count)) is no container of this project",
-                fix: "move that service into this file, or call it over a network that both projects name")
+                "\(text.dropFirst("container:".count)) is not a container of this project",
+                fix: "move that service into this file, or connect over a network that both projects share")
         default:
             throw value.note(
-                "network_mode \(text) isn't known", fix: "take it out, and name networks: [NAME]")
+                "unknown network_mode \(text)", fix: "remove it, and use networks: [NAME]")
         }
     }
 
@@ -73,7 +76,7 @@ extension ComposeService {
         for item in value.items {
             let parts = try item.string("links").split(separator: ":").map(String.init)
             guard let service = parts.first, let workload = names.workloads[service] else {
-                throw item.note("there is no service \(item.spelling)", fix: "name one of this file")
+                throw item.note("there is no service \(item.spelling)", fix: "use a service from this file")
             }
             if parts.count > 1 {
                 let name = parts[1].lowercased()
@@ -95,8 +98,10 @@ extension ComposeService {
                 guard address != "host-gateway" else {
                     tell(
                         .otherwise(
-                            "\(entry.key) isn't answered, since programs of the host's aren't reached by its own "
-                                + "addresses; run them by mesh apply, and name them in x-mesh: {calls: [NAME]}"
+                            "\(entry.key) doesn't resolve, because host programs are unreachable "
+                                + "at the host's "
+                                + "addresses; run them with mesh apply, and list them in x-mesh: "
+                                + "{calls: [NAME]}"
                         ))
                     continue
                 }
@@ -105,10 +110,11 @@ extension ComposeService {
                         "\(entry.key)=\(address)", namespace: configuration.workload.namespace)
                 }
                 guard case .address = name.target else {
-                    throw item.note("\"\(address)\" is no address", fix: "write \(entry.key)=192.0.2.7")
+                    throw item.note(
+                        "\"\(address)\" is not a valid address", fix: "write \(entry.key)=192.0.2.7")
                 }
                 if let other = addresses.updateValue(address, forKey: name.name), other != address {
-                    tell(.otherwise("\(entry.key) has the address \(address) alone, and not \(other), too"))
+                    tell(.otherwise("\(entry.key) resolves only to \(address), not to \(other)"))
                 }
                 configuration.names.removeAll { $0.name == name.name }
                 configuration.names.append(name)
@@ -141,8 +147,9 @@ extension ComposeService {
     private mutating func publish(_ entry: PortEntry, _ item: ComposeValue) throws(FileNote) {
         guard entry.targets.count <= Limits.composePortsMaximum else {
             throw item.note(
-                "that is \(entry.targets.count) ports, and an entry may have \(Limits.composePortsMaximum)",
-                fix: "name fewer, which the program can mostly be told as well")
+                "the entry has \(entry.targets.count) ports, and the maximum is "
+                    + "\(Limits.composePortsMaximum)",
+                fix: "use a smaller range, and configure the program to match")
         }
         for (index, target) in entry.targets.enumerated() {
             var publication = Publication(
@@ -153,13 +160,13 @@ extension ComposeService {
             } else {
                 let range = entry.published ?? 1...UInt16.max
                 guard let port = host.freePort(configuration.workload, publication, range) else {
-                    throw item.note("no port of the host is free for \(target)", fix: "name one that is")
+                    throw item.note("no host port is free for \(target)", fix: "specify a free port")
                 }
                 publication.port = ServicePort(port, entry.flowProtocol)
                 let kind = entry.flowProtocol == .udp ? "/udp" : ""
                 tell(
                     .otherwise(
-                        "\(target)\(kind) is reached at the host's port \(port)\(kind), which was free"))
+                        "\(target)\(kind) is published on the free host port \(port)\(kind)"))
             }
             publication.isOnOwnHost = entry.isOnOwnHost
             // Some files say the same for IPv4 and for IPv6.
@@ -207,7 +214,7 @@ struct PortEntry: Hashable {
 
     init(long item: ComposeValue) throws(FileNote) {
         guard let target = item["target"] else {
-            throw item.note("a port has no target", fix: "add target: 80, the program's own port")
+            throw item.note("a port has no target", fix: "add the container port, such as target: 80")
         }
         targets = try PortEntry.ports(try target.string("target"), target)
         if let published = item["published"], try !published.string("published").isEmpty {
@@ -242,7 +249,7 @@ struct PortEntry: Hashable {
             return ports
         }
         guard let first = ports.first, let last = ports.last, ports.count <= 2, first <= last else {
-            throw item.note("\"\(text)\" is no range of ports", fix: "write 8000-8010")
+            throw item.note("\"\(text)\" is not a valid port range", fix: "write 8000-8010")
         }
         return first...last
     }

@@ -25,7 +25,7 @@ extension ComposeService {
             own.entries.isEmpty || own.entries.contains(where: { !["command", "decrypt"].contains($0.key) })
         {
             throw own.note(
-                "x-mesh of \(entry.key) takes the keys command and decrypt alone",
+                "x-mesh of \(entry.key) accepts only the keys command and decrypt",
                 fix: "write x-mesh: {command: pass show \(entry.key)}")
         }
         if let command = own?["command"] {
@@ -44,18 +44,18 @@ extension ComposeService {
         let words: [String]
         if let text = value.text {
             guard let split = CommandWords(text) else {
-                throw value.note("a quote of the command is never closed", fix: "close it")
+                throw value.note("unterminated quote in the command", fix: "add the closing quote")
             }
             if let letter = split.firstOperator {
                 throw value.note(
-                    "the command has \(letter), and no shell reads it", fix: "write [sh, -c, \"…\"]")
+                    "the command contains \(letter), but isn't run by a shell", fix: "write [sh, -c, \"…\"]")
             }
             words = split.words
         } else {
             words = try value.strings("command")
         }
         guard words.first?.isEmpty == false else {
-            throw value.note("the command is empty", fix: "name a program that prints the secret")
+            throw value.note("the command is empty", fix: "specify a program that prints the secret")
         }
         return words
     }

@@ -15,7 +15,7 @@ extension ComposeService {
             for entry in entries {
                 guard !entry.value.items.isEmpty else {
                     throw entry.value.note(
-                        "a site's \(entry.key) holds nothing", fix: "add a value, or remove it")
+                        "a site's \(entry.key) is empty", fix: "add a value, or remove it")
                 }
                 for one in entry.value.items { fields.append((entry.key, try one.string(entry.key))) }
             }
@@ -67,7 +67,7 @@ extension ComposeService {
         return FileNote(
             entry.line,
             ConfigurationError(
-                "mesh itself can serve \(entry.key) by HTTPS on every host (docs/guides/https.md)",
+                "mesh itself can serve \(entry.key) over HTTPS on every host (docs/guides/https.md)",
                 fix: "add x-mesh: {site: \(line)}"
                     + (all.allSatisfy(\.guards.isEmpty)
                         ? "" : ", with a password such as ann:secret, or login: or from:")),

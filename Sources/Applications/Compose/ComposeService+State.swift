@@ -29,7 +29,9 @@ extension ComposeService {
         workload.volumeSources = []
         tell(
             .otherwise(
-                "no image is run: mesh's own state answers, which every instance of \(entry.key) shares"))
+                "no image is run: mesh's state store serves the requests, and all instances of "
+                    + "\(entry.key) share it"
+            ))
     }
 
     mutating func offerState() {
@@ -42,9 +44,10 @@ extension ComposeService {
             FileNote(
                 entry.line,
                 ConfigurationError(
-                    "\(entry.key) could be answered by mesh's own state, which several hosts share",
+                    "\(entry.key) could be replaced by mesh's state store, which several hosts share",
                     fix:
-                        "write x-mesh: {state: eventual} into the service (docs/guides/redis-state.md says what it answers)"
+                        "add x-mesh: {state: eventual} to the service (see docs/guides/redis-state.md for "
+                        + "supported commands)"
                 ),
                 file: value.source.path))
     }
@@ -56,11 +59,12 @@ extension ComposeService {
             throw location.note(
                 "state: would let clients in without the protection of \(settings.access.joined(separator: ", "))",
                 fix:
-                    "remove state: to keep Redis; or remove those settings and ports:, and then set a password by ACL SETUSER"
+                    "remove state: to keep Redis; or remove those settings and ports:, and then set a "
+                    + "password with ACL SETUSER"
             )
         }
         for key in ["command", "entrypoint", "environment", "env_file", "volumes", "configs", "secrets"] {
-            tell(.otherwise("it has no effect beside state:, since no image is run"), of: key)
+            tell(.otherwise("has no effect with state:, because no image is run"), of: key)
         }
         if !settings.others.isEmpty {
             workload.warnings.append(

@@ -123,7 +123,7 @@ package struct ComposeService {
     mutating func readImage(_ value: ComposeValue) throws(FileNote) {
         let name = try value.string("image")
         guard !name.isEmpty, !name.utf8.contains(where: { $0 <= 0x20 }) else {
-            throw value.note("\"\(name)\" can't be an image's name", fix: "write it as nginx:1.27")
+            throw value.note("\"\(name)\" is not a valid image name", fix: "use a name such as nginx:1.27")
         }
         // Normalized as in a config, so that the next mesh apply finds no change.
         configuration.image.name = try value.checked { () throws(ConfigurationError) in
@@ -137,12 +137,12 @@ package struct ComposeService {
         case "never": workload.pulling = .never
         case "build": workload.pulling = .builds
         case "missing", "if_not_present": break
-        case "daily", "weekly": tell(.otherwise("it is fetched once; mesh apply --pull fetches it again"))
+        case "daily", "weekly": tell(.otherwise("the image is pulled once; mesh apply --pull pulls it again"))
         case let text where text.hasPrefix("every_"):
-            tell(.otherwise("it is fetched once; mesh apply --pull fetches it again"))
+            tell(.otherwise("the image is pulled once; mesh apply --pull pulls it again"))
         case let text:
             throw value.note(
-                "pull_policy \"\(text)\" isn't known", fix: "write always, missing, never or build")
+                "unknown pull_policy \"\(text)\"", fix: "use always, missing, never or build")
         }
     }
 
@@ -161,12 +161,13 @@ package struct ComposeService {
         guard value.text != nil else { return try value.strings(key) }
         let text = try value.string(key)
         guard let command = CommandWords(text) else {
-            throw value.note("a quote in \(key) is never closed", fix: "close it, or write a list of words")
+            throw value.note(
+                "unterminated quote in \(key)", fix: "add the closing quote, or use a list of arguments")
         }
         if let sign = command.firstOperator {
             tell(
                 .otherwise(
-                    "no shell reads it, so that \(sign) is plain text; write [sh, -c, \"…\"] for one"))
+                    "not run by a shell, so \(sign) is passed literally; use [sh, -c, \"…\"] for a shell"))
         }
         return command.words
     }
@@ -230,7 +231,7 @@ package struct ComposeService {
             guard let text = try readerContext.read(path) else {
                 if try item["required"]?.flag("required") == false { continue }
                 throw item.note(
-                    "the env_file \(path) can't be read", fix: "make it, or write required: false")
+                    "cannot read env_file \(path)", fix: "create it, or set required: false")
             }
             let isRaw = item["format"]?.text == "raw"
             let found: [DotEnv.Variable]
@@ -274,7 +275,9 @@ package struct ComposeService {
     // MARK: mesh's own keys
 
     mutating func readOwn(_ value: ComposeValue) throws(FileNote) {
-        if case .list = value.content { throw value.note("x-mesh is a list", fix: "take its dashes away") }
+        if case .list = value.content {
+            throw value.note("x-mesh must be a mapping, not a list", fix: "remove the dashes")
+        }
         let closed: Set<String> = ["mesh", "workload", "namespace", "command", "programs", "ends"]
         let known = ConfigurationKey.all.filter { !closed.contains($0.name) }
         for entry in value.entries where entry.key != "state" {
@@ -284,7 +287,7 @@ package struct ComposeService {
                 let near = SpellingSuggestion.nearest(to: entry.key, among: known.map(\.name) + ["state"])
                 throw entry.value.note(
                     "x-mesh has no key \(entry.key)",
-                    fix: near.map { "did you mean \($0)?" } ?? "use those of docs/reference/config.md")
+                    fix: near.map { "did you mean \($0)?" } ?? "see docs/reference/config.md for valid keys")
             }
             try read(key, entry.value)
         }

@@ -30,11 +30,13 @@ enum ComposeSteps {
             for (index, item) in (isIdle ? [] : waiting["pre_start"]?.items ?? []).enumerated() {
                 let name = "\(service.key)-pre-start-\(index + 1)"
                 guard case .mapping = item.content else {
-                    throw item.note("a step of pre_start is \(item.spelling)", fix: "write - command: …")
+                    throw item.note(
+                        "a pre_start step must be a mapping, but is \(item.spelling)",
+                        fix: "write - command: …")
                 }
                 guard services[name] == nil else {
                     throw item.note(
-                        "this step is called \(name), as a service is", fix: "rename that service")
+                        "this step's name \(name) is already used by a service", fix: "rename that service")
                 }
                 entries.append(
                     .init(key: name, line: item.line, value: try step(item, of: service.key, waiting)))

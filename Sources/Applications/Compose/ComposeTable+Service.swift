@@ -7,15 +7,16 @@ extension ComposeKey {
     private static let program: [ComposeKey] = [
         ComposeKey("image", read: { (service, value) throws(FileNote) in try service.readImage(value) }),
         ComposeKey(
-            "build", .asWritten, "by `buildah`, at the first `mesh apply` and with `--build`", .keys(build),
+            "build", .asWritten, "built with `buildah`, on the first `mesh apply` and with `--build`",
+            .keys(build),
             read: { (service, value) throws(FileNote) in try service.readBuild(value) }),
         ComposeKey(
             "pull_policy", .asWritten,
-            "with `always`, the image that is here runs while its registry is away",
+            "with `always`, the local image is used if the registry is unreachable",
             read: { (service, value) throws(FileNote) in try service.readPullPolicy(value) }),
         ComposeKey("pull_refresh_after", .withoutEffect(.updates)),
         ComposeKey(
-            "platform", .otherwise("the image is the one for this host's processor")),
+            "platform", .otherwise("the image for this host's architecture is used")),
         ComposeKey("command", read: { (service, value) throws(FileNote) in try service.readCommand(value) }),
         ComposeKey(
             "entrypoint", read: { (service, value) throws(FileNote) in try service.readEntrypoint(value) }),
@@ -42,14 +43,15 @@ extension ComposeKey {
             "keys of [a workload's own file](config.md), which override the values derived from the other keys",
             read: { (service, value) throws(FileNote) in try service.readOwn(value) }),
         ComposeKey(
-            "provider", .refused("nothing but programs is run", fix: "start it by hand, and name its address")
+            "provider",
+            .refused("provider services aren't supported", fix: "start it manually, and pass its address")
         ),
         ComposeKey(
             "models",
             .refused(
-                "nothing here runs language models", fix: "add a service that does, and give its address")),
+                "mesh doesn't run language models", fix: "add a service that does, and pass its address")),
         ComposeKey(
-            "credential_spec", .refused("that is for Windows", fix: "take it out")),
+            "credential_spec", .refused("this key is only for Windows", fix: "remove it")),
     ]
 
     private static let build: [ComposeKey] =
@@ -60,23 +62,23 @@ extension ComposeKey {
         ].map { ComposeKey($0) } + [
             ComposeKey("cache_from", ownCache), ComposeKey("cache_to", ownCache),
             ComposeKey("no_cache_filter", ownCache),
-            ComposeKey("platforms", .otherwise("the image is built for this host's processor")),
+            ComposeKey("platforms", .otherwise("the image is built for this host's architecture")),
             ComposeKey("provenance", .withoutEffect(.notes)), ComposeKey("sbom", .withoutEffect(.notes)),
             ComposeKey("isolation", .withoutEffect(.kernel)),
             ComposeKey("privileged", noPrivileges), ComposeKey("entitlements", noPrivileges),
         ]
 
-    private static let ownCache = Fate.otherwise("left out: the build uses buildah's cache on this host")
+    private static let ownCache = Fate.otherwise("ignored: the build uses buildah's cache on this host")
 
     static let noPrivileges = Fate.refused(
-        "no program gets the host's own rights", fix: "take it out, and name what it needs by cap_add")
+        "privileged mode isn't supported", fix: "remove it, and list the required capabilities in cap_add")
 
     private static let mount = [ComposeKey("source"), ComposeKey("target")]
 
     /// Keys for the service's files.
     private static let files: [ComposeKey] = [
         ComposeKey(
-            "volumes", .asWritten, "a directory of the host's that is missing is made, but no file",
+            "volumes", .asWritten, "a missing host directory is created, but a missing file isn't",
             .keys(
                 mount + [
                     ComposeKey("type", .asWritten, "`volume`, `bind` and `tmpfs`"), ComposeKey("read_only"),
@@ -87,7 +89,9 @@ extension ComposeKey {
                             ComposeKey("create_host_path"),
                             ComposeKey(
                                 "propagation", .asWritten,
-                                "`rslave` shows later mounts in a writable bind; none go back to the host"),
+                                "with `rslave`, later host mounts appear in a writable bind mount; none "
+                                    + "propagate back to the host"
+                            ),
                             ComposeKey("recursive", .withoutEffect(.mounts)),
                             ComposeKey("selinux", .withoutEffect(.mounts)),
                         ])),
@@ -99,8 +103,8 @@ extension ComposeKey {
                             ComposeKey(
                                 "subpath",
                                 .refused(
-                                    "a volume is mounted whole",
-                                    fix: "give that directory a volume of its own")),
+                                    "only a whole volume can be mounted",
+                                    fix: "use a separate volume for that directory")),
                         ])),
                     ComposeKey(
                         "tmpfs", .asWritten, "",
@@ -108,12 +112,12 @@ extension ComposeKey {
                     ComposeKey(
                         "image",
                         .refused(
-                            "an image can't be mounted in another one",
+                            "image mounts aren't supported",
                             fix: "copy what you need into a volume")),
                 ]), read: { (service, value) throws(FileNote) in try service.readVolumes(value) }),
         ComposeKey(
             "volumes_from", .asWritten,
-            "also volumes without a name, and those that the other's image declares",
+            "includes anonymous volumes, and those that the other service's image declares",
             read: { (service, value) throws(FileNote) in try service.readVolumesFrom(value) }),
         ComposeKey(
             "tmpfs", read: { (service, value) throws(FileNote) in try service.readMemoryDirectories(value) }),
@@ -122,10 +126,10 @@ extension ComposeKey {
         ComposeKey(
             "read_only", read: { (service, value) throws(FileNote) in try service.readReadOnly(value) }),
         ComposeKey(
-            "secrets", .asWritten, "files that are only read",
+            "secrets", .asWritten, "read-only files",
             .keys(granted), read: { (service, value) throws(FileNote) in try service.readSecrets(value) }),
         ComposeKey(
-            "configs", .asWritten, "as `secrets`; a changed one of either restarts the service",
+            "configs", .asWritten, "like `secrets`; changing a secret or config restarts the service",
             .keys(granted),
             read: { (service, value) throws(FileNote) in try service.readConfigs(value) }),
         ComposeKey("storage_opt", .withoutEffect(.limits)),
@@ -136,16 +140,16 @@ extension ComposeKey {
     /// Keys for the service's networking.
     private static let network: [ComposeKey] = [
         ComposeKey(
-            "ports", .asWritten, "a host's port that is left out is a free one, which stays the same",
+            "ports", .asWritten, "if the host port is omitted, a free port is chosen and then stays the same",
             .keys([
                 ComposeKey("target"), ComposeKey("published"), ComposeKey("host_ip"), ComposeKey("protocol"),
                 ComposeKey("name", .withoutEffect(.notes)),
                 ComposeKey(
-                    "mode", .asWritten, "with `host`, each of several instances answers at its own host alone"
+                    "mode", .asWritten, "with `host`, each instance is reachable only on its own host"
                 ),
                 ComposeKey("app_protocol", .withoutEffect(.notes)),
             ]), read: { (service, value) throws(FileNote) in try service.readPorts(value) }),
-        ComposeKey("expose", .asWritten, "services of one network reach all ports of each other"),
+        ComposeKey("expose", .asWritten, "services on the same network can reach all of each other's ports"),
         ComposeKey(
             "networks", .asWritten, "",
             .named(
@@ -163,9 +167,9 @@ extension ComposeKey {
         ComposeKey(
             "external_links",
             .refused(
-                "other projects' services aren't in this one's networks",
+                "services of other projects aren't on this project's networks",
                 fix: "give both services a network with external: true")),
-        ComposeKey("container_name", .asWritten, "a further name by which others call it"),
+        ComposeKey("container_name", .asWritten, "an additional DNS name for the service"),
         ComposeKey(
             "extra_hosts", read: { (service, value) throws(FileNote) in try service.readExtraHosts(value) }),
         ComposeKey("dns", .withoutEffect(.networks)), ComposeKey("dns_opt", .withoutEffect(.networks)),
@@ -182,7 +186,7 @@ extension ComposeKey {
                 ComposeKey("restart", .withoutEffect(.updates)),
             ]), read: { (service, value) throws(FileNote) in try service.readNeeds(value) }),
         ComposeKey(
-            "healthcheck", .asWritten, "an unhealthy service is shown by `mesh ps`, and goes on",
+            "healthcheck", .asWritten, "an unhealthy service is shown by `mesh ps`, and keeps running",
             .keys(
                 [
                     "test", "interval", "timeout", "retries", "start_period", "start_interval", "disable",
@@ -197,13 +201,14 @@ extension ComposeKey {
             "stop_grace_period",
             read: { (service, value) throws(FileNote) in try service.readTimeout(value) }),
         ComposeKey(
-            "logging", .asWritten, "`mesh logs` has a service's output",
+            "logging", .asWritten, "`mesh logs` shows a service's output",
             .keys([ComposeKey("driver"), ComposeKey("options")]),
             read: { (service, value) throws(FileNote) in try service.readLogging(value) }),
         ComposeKey(
             "pre_start", .asWritten,
-            "each step is a workload, `web-pre-start-1`, with the service's volumes, variables and networks. It runs at "
-                + "each `mesh apply`, and a new volume begins as the first step's image has it",
+            "each step is a workload, `web-pre-start-1`, with the service's volumes, variables and "
+                + "networks. It runs on "
+                + "each `mesh apply`, and a new volume is initialized from the first step's image",
             .keys(
                 ["command", "image", "user", "working_dir", "environment", "privileged"].map {
                     ComposeKey($0)
@@ -214,8 +219,8 @@ extension ComposeKey {
     ]
 
     private static let hooks = Fate.refused(
-        "nothing is run beside a service's program",
-        fix: "put it into the command, or into a service of its own with depends_on")
+        "lifecycle hooks aren't supported",
+        fix: "move the hook into the command, or into a separate service with depends_on")
 
     /// Keys for the instance count and placement.
     private static let place: [ComposeKey] = [
@@ -232,13 +237,14 @@ extension ComposeKey {
         ComposeKey("mode", .asWritten, "`replicated` and `global`"),
         ComposeKey(
             "replicas", .asWritten,
-            "the service's name is one address that balances, and `tasks.NAME` lists the instances"),
+            "the service name resolves to one load-balanced address, and `tasks.NAME` lists the instances"),
         ComposeKey("labels", .withoutEffect(.notes)),
         ComposeKey("endpoint_mode", .asWritten, "with `dnsrr` the service's name lists its instances"),
         ComposeKey(
             "update_config",
             .otherwise(
-                "instances change one after the other; of one that changes alone the next is ready first, unless `order` is "
+                "instances are updated one at a time; a single instance stops after its replacement is "
+                    + "ready, unless `order` is "
                     + "`stop-first`")),
         ComposeKey("rollback_config", .withoutEffect(.updates)),
         ComposeKey(
@@ -271,8 +277,8 @@ extension ComposeKey {
     ]
 
     static let noDevices = Fate.refused(
-        "a program of an image gets those devices of its host alone that are named by their paths or by CDI",
-        fix: "name them by devices: [/dev/dri], or take this out")
+        "a container gets only the host devices that are listed by path or CDI name",
+        fix: "list them as devices: [/dev/dri], or remove this key")
 
     private static let deviceRequest = ["driver", "count", "device_ids", "capabilities", "options"].map {
         ComposeKey($0)
@@ -281,7 +287,7 @@ extension ComposeKey {
     /// Keys for the service's privileges.
     private static let rights: [ComposeKey] = [
         ComposeKey(
-            "mem_limit", .asWritten, "a program that exceeds it is killed, and `mesh ps` says so",
+            "mem_limit", .asWritten, "a program that exceeds it is killed, and `mesh ps` reports it",
             read: { (service, value) throws(FileNote) in try service.readLimit(value, of: "memory") }),
         ComposeKey(
             "cpus",
@@ -290,7 +296,7 @@ extension ComposeKey {
             "pids_limit",
             read: { (service, value) throws(FileNote) in try service.readLimit(value, of: "processes") }),
         ComposeKey(
-            "cap_add", .asWritten, "in the service's own namespaces alone",
+            "cap_add", .asWritten, "applies only within the service's own namespaces",
             read: { (service, value) throws(FileNote) in
                 try service.configuration.readCapabilities(value, isTaken: false)
             }
@@ -309,13 +315,14 @@ extension ComposeKey {
                 try service.refuseTrue(value, ComposeKey.noPrivileges)
             }),
         ComposeKey(
-            "devices", .asWritten, "paths of the host's, with the rights that you have there, or CDI names",
+            "devices", .asWritten, "host paths, with your user's permissions, or CDI names",
             .keys(mount + [ComposeKey("permissions")]),
             read: { (service, value) throws(FileNote) in try service.readDevices(value) }),
         ComposeKey("device_cgroup_rules", noDevices),
         ComposeKey(
             "gpus", .asWritten,
-            "by the host's CDI files; `count: 2` is its first two, which others may have as well",
+            "uses the host's CDI files; `count: 2` selects the first two GPUs, which other "
+                + "services may also use",
             .keys(deviceRequest),
             read: { (service, value) throws(FileNote) in try service.readDeviceRequests(value) }),
         ComposeKey(
@@ -325,14 +332,14 @@ extension ComposeKey {
             "use_api_socket", .asWritten, "[mesh's Docker API](docker-api.md) at `/var/run/docker.sock`",
             read: { (service, value) throws(FileNote) in try service.readAPISocket(value) }),
         ComposeKey(
-            "pid", .asWritten, "a service sees its own processes alone",
+            "pid", .asWritten, "a service sees only its own processes",
             read: { (service, value) throws(FileNote) in try service.readSharing(value, "processes") }),
         ComposeKey(
             "ipc", .asWritten, "`private` and `shareable`",
             read: { (service, value) throws(FileNote) in try service.readSharing(value, "shared memory") }),
         ComposeKey(
             "uts", .asWritten, "",
-            read: { (service, value) throws(FileNote) in try service.readSharing(value, "name") }),
+            read: { (service, value) throws(FileNote) in try service.readSharing(value, "hostname") }),
         ComposeKey("group_add", .otherwise("the program has the groups that its image gives its user")),
     ]
 
@@ -341,7 +348,7 @@ extension ComposeKey {
         [
             ComposeKey(
                 "labels", .withoutEffect(.notes),
-                "the Docker API shows them; those of Traefik are explained by `mesh plan`",
+                "shown by the Docker API; `mesh plan` explains Traefik labels",
                 read: { (service, value) throws(FileNote) in try service.readLabels(value) }),
             ComposeKey("annotations", .withoutEffect(.notes)),
             ComposeKey("label_file", .withoutEffect(.notes)),

@@ -6,23 +6,25 @@ extension ComposeKey {
         ComposeKey("version", .withoutEffect(.notes)),
         ComposeKey(
             "name", .asWritten,
-            "the namespace of all its workloads; without it, the directory's name. `COMPOSE_PROJECT_NAME` overrides it"
+            "the namespace of all its workloads; defaults to the directory name. "
+                + "`COMPOSE_PROJECT_NAME` overrides it"
         ),
         ComposeKey(
             "include", .asWritten, "",
             .keys([ComposeKey("path"), ComposeKey("env_file"), ComposeKey("project_directory")])),
-        ComposeKey("services", .asWritten, "a workload each, with a sidecar of its own", .named(service)),
+        ComposeKey("services", .asWritten, "each becomes a workload with its own sidecar", .named(service)),
         ComposeKey(
             "networks", .asWritten,
-            "services that share one may call each other, and no others. [Several projects](../guides/compose.md#shared-networks) share one "
-                + "by `external` or `name`", .named(network)),
-        ComposeKey("volumes", .asWritten, "directories that mesh keeps for the project", .named(volume)),
+            "only services on the same network may call each other. [Several "
+                + "projects](../guides/compose.md#shared-networks) can share a network "
+                + "using `external` or `name`", .named(network)),
+        ComposeKey("volumes", .asWritten, "directories that mesh manages for the project", .named(volume)),
         ComposeKey("secrets", .asWritten, "", .named(secret)),
         ComposeKey("configs", .asWritten, "", .named(config)),
         ComposeKey(
             "models",
             .refused(
-                "nothing here runs language models", fix: "add a service that does, and give its address")),
+                "mesh doesn't run language models", fix: "add a service that does, and pass its address")),
     ]
 
     private static let labels = ComposeKey("labels", .withoutEffect(.notes))
@@ -30,7 +32,8 @@ extension ComposeKey {
     private static let network: [ComposeKey] = [
         ComposeKey("name"), ComposeKey("external", .asWritten, "", .keys([ComposeKey("name")])),
         ComposeKey(
-            "internal", .asWritten, "a service that is in such networks alone has no way out of the mesh"),
+            "internal", .asWritten,
+            "a service that is only on internal networks can't connect outside the mesh"),
         ComposeKey("driver", .withoutEffect(.networks)), ComposeKey("driver_opts", .withoutEffect(.networks)),
         ComposeKey("ipam", .withoutEffect(.networks)), ComposeKey("enable_ipv4", .withoutEffect(.networks)),
         ComposeKey("enable_ipv6", .withoutEffect(.networks)),
@@ -42,8 +45,8 @@ extension ComposeKey {
         ComposeKey(
             "external", .asWritten, "the project's volume of that name, which `mesh volume restore` can fill",
             .keys([ComposeKey("name")])),
-        ComposeKey("driver", .asWritten, "`local` alone"),
-        ComposeKey("driver_opts", .asWritten, "directories of the host's (`o: bind`) and `tmpfs`"), labels,
+        ComposeKey("driver", .asWritten, "only `local`"),
+        ComposeKey("driver_opts", .asWritten, "host directories (`o: bind`) and `tmpfs`"), labels,
     ]
 
     private static let secret: [ComposeKey] = [
@@ -58,7 +61,7 @@ extension ComposeKey {
     ]
 
     private static let foreignSecret = Fate.refused(
-        "there is no store of secrets and configs here", fix: "name a file beside this one by file:")
+        "mesh has no store for secrets and configs", fix: "use file: with a file next to the compose file")
 }
 
 // MARK: - For the documentation

@@ -154,16 +154,18 @@ package final class ComposeValue: Sendable {
     func entry(joint: String?) throws(FileNote) -> String {
         if let text { return text }
         guard case .mapping(let entries) = content, entries.count == 1, let name = entries.first?.key else {
-            throw note("\(spelling) is in a list of strings", fix: "write one text behind each dash")
+            throw note(
+                "expected a string in this list, but found \(spelling)",
+                fix: "write one string after each dash")
         }
         let isAlone = entries[0].value.isNull
         let fix =
             switch joint {
             case nil: "put the whole entry in quotes"
-            case ""?: isAlone ? "write \(name), without a colon" : "take the dashes before the names away"
-            case let joint?: "write \(name)\(joint)…, without a blank"
+            case ""?: isAlone ? "write \(name), without a colon" : "remove the dashes before the names"
+            case let joint?: "write \(name)\(joint)…, without a space"
             }
-        throw note("\"\(name.prefix(80)):\" begins a mapping in a list of texts", fix: fix)
+        throw note("\"\(name.prefix(80)):\" starts a mapping in a list of strings", fix: fix)
     }
 
     /// Whether an entry of ports or volumes is `8080: 80`, where `8080:80` is meant.
@@ -190,7 +192,8 @@ package final class ComposeValue: Sendable {
     /// A text, number or truth value, as it is written.
     func string(_ key: String) throws(FileNote) -> String {
         guard let text else {
-            throw note("\(key) is \(spelling)", fix: "write one value behind it")
+            throw note(
+                "\(key) must be a single value, but is \(spelling)", fix: "write one value after the key")
         }
         return text
     }
@@ -224,7 +227,7 @@ package final class ComposeValue: Sendable {
     func bytes(_ key: String) throws(FileNote) -> UInt64 {
         let text = try string(key)
         guard let bytes = ConfigurationGrammar.bytes(text), bytes <= 0x1p60 else {
-            throw note("\(key) \"\(text)\" is no amount of bytes", fix: "write it as 512m or 2g")
+            throw note("\(key) \"\(text)\" is not a valid size", fix: "use a size such as 512m or 2g")
         }
         return UInt64(bytes)
     }

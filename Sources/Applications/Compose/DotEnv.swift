@@ -46,8 +46,8 @@ package enum DotEnv {
                     missed(
                         FileNote(
                             line,
-                            "\(name) names the variable \(word), which isn't set, and has no default",
-                            fix: "write $$ for a plain $"))
+                            "\(name) uses the variable \(word), which isn't set and has no default",
+                            fix: "write $$ for a literal $"))
                 }
             }
             own[name] = value.text
@@ -119,12 +119,13 @@ package enum DotEnv {
             guard isName else {
                 guard line != quoteLine else {
                     throw FileNote(
-                        line, "\(name.prefix(80)) stands behind a closing quote",
+                        line, "unexpected \(name.prefix(80)) after a closing quote",
                         fix:
-                            "put the whole value in one pair of quotes, and a backslash before each such quote in it"
+                            "quote the whole value, and escape quotes inside it with a backslash"
                     )
                 }
-                throw FileNote(line, "\"\(name.prefix(80))\" is no variable's name", fix: "write NAME=value")
+                throw FileNote(
+                    line, "\"\(name.prefix(80))\" is not a valid variable name", fix: "write NAME=value")
             }
             let hasValue = next == UInt8(ascii: "=") || next == UInt8(ascii: ":")
             if hasValue { position += 1 }
@@ -159,7 +160,7 @@ package enum DotEnv {
                 text += escaped == quote ? [quote] : isLiteral ? [byte, escaped] : unescaped(escaped)
             }
             guard next == quote else {
-                throw FileNote(begin, "a quote is never closed", fix: "close it, or take it out")
+                throw FileNote(begin, "unterminated quote", fix: "close or remove the quote")
             }
             advance()
             quoteLine = line

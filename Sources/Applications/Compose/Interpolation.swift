@@ -20,7 +20,7 @@ struct Interpolation {
     private func expand(_ bytes: ArraySlice<UInt8>, depth: Int) throws(ConfigurationError) -> [UInt8] {
         guard depth <= Limits.composeNestingMaximum else {
             throw ConfigurationError(
-                "variables are nested too deeply", fix: "write the value itself")
+                "variables are nested too deeply", fix: "use a literal value")
         }
         var out: [UInt8] = []
         var rest = bytes
@@ -50,8 +50,9 @@ struct Interpolation {
             }
             guard out.count <= Limits.composeTextBytesMaximum else {
                 throw ConfigurationError(
-                    "a text is longer than \(Limits.composeTextBytesMaximum) bytes with its variables",
-                    fix: "shorten them")
+                    "a string is longer than \(Limits.composeTextBytesMaximum) bytes after "
+                        + "variable substitution",
+                    fix: "shorten the values")
             }
         }
         return out + rest
@@ -60,8 +61,8 @@ struct Interpolation {
     private func keepDollar(_ out: inout [UInt8], _ bytes: ArraySlice<UInt8>) throws(ConfigurationError) {
         guard isLenient else {
             throw ConfigurationError(
-                "\"\(String(decoding: bytes.prefix(80), as: UTF8.self))\" has a ${ that begins no variable",
-                fix: "write $$ for a plain $, and ${NAME} or ${NAME:-default} for a variable")
+                "\"\(String(decoding: bytes.prefix(80), as: UTF8.self))\" contains an invalid ${ expression",
+                fix: "write $$ for a literal $, and ${NAME} or ${NAME:-default} for a variable")
         }
         out.append(UInt8(ascii: "$"))
     }
@@ -117,8 +118,8 @@ struct Interpolation {
             if let own { return Array(own.utf8) }
             let why = String(decoding: try expand(rest.dropFirst(), depth: depth + 1), as: UTF8.self)
             throw ConfigurationError(
-                "the variable \(text) has to be set" + (why.isEmpty ? "" : ": \(why.prefix(200))"),
-                fix: "write \(text)=… into .env beside the file")
+                "the variable \(text) must be set" + (why.isEmpty ? "" : ": \(why.prefix(200))"),
+                fix: "set \(text)=… in .env next to the file")
         default: return nil
         }
     }

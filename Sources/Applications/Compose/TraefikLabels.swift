@@ -154,14 +154,17 @@ extension ComposeService {
         if let name = routes.flatMap(\.guards).first {
             return tell(
                 .otherwise(
-                    "only a Traefik of this project reads them; its middleware \(name.prefix(80)) may ask for a login, so"
-                        + " what mesh plan offers in their place is closed until you add a password"))
+                    "only a Traefik in this project reads these labels; the middleware \(name.prefix(80)) "
+                        + "may require a login, so"
+                        + " the replacement that mesh plan suggests denies access until you add a password"))
         }
         tell(
             .otherwise(
                 routes.isEmpty
-                    ? "only a Traefik of this project reads them; let Caddy lead to \(entry.key) by its name"
-                    : "only a Traefik of this project reads them; mesh plan shows the Caddyfile that does the same"
+                    ? "only a Traefik in this project reads these labels; use Caddy to route to "
+                        + "\(entry.key) by name"
+                    : "only a Traefik in this project reads these labels; mesh plan shows an "
+                        + "equivalent Caddyfile"
             ))
     }
 }

@@ -62,7 +62,7 @@ struct IngressSites {
                 ComposeFinding(
                     file: ingress.value.source.path, line: backend.line, key: ingress.title + ".rules",
                     fate: .otherwise(
-                        "this rule isn't served\(isClosed ? ", and answers 403" : ""): \(error.error)")))
+                        "this rule isn't served\(isClosed ? ", and returns 403" : ""): \(error.error)")))
         }
     }
 
@@ -123,7 +123,7 @@ struct IngressSites {
             let member = route.callees.first?.member
         else {
             throw backend.note(
-                "no Service \(name) of these files leads to a workload", fix: "name its file, too")
+                "no Service \(name) in these files selects a workload", fix: "apply its file too")
         }
         let wanted = backend["service"]?["port"]
         let port = route.service.spec?["ports"]?.items.first { port in
@@ -131,7 +131,7 @@ struct IngressSites {
                 ?? (wanted?["name"]?.text == port["name"]?.text)
         }
         guard let number = port?["port"]?.text.flatMap({ UInt16($0) }) else {
-            throw backend.note("the Service \(name) doesn't have this port", fix: "name one of its ports")
+            throw backend.note("the Service \(name) doesn't have this port", fix: "use one of its ports")
         }
         return (member.name, member.own(ServicePort(number, .tcp)).port)
     }
@@ -151,7 +151,7 @@ struct IngressSites {
                 throw entry.value.note(
                     "\(entry.key) may restrict access, and mesh doesn't implement it",
                     fix:
-                        "remove it, and write mesh/site-password, mesh/site-login or mesh/site-from if need be"
+                        "remove it, and use mesh/site-password, mesh/site-login or mesh/site-from if needed"
                 )
             }
         }

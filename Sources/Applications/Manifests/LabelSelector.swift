@@ -25,13 +25,13 @@ struct LabelSelector: Hashable {
             let word = try item["operator"]?.string("operator") ?? ""
             guard let way = Way(rawValue: word) else {
                 throw item.note(
-                    "the operator \"\(word)\" isn't known", fix: "write In, NotIn, Exists or DoesNotExist")
+                    "unknown operator \"\(word)\"", fix: "use In, NotIn, Exists or DoesNotExist")
             }
             let values = try item["values"]?.strings("values") ?? []
             guard values.isEmpty == (way == .exists || way == .isMissing) else {
                 throw item.note(
-                    "\(label) \(word) has \(values.isEmpty ? "no" : "needless") values",
-                    fix: values.isEmpty ? "add values: […]" : "take values out")
+                    "\(label) \(word) has \(values.isEmpty ? "no" : "unexpected") values",
+                    fix: values.isEmpty ? "add values: […]" : "remove values")
             }
             requirements.append(Requirement(label: label, way: way, values: values))
         }

@@ -55,14 +55,14 @@ extension ManifestField {
     static func unknown(
         _ entry: ComposeValue.Entry, among fields: [ManifestField], of whole: [ManifestField]
     ) -> ComposeKey.Fate {
-        let what = "no manifest has the field \(entry.key) here"
+        let what = "unknown field \(entry.key)"
         if let near = SpellingSuggestion.nearest(to: entry.key, among: fields.map(\.name)) {
             return .refused(what, fix: "did you mean \(near)?")
         }
         if let location = place(of: entry.key, in: whole) {
             return .refused(what, fix: "it belongs in \(location): check its indentation")
         }
-        return .refused(what, fix: "take it out, or correct apiVersion if another version has it")
+        return .refused(what, fix: "remove it, or correct apiVersion if another version has it")
     }
 
     /// `spec.template.spec`, for `containers`; nil where no field is called so, or several are.

@@ -57,13 +57,14 @@ struct ManifestInstances {
         guard let target else {
             return tell(
                 object, "scaleTargetRef", reference,
-                "these files have no \(kind.isEmpty ? "object" : kind) \(name) in \(object.namespace), and so it does nothing"
+                "these files have no \(kind.isEmpty ? "object" : kind) \(name) in \(object.namespace), so "
+                    + "the autoscaler has no effect"
             )
         }
         guard [.deployment, .replicaSet, .replicationController].contains(target.object.kind) else {
             return tell(
                 object, "scaleTargetRef", reference,
-                "the instances of a \(kind) have names and data of their own, and their number stays as it is written"
+                "a \(kind) isn't autoscaled, because each instance has its own name and data"
             )
         }
         guard let index = workloads.firstIndex(where: { $0.configuration.workload == target.member.name })
@@ -75,32 +76,33 @@ struct ManifestInstances {
         range.most = UInt64(try object.spec?["maxReplicas"]?.integer("maxReplicas") ?? 0)
         guard (1...range.most).contains(range.least), range.most <= Limits.instancesMaximum else {
             throw (object.spec?["maxReplicas"] ?? object.value).note(
-                "\(range.least) to \(range.most) instances aren't possible",
-                fix: "write minReplicas: 1 or more, and maxReplicas: \(Limits.instancesMaximum) at most")
+                "invalid range of \(range.least) to \(range.most) instances",
+                fix: "set minReplicas to at least 1, and maxReplicas to at most \(Limits.instancesMaximum)")
         }
         try readBehavior(object, &range)
         try readMetrics(object, &range)
         var placement = workloads[index].configuration.placement
         guard placement.count != .number(0) else {
             return tell(
-                object, "scaleTargetRef", reference, "\(kind) \(name) is to have no instances, and gets none")
+                object, "scaleTargetRef", reference, "\(kind) \(name) has 0 replicas, so it isn't autoscaled")
         }
         guard range.processor != nil || range.memory != nil else {
             return tell(
                 object, "metrics", object.spec?["metrics"],
-                "nothing else is measured here, and so the number of instances stays as it is written")
+                "no supported metric is listed, so the number of instances is fixed")
         }
         placement.count = .number(range.least)
         placement.range = range
         if placement.contradiction != nil {
             return tell(
                 object, "metrics", object.spec?["metrics"],
-                "the number of instances stays as it is written, since no container of \(kind) \(name) has resources.requests"
+                "the number of instances is fixed, because no container of \(kind) \(name) has "
+                    + "resources.requests"
             )
         }
         workloads[index].configuration.placement = placement
         if let replicas = target.object.spec?["replicas"] {
-            tell(target.object, "replicas", replicas, "\(object.title) says how many there are")
+            tell(target.object, "replicas", replicas, "\(object.title) sets the number of instances")
         }
     }
 
@@ -122,7 +124,7 @@ struct ManifestInstances {
                 let own = (what?["metric"]?["name"] ?? what?["metricName"])?.text ?? name
                 tell(
                     object, "metrics", metric,
-                    "the metric \(own.isEmpty ? type : own) isn't known here, and the number of instances doesn't go by it"
+                    "the metric \(own.isEmpty ? type : own) isn't supported, and is ignored for scaling"
                 )
                 continue
             }
@@ -147,7 +149,8 @@ struct ManifestInstances {
         }
         let number = try amount.quantity("averageValue") * (name == "cpu" ? 1_000 : 1)
         guard number >= 1, number <= 0x1p60 else {
-            throw amount.note("no instance can use \(amount.text ?? "")", fix: "write 500m, or 512Mi")
+            throw amount.note(
+                "averageValue \(amount.text ?? "") is out of range", fix: "use a value such as 500m or 512Mi")
         }
         return .each(UInt64(number.rounded()))
     }
@@ -155,7 +158,8 @@ struct ManifestInstances {
     private static func share(_ value: ComposeValue, _ key: String) throws(FileNote) -> UInt64 {
         let share = UInt64(try value.integer(key))
         guard (1...Limits.rangeShareMaximum).contains(share) else {
-            throw value.note("\(key): \(share) is no share of what is requested", fix: "write 70")
+            throw value.note(
+                "\(key): \(share) is not a valid percentage of the request", fix: "use a value such as 70")
         }
         return share
     }
@@ -171,7 +175,8 @@ struct ManifestInstances {
             guard let window = rules?["stabilizationWindowSeconds"] else { return usual }
             let seconds = try window.integer("stabilizationWindowSeconds")
             guard seconds <= Int(Limits.scaleDurationMaximum.milliseconds / 1_000) else {
-                throw window.note("\(seconds) s is too long to wait", fix: "write 3600 at most")
+                throw window.note(
+                    "a stabilization window of \(seconds) s is too long", fix: "use at most 3600")
             }
             return .seconds(UInt64(seconds))
         }
@@ -185,7 +190,7 @@ struct ManifestInstances {
         _ workloads: inout [ComposeWorkload], by object: ManifestObject
     ) throws(FileNote) {
         guard let wanted = object.spec?["selector"] else {
-            return tell(object, "selector", nil, "it selects no workloads, and so it does nothing")
+            return tell(object, "selector", nil, "has no effect, because it selects no workloads")
         }
         let selector = try LabelSelector(wanted)
         let names = callees.filter {
@@ -194,7 +199,7 @@ struct ManifestInstances {
         guard !names.isEmpty else {
             return tell(
                 object, "selector", wanted,
-                "it does nothing, since no workload of these files has \(selector.wording)")
+                "has no effect, because no workload in these files has \(selector.wording)")
         }
         let least = object.spec?["minAvailable"]
         let missing = object.spec?["maxUnavailable"]
@@ -202,7 +207,8 @@ struct ManifestInstances {
             throw least.note("minAvailable and maxUnavailable are both set", fix: "keep one of them")
         }
         guard let value = least ?? missing else {
-            throw object.value.note("the budget says no number", fix: "add maxUnavailable: 1")
+            throw object.value.note(
+                "the budget has neither minAvailable nor maxUnavailable", fix: "add maxUnavailable: 1")
         }
         let text = try value.string(least == nil ? "maxUnavailable" : "minAvailable")
         var budget = InstanceBudget(
@@ -215,7 +221,7 @@ struct ManifestInstances {
             guard placement.budget == nil else {
                 tell(
                     object, "selector", wanted,
-                    "\(workloads[index].configuration.workload) keeps to the first budget that selects it")
+                    "\(workloads[index].configuration.workload) uses the first budget that selects it")
                 continue
             }
             workloads[index].configuration.placement.budget = budget
@@ -233,24 +239,25 @@ extension ManifestField {
                 ManifestField("target", .asWritten, "", .fields(target))
             ]
         let others = ["pods", "object", "external"].map {
-            ManifestField($0, .otherwise("it isn't known here, and the number of instances doesn't go by it"))
+            ManifestField($0, .otherwise("this metric isn't supported, and is ignored for scaling"))
         }
         let rules: [ManifestField] = [
             ManifestField(
                 "stabilizationWindowSeconds", .asWritten,
-                "300 by default for `scaleDown`, and else 0"),
-            ManifestField("selectPolicy", .asWritten, "`Disabled`; else it has no effect"),
+                "defaults to 300 for `scaleDown`, otherwise 0"),
+            ManifestField("selectPolicy", .asWritten, "only `Disabled` has an effect"),
             ManifestField(
                 "policies",
                 .otherwise(
-                    "at most twice as many instances come at once, or four more, and as many go as can")),
-            ManifestField("tolerance", .otherwise("a tenth")),
+                    "each step at most doubles the instances or adds four; scaling down isn't limited")),
+            ManifestField("tolerance", .otherwise("always 10%")),
         ]
         return [
             ManifestField("scaleTargetRef", .asWritten, "", .fields(all("apiVersion", "kind", "name"))),
             ManifestField("minReplicas"), ManifestField("maxReplicas"),
             ManifestField(
-                "metrics", .asWritten, "`cpu` and `memory`, against `resources.requests` or as an amount",
+                "metrics", .asWritten,
+                "`cpu` and `memory`, relative to `resources.requests` or as an absolute value",
                 .fields(
                     all("type") + [
                         ManifestField("resource", .asWritten, "", .fields(measure)),
@@ -271,7 +278,7 @@ extension ManifestField {
 
     static let disruptionBudget: [ManifestField] = [
         ManifestField(
-            "selector", .asWritten, "by the labels of all objects in the files",
+            "selector", .asWritten, "matches the labels of all objects in the files",
             .fields(all("matchLabels", "matchExpressions"))),
         ManifestField("minAvailable"), ManifestField("maxUnavailable"),
         ManifestField(

@@ -81,28 +81,32 @@ package enum ManifestKind: String, Sendable, CaseIterable {
         let isOwn = !version.contains(".") || version.contains(".k8s.io/")
         if isOwn, idle.contains(kind) { return .withoutEffect(.notes) }
         if watching.contains(kind) {
-            return .otherwise("its operator isn't here; mesh metrics has the figures of flows")
+            return .otherwise("its operator isn't available; use mesh metrics for connection metrics")
         }
         switch kind {
         case "Kustomization":
             return .refused(
-                "a Kustomization is a recipe for manifests", fix: "apply the output of kubectl kustomize")
+                "a Kustomization must be rendered first", fix: "apply the output of kubectl kustomize")
         case "CustomResourceDefinition":
-            return .refused("no API server is here that could learn new kinds", fix: "take it out")
+            return .refused("there is no API server to register custom kinds with", fix: "remove it")
         case "Endpoints", "EndpointSlice":
             return .refused(
-                "a Service leads to workloads alone, and not to addresses",
-                fix: "take it out, and name the address to the programs that call it")
+                "a Service can route only to workloads, not to addresses",
+                fix: "remove it, and configure the address in the programs that use it")
         default: break
         }
         let known = allCases.map(\.rawValue)
         if isOwn, let near = SpellingSuggestion.nearest(to: kind, among: known) {
-            return .refused("there is no kind \(kind)", fix: "did you mean \(near)?")
+            return .refused("unknown kind \(kind)", fix: "did you mean \(near)?")
         }
         return .refused(
             isOwn
-                ? "the kind \(kind) isn't known here"
-                : "\(kind) is a custom resource of \(version.prefix { $0 != "/" }), whose operator isn't here",
-            fix: "take it out, and write the objects that its operator would make: a Deployment, a Secret")
+                ? "unsupported kind \(kind)"
+                : "\(kind) is a custom resource of \(version.prefix { $0 != "/" }), whose operator "
+                    + "isn't available",
+            fix:
+                "replace it with the objects that its operator would create, such as a "
+                + "Deployment and a Secret"
+        )
     }
 }

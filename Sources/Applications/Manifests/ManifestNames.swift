@@ -74,7 +74,8 @@ struct ManifestNames {
     private mutating func add(_ service: ManifestObject) throws(FileNote) {
         guard let wanted = service.spec?["selector"], !wanted.entries.isEmpty else {
             return tell(
-                service, "selector", .otherwise("the Service leads nowhere, since it selects no workloads"))
+                service, "selector",
+                .otherwise("the Service has no endpoints, because it selects no workloads"))
         }
         let selector = LabelSelector(plain: wanted)
         let found = callees.indices.filter {
@@ -85,7 +86,8 @@ struct ManifestNames {
             return tell(
                 service, "selector",
                 .otherwise(
-                    "the Service leads nowhere, since no workload of these files has \(selector.wording); name its file, too"
+                    "the Service has no endpoints, because no workload in these files has "
+                        + "\(selector.wording); apply the workload's file too"
                 ))
         }
         var led: [Callee] = []
@@ -123,8 +125,8 @@ struct ManifestNames {
             targets.allSatisfy({ callees[index].dialled[$0] ?? $0.port == $0.port })
         else {
             throw (service.spec?["ports"] ?? service.value).note(
-                "another Service leads one of these ports of \(member.name) elsewhere",
-                fix: "give one of the two another port")
+                "another Service maps one of these ports of \(member.name) to a different target",
+                fix: "change the port of one Service")
         }
         for target in targets { callees[index].lead(target, to: target.port) }
         let own = callees[index].member.ports.filter { targets.contains($0.port) }
@@ -137,8 +139,9 @@ struct ManifestNames {
         tell(
             service, "ports",
             .otherwise(
-                "another Service leads the same port of \(member.name.name) elsewhere, and so the workload \(name.name) "
-                    + "passes these connections on"))
+                "another Service maps the same port of \(member.name.name) to a different target, so the "
+                    + "workload \(name.name) "
+                    + "forwards these connections"))
         return relay
     }
 
@@ -271,7 +274,7 @@ struct ManifestNames {
             if route.callees.count > 1 {
                 tell(
                     route.service, "type",
-                    .otherwise("clients outside come to \(callee.member.name.name) alone"))
+                    .otherwise("outside clients reach only \(callee.member.name.name)"))
             }
             attempt(route.service) { (names) throws(FileNote) in
                 for port in route.service.spec?["ports"]?.items ?? [] {
@@ -301,7 +304,8 @@ struct ManifestNames {
                 tell(
                     service, "type",
                     .otherwise(
-                        "\(number.port) isn't published, since a NetworkPolicy of \(member.name.name) lets nobody in from outside"
+                        "\(number.port) isn't published, because a NetworkPolicy of \(member.name.name) "
+                            + "denies all outside clients"
                     ))
                 return nil
             }
@@ -313,12 +317,12 @@ struct ManifestNames {
             open.port = ServicePort(try wanted.port("nodePort"), number.protocol)
         } else {
             guard let free = freePort(member.name, open, 30_000...32_767) else {
-                throw port.note("no port of the host is free for \(number.port)", fix: "name one by nodePort")
+                throw port.note("no host port is free for \(number.port)", fix: "set nodePort")
             }
             open.port = ServicePort(free, number.protocol)
             tell(
                 service, "ports",
-                .otherwise("\(number.port) is reached at the host's port \(free), which was free"))
+                .otherwise("\(number.port) is published on the free host port \(free)"))
         }
         return open
     }

@@ -60,7 +60,8 @@ package struct ManifestObjects: Sendable {
     private mutating func add(_ value: ComposeValue, depth: Int) {
         guard case .mapping(let entries) = value.content else {
             return refuse(
-                value, "document", "a document holds \(value.spelling)", "begin it with apiVersion: and kind:"
+                value, "document", "a document must be a mapping, but is \(value.spelling)",
+                "start it with apiVersion: and kind:"
             )
         }
         guard let word = value["kind"]?.text else {
@@ -70,7 +71,7 @@ package struct ManifestObjects: Sendable {
         if word == "List" || word.hasSuffix("List") && value["items"] != nil {
             guard depth < Limits.manifestListsMaximum else {
                 return refuse(
-                    value, word, "lists hold lists too deeply", "write their objects one after another")
+                    value, word, "lists are nested too deeply", "write the objects as separate documents")
             }
             for item in value["items"]?.items ?? [] { add(item, depth: depth + 1) }
             return
@@ -87,7 +88,7 @@ package struct ManifestObjects: Sendable {
             let isGenerated = value["metadata"]?["generateName"] != nil
             return refuse(
                 value, word,
-                isGenerated ? "its name is to be made up by a cluster" : "the object has no name",
+                isGenerated ? "generateName isn't supported" : "the object has no name",
                 "add metadata: {name: …}")
         }
         let object = ManifestObject(
@@ -100,7 +101,7 @@ package struct ManifestObjects: Sendable {
                 value, line, object.title,
                 .refused(
                     "\(object.title) is also in \(twin.value.source.path), line \(twin.line)",
-                    fix: "keep one of them, or give them other names"))
+                    fix: "remove or rename one of them"))
         }
         switch kind.reading(of: version) {
         case .current: break
@@ -132,7 +133,7 @@ package struct ManifestObjects: Sendable {
                     tell(
                         value, entry.line, "\(object.title).\(entry.key)",
                         .refused(
-                            "\(entry.key) is a list, and has to be a mapping", fix: "take its dashes away"))
+                            "\(entry.key) must be a mapping, not a list", fix: "remove the dashes"))
                 }
                 for item in items { refuseLists(item, object) }
             } else if !["data", "stringData", "binaryData"].contains(entry.key) {

@@ -101,8 +101,8 @@ package struct ManifestPlan {
         let count = try object.jobSpec?[key]?.integer(key) ?? 1
         guard count <= Limits.manifestOrdinalsMaximum else {
             throw (object.jobSpec?[key] ?? object.value).note(
-                "\(key): \(count) would be as many workloads",
-                fix: "write \(Limits.manifestOrdinalsMaximum) at most")
+                "\(key): \(count) would create too many workloads",
+                fix: "use at most \(Limits.manifestOrdinalsMaximum)")
         }
         let first = try object.spec?["ordinals"]?["start"]?.integer("start") ?? 0
         return first..<min(first, 1 << 30) + count
@@ -115,7 +115,7 @@ package struct ManifestPlan {
         }
         guard let ordinals = found else { return add(object, ordinal: nil, isFirst: true) }
         if ordinals.isEmpty {
-            tell(object, .otherwise("there are to be no instances, and so there is no workload"))
+            tell(object, .otherwise("no workload is created, because the number of instances is 0"))
         }
         for ordinal in ordinals { add(object, ordinal: ordinal, isFirst: ordinal == ordinals.lowerBound) }
     }
@@ -173,7 +173,7 @@ package struct ManifestPlan {
             name = try made("\(label)-\(object.kind.rawValue.lowercased())")
             guard names.insert(name).inserted else {
                 throw object.value.note(
-                    "another object is called \(name.name), too", fix: "rename one of them")
+                    "another object is also named \(name.name)", fix: "rename one of them")
             }
         }
         if name.name != object.name + suffix {

@@ -4,9 +4,9 @@ import Workloads
 
 extension ManifestField {
     private static let shared = ComposeKey.Fate.refused(
-        "a program has a network and processes of its own, and not the host's",
+        "a Pod can't share the host's network or processes",
         fix:
-            "take it out: hostPort and Services lead to it, and on the local network it reaches all that there is"
+            "remove it, and use hostPort or a Service; the Pod can already reach the local network"
     )
 
     static let pod: [ManifestField] =
@@ -22,7 +22,7 @@ extension ManifestField {
                         ManifestField("fsGroupChangePolicy", .withoutEffect(.mounts)),
                         ManifestField(
                             "supplementalGroups",
-                            .otherwise("groups are those that the image has for its user")),
+                            .otherwise("the program has the groups that its image gives its user")),
                         ManifestField("supplementalGroupsPolicy", .withoutEffect(.mounts)),
                         ManifestField("sysctls", .withoutEffect(.kernel)),
                     ])),
@@ -32,7 +32,7 @@ extension ManifestField {
             },
             ManifestField("enableServiceLinks"),
             ManifestField(
-                "nodeSelector", .asWritten, "labels of hosts; `kubernetes.io/hostname` is a host's name"
+                "nodeSelector", .asWritten, "host labels; `kubernetes.io/hostname` is the host's name"
             ) {
                 (pod, value) throws(FileNote) in try pod.readSelector(value)
             },
@@ -45,7 +45,7 @@ extension ManifestField {
                 }
             },
             ManifestField(
-                "subdomain", .asWritten, "with `hostname`: `HOSTNAME.SUBDOMAIN` is another name of the Pod's"),
+                "subdomain", .asWritten, "with `hostname`, `HOSTNAME.SUBDOMAIN` also resolves to the Pod"),
             ManifestField("hostAliases", .asWritten, "", .fields(all("ip", "hostnames"))) {
                 (pod, value) throws(FileNote) in try pod.readAliases(value)
             },
@@ -54,12 +54,13 @@ extension ManifestField {
             },
             ManifestField(
                 "initContainers", .asWritten,
-                "one after the other, before `containers`; one with `restartPolicy: Always` goes on beside them",
+                "run in order, before `containers`; those with `restartPolicy: Always` keep running",
                 .own(container)
             ) { (pod, value) throws(FileNote) in try pod.readFirstContainers(value) },
             ManifestField(
                 "containers", .asWritten,
-                "several are `programs` of one workload: they share its network and sidecar, and see each other's processes",
+                "multiple containers become `programs` of one workload: they share its network and sidecar, "
+                    + "and see each other's processes",
                 .own(container)
             ) {
                 (pod, value) throws(FileNote) in try pod.readContainers(value)
@@ -73,7 +74,7 @@ extension ManifestField {
             ManifestField("serviceAccount", .otherwise("its identity is the workload's name")),
             ManifestField("automountServiceAccountToken", .withoutEffect(.notes)),
             ManifestField(
-                "imagePullSecrets", .otherwise("the logins of docker, podman and skopeo hold")),
+                "imagePullSecrets", .otherwise("the registry logins of docker, podman and skopeo are used")),
             ManifestField("hostNetwork") { (_, value) throws(FileNote) in try refuseTrue(value) },
             ManifestField("hostPID") { (_, value) throws(FileNote) in try refuseTrue(value) },
             ManifestField("hostIPC") { (_, value) throws(FileNote) in try refuseTrue(value) },
@@ -88,7 +89,7 @@ extension ManifestField {
             ManifestField("dnsConfig", .withoutEffect(.networks)),
             ManifestField("setHostnameAsFQDN", .withoutEffect(.networks)),
             ManifestField("hostUsers", .withoutEffect(.kernel)),
-            ManifestField("ephemeralContainers", .otherwise("mesh exec runs programs beside it")),
+            ManifestField("ephemeralContainers", .otherwise("use mesh exec to run programs in the Pod")),
         ]
         + all(
             "tolerations", "topologySpreadConstraints", "priority", "priorityClassName", "preemptionPolicy",
@@ -106,7 +107,7 @@ extension ManifestField {
 
     private static let affinity: [ManifestField] = [
         ManifestField(
-            "nodeAffinity", .asWritten, "required terms with `In` with one value and by `NotIn`",
+            "nodeAffinity", .asWritten, "required terms that use `In` with one value, or `NotIn`",
             .fields([
                 ManifestField("requiredDuringSchedulingIgnoredDuringExecution"),
                 ManifestField("preferredDuringSchedulingIgnoredDuringExecution", .withoutEffect(.spreading)),
@@ -122,7 +123,7 @@ extension ManifestField {
 
     private static let chosen =
         all("items", "optional") + [
-            ManifestField("defaultMode", .otherwise("anybody in the program may read the files"))
+            ManifestField("defaultMode", .otherwise("all users in the container can read the files"))
         ]
 
     private static let volumes: [ManifestField] =
@@ -130,22 +131,23 @@ extension ManifestField {
             ManifestField("name"),
             ManifestField(
                 "emptyDir", .asWritten,
-                "on the disk, for as long as the instance stays on its host with the same images, commands and variables; each `subPath` is a directory of its own",
+                "stored on disk while the instance stays on its host with the same images, commands and "
+                    + "variables; each `subPath` is a separate directory",
                 .fields(all("medium", "sizeLimit"))),
             ManifestField("hostPath", .asWritten, "", .fields(all("path", "type"))),
             ManifestField(
                 "persistentVolumeClaim", .asWritten,
-                "a volume that mesh keeps; it begins with what the image has in its place",
+                "a volume that mesh manages, initialized from the image's files at the mount path",
                 .fields(all("claimName", "readOnly"))),
-            ManifestField("configMap", .asWritten, "files that are only read", .fields(all("name") + chosen)),
+            ManifestField("configMap", .asWritten, "read-only files", .fields(all("name") + chosen)),
             ManifestField(
-                "secret", .asWritten, "files that are only read", .fields(all("secretName") + chosen)),
+                "secret", .asWritten, "read-only files", .fields(all("secretName") + chosen)),
             ManifestField("projected", .asWritten, "", .fields(all("sources", "defaultMode"))),
             ManifestField("downwardAPI", .asWritten, "", .fields(all("items", "defaultMode"))),
-            ManifestField("ephemeral", .otherwise("it is an emptyDir")),
+            ManifestField("ephemeral", .otherwise("treated as an emptyDir")),
             ManifestField(
                 "image",
-                .refused("an image can't be mounted in another one", fix: "copy what you need into a volume")
+                .refused("image mounts aren't supported", fix: "copy what you need into a volume")
             ),
         ]
         + all(
@@ -155,9 +157,10 @@ extension ManifestField {
             "portworxVolume", "quobyte",
             "rbd", "scaleIO", "storageos", "vsphereVolume",
             fate: .refused(
-                "only the host can attach such a disk",
+                "only the host can attach this type of volume",
                 fix:
-                    "mount it there, and write hostPath: {path: /ITS/DIR}; or persistentVolumeClaim for an empty volume"
+                    "mount it on the host and use hostPath: {path: /ITS/DIR}, or use persistentVolumeClaim "
+                    + "for an empty volume"
             ))
 
     // MARK: Containers
@@ -179,8 +182,8 @@ extension ManifestField {
             ManifestField("privileged") { (_, value) throws(FileNote) in
                 if try value.flag("privileged") {
                     throw value.note(
-                        "no program gets the host's own rights",
-                        fix: "take it out, and name what it needs by capabilities")
+                        "privileged mode isn't supported",
+                        fix: "remove it, and list the required capabilities under capabilities")
                 }
             },
             ManifestField("allowPrivilegeEscalation", .withoutEffect(.kernel)),
@@ -215,13 +218,15 @@ extension ManifestField {
                 "httpGet", .asWritten, "",
                 .fields(
                     all("path", "port", "host") + [
-                        ManifestField("scheme", .asWritten, "of `HTTPS`, an open port is enough"),
-                        ManifestField("httpHeaders", .otherwise("the page is asked for without them")),
+                        ManifestField(
+                            "scheme", .asWritten, "with `HTTPS`, only checks that the port is open"),
+                        ManifestField("httpHeaders", .otherwise("the request is sent without these headers")),
                     ])),
             ManifestField("tcpSocket", .asWritten, "", .fields(all("port", "host"))),
-            ManifestField("grpc", .otherwise("an open port is enough"), "", .fields(all("port", "service"))),
+            ManifestField(
+                "grpc", .otherwise("only checks that the port is open"), "", .fields(all("port", "service"))),
             ManifestField("successThreshold", .otherwise("one success is enough")),
-            ManifestField("terminationGracePeriodSeconds", .otherwise("the Pod's own holds")),
+            ManifestField("terminationGracePeriodSeconds", .otherwise("the Pod's value applies")),
         ] + all("periodSeconds", "timeoutSeconds", "failureThreshold", "initialDelaySeconds")
 
     static let container: [ManifestField] =
@@ -230,7 +235,7 @@ extension ManifestField {
             ManifestField("image") { (pod, value) throws(FileNote) in try pod.readImage(value) },
             ManifestField(
                 "imagePullPolicy", .asWritten,
-                "without it, `mesh apply` fetches an image of the tag `latest` again, where that came from a registry"
+                "by default, `mesh apply` pulls an image tagged `latest` again if it came from a registry"
             ) { (pod, value) throws(FileNote) in try pod.readPulling(value) },
             ManifestField("securityContext", .asWritten, "", .fields(rights)),
             ManifestField(
@@ -239,14 +244,15 @@ extension ManifestField {
                     ManifestField("requests", .asWritten, "the capacity that a host must have free"),
                     ManifestField(
                         "limits", .asWritten,
-                        "a program that exceeds its memory is killed, and `mesh ps` says so; several containers share the sum of their limits"
+                        "a program that exceeds its memory limit is killed, and `mesh ps` reports it; "
+                            + "several containers share the sum of their limits"
                     ),
                     ManifestField("claims", .withoutEffect(.notes)),
                 ])
             ) { (pod, value) throws(FileNote) in try pod.readResources(value) },
             ManifestField(
                 "ports", .asWritten,
-                "`hostPort` is published; each of several instances answers at its own host alone",
+                "`hostPort` is published; each instance is reachable only on its own host",
                 .fields(
                     all("containerPort", "name", "protocol", "hostPort", "hostIP"))
             ) { (pod, value) throws(FileNote) in try pod.readPorts(value) },
@@ -259,10 +265,10 @@ extension ManifestField {
                 ])
             ) { (pod, value) throws(FileNote) in try pod.readVariableSources(value) },
             ManifestField(
-                "env", .asWritten, "`$(NAME)` becomes the value of a variable before it",
+                "env", .asWritten, "`$(NAME)` expands to the value of an earlier variable",
                 .fields(all("name", "value") + [ManifestField("valueFrom", .asWritten, "", .fields(source))])
             ) { (pod, value) throws(FileNote) in try pod.readVariables(value) },
-            ManifestField("command", .asWritten, "in place of the image's entrypoint") {
+            ManifestField("command", .asWritten, "overrides the image's entrypoint") {
                 (pod, value) throws(FileNote) in
                 try pod.readCommand(value)
             },
@@ -277,18 +283,19 @@ extension ManifestField {
                         + [
                             ManifestField(
                                 "mountPropagation", .asWritten,
-                                "`HostToContainer` shows later mounts in a writable `hostPath`; none go back to the host"
+                                "with `HostToContainer`, later host mounts appear in a writable `hostPath`; "
+                                    + "none propagate back to the host"
                             )
                         ]
                         + all("recursiveReadOnly", fate: .withoutEffect(.mounts)))
             ) { (pod, value) throws(FileNote) in try pod.readMounts(value) },
             ManifestField(
                 "livenessProbe", .asWritten,
-                "as many failures in a row as `failureThreshold` says restart the program", .fields(probe)
+                "the program is restarted after `failureThreshold` consecutive failures", .fields(probe)
             ) { (pod, value) throws(FileNote) in try pod.readLiveness(value) },
             ManifestField(
                 "readinessProbe", .asWritten,
-                "until it succeeds, and while it fails, Services lead elsewhere or nowhere",
+                "Services route to the Pod only while the probe succeeds",
                 .fields(probe)
             ) { (pod, value) throws(FileNote) in try pod.readReadiness(value) },
             ManifestField(
@@ -301,12 +308,12 @@ extension ManifestField {
                 .fields([
                     ManifestField(
                         "preStop",
-                        .otherwise("it isn't run, and the program is asked to end by its signal alone")),
+                        .otherwise("the hook isn't run; the program only receives its stop signal")),
                     ManifestField(
                         "postStart",
                         .refused(
-                            "nothing is run in a program's files once it has begun",
-                            fix: "run it before the program, by sh -c in command")),
+                            "postStart hooks aren't supported",
+                            fix: "run it before the program, with sh -c in command")),
                     ManifestField("stopSignal") { (pod, value) throws(FileNote) in
                         let text = try value.string("stopSignal")
                         pod.configuration.image.stopSignal = try value.checked {
@@ -315,14 +322,15 @@ extension ManifestField {
                         }
                     },
                 ])),
-            ManifestField("restartPolicy", .asWritten, "`Always` for an init container that goes on"),
+            ManifestField("restartPolicy", .asWritten, "`Always` for an init container that keeps running"),
             ManifestField(
                 "restartPolicyRules",
-                .otherwise("it starts again after each end, or by the Pod's restartPolicy")),
+                .otherwise("the container restarts after every exit, or according to the Pod's restartPolicy")
+            ),
             ManifestField("resizePolicy", .withoutEffect(.limits)),
             ManifestField(
                 "volumeDevices",
-                .refused("a manifest can't name a device of the host", fix: "mount a volume's files")),
+                .refused("host devices aren't supported in manifests", fix: "use volumeMounts")),
         ] + all("stdin", "stdinOnce", "tty", fate: .withoutEffect(.terminals))
         + all("terminationMessagePath", "terminationMessagePolicy", fate: .withoutEffect(.notes))
 }

@@ -56,7 +56,7 @@ extension ManifestField {
     static let metadata: [ManifestField] =
         [
             ManifestField("name"), ManifestField("namespace"),
-            ManifestField("labels", .asWritten, "selectors find objects by them"),
+            ManifestField("labels", .asWritten, "matched by selectors"),
             ManifestField("annotations", .withoutEffect(.notes)),
         ]
         + all(
@@ -93,7 +93,8 @@ extension ManifestField {
             replicas, selector,
             ManifestField(
                 "strategy",
-                .otherwise("Recreate makes the workload exclusive; mesh changes any other by its own rules")),
+                .otherwise(
+                    "Recreate makes the workload exclusive; otherwise mesh uses its own update strategy")),
             ManifestField("paused", .withoutEffect(.updates)),
         ] + changes
 
@@ -101,10 +102,11 @@ extension ManifestField {
         [
             ManifestField(
                 "replicas", .asWritten,
-                "a workload each, with its own name, volumes and place: `web-0`, `web-1`"),
-            selector, ManifestField("serviceName", .asWritten, "`web-0.SERVICE` is another name of `web-0`"),
+                "each replica is a workload with its own name, volumes and placement: `web-0`, `web-1`"),
+            selector, ManifestField("serviceName", .asWritten, "`web-0.SERVICE` also resolves to `web-0`"),
             ManifestField(
-                "podManagementPolicy", .asWritten, "each waits for the one before it, unless it is `Parallel`"
+                "podManagementPolicy", .asWritten,
+                "each Pod waits for the previous one, unless set to `Parallel`"
             ),
             ManifestField(
                 "volumeClaimTemplates", .asWritten, "a volume for each instance: `data-web-0`",
@@ -130,22 +132,23 @@ extension ManifestField {
             ManifestField("suspend") { (pod, value) throws(FileNote) in try pod.readSuspension(value) },
             ManifestField(
                 "backoffLimit", .asWritten,
-                "for each instance, with pauses that double from 0.8 s; without it there is no limit"
+                "per instance, with a backoff that doubles from 0.8 s; unlimited by default"
             ) {
                 (pod, value) throws(FileNote) in try pod.readRetries(value)
             },
             ManifestField(
                 "completionMode", .asWritten,
-                "`Indexed`: a workload each, which `JOB_COMPLETION_INDEX` tells its number"),
+                "`Indexed`: one workload per index, which is passed in `JOB_COMPLETION_INDEX`"),
             ManifestField("activeDeadlineSeconds") { (pod, value) throws(FileNote) in
                 try pod.readDeadline(value, isOfPod: false)
             },
-            ManifestField("ttlSecondsAfterFinished", .otherwise("its end and output stay until mesh rm")),
+            ManifestField(
+                "ttlSecondsAfterFinished", .otherwise("the exit status and output remain until mesh rm")),
         ]
         + all("selector", "manualSelector", "podReplacementPolicy", "managedBy", fate: .withoutEffect(.notes))
         + all(
             "backoffLimitPerIndex", "maxFailedIndexes", "podFailurePolicy", "successPolicy",
-            fate: .otherwise("each program is tried again until it succeeds, or backoffLimit ends it"))
+            fate: .otherwise("each program is retried until it succeeds or reaches backoffLimit"))
 
     static let cronJob: [ManifestField] =
         [
@@ -154,7 +157,8 @@ extension ManifestField {
             ) {
                 (pod, value) throws(FileNote) in try pod.readSchedule(value)
             },
-            ManifestField("timeZone", .asWritten, "without it, the host's") { (pod, value) throws(FileNote) in
+            ManifestField("timeZone", .asWritten, "defaults to the host's time zone") {
+                (pod, value) throws(FileNote) in
                 let text = try value.string("timeZone")
                 pod.configuration.schedule.zone = try value.checked { () throws(ConfigurationError) in
                     try ConfigurationGrammar.timeZone(text)
@@ -162,7 +166,7 @@ extension ManifestField {
             },
             ManifestField(
                 "startingDeadlineSeconds", .asWritten,
-                "a time that passed while the host was off is made up for"
+                "a run that was missed while the host was down starts late"
             ) { (pod, value) throws(FileNote) in
                 let duration = MonotonicTime.Duration.seconds(
                     UInt64(try value.integer("startingDeadlineSeconds")))
@@ -180,7 +184,7 @@ extension ManifestField {
         ]
         + all(
             "successfulJobsHistoryLimit", "failedJobsHistoryLimit",
-            fate: .otherwise("its last end is kept, and its output as long as mesh logs has room"))
+            fate: .otherwise("the last exit status is retained, and output until the log is rotated out"))
 
     // MARK: Networks
 
@@ -188,9 +192,10 @@ extension ManifestField {
         [
             ManifestField(
                 "type", .asWritten,
-                "`NodePort` and `LoadBalancer` are ports of the host; `ExternalName` is another name for a host outside"
+                "`NodePort` and `LoadBalancer` publish host ports; `ExternalName` is an alias for an "
+                    + "external host"
             ),
-            ManifestField("selector", .asWritten, "several workloads take turns under the Service's name"),
+            ManifestField("selector", .asWritten, "connections are balanced across the selected workloads"),
             ManifestField(
                 "ports", .asWritten, "",
                 .fields(
@@ -199,16 +204,16 @@ extension ManifestField {
                     ])),
             ManifestField(
                 "clusterIP", .asWritten,
-                "`None`: the name has the addresses of all ready Pods. An address has no effect"
+                "`None`: the name resolves to the addresses of all ready Pods. An address has no effect"
             ),
             ManifestField("externalName"),
-            ManifestField("loadBalancerSourceRanges", .asWritten, "whose connections are taken"),
+            ManifestField("loadBalancerSourceRanges", .asWritten, "the client networks that may connect"),
             ManifestField(
                 "publishNotReadyAddresses", .asWritten,
-                "the Service also leads to Pods that aren't ready"),
-            ManifestField("sessionAffinity", .otherwise("each connection may lead to another instance")),
+                "the Service also routes to Pods that aren't ready"),
+            ManifestField("sessionAffinity", .otherwise("each connection may go to a different instance")),
             ManifestField(
-                "sessionAffinityConfig", .otherwise("each connection may lead to another instance")),
+                "sessionAffinityConfig", .otherwise("each connection may go to a different instance")),
             ManifestField("externalIPs", .otherwise("published ports are open on all addresses of the host")),
         ]
         + all(
@@ -218,9 +223,11 @@ extension ManifestField {
 
     static let ingress: [ManifestField] = [
         ManifestField("rules", .asWritten, "each becomes a [site](../guides/https.md#ingress)"),
-        ManifestField("defaultBackend", .asWritten, "serves all other names, by plain HTTP"),
+        ManifestField("defaultBackend", .asWritten, "serves all other names, over plain HTTP"),
         ManifestField("ingressClassName", .withoutEffect(.notes)),
-        ManifestField("tls", .asWritten, "by its Secret; without that, mesh obtains the certificate"),
+        ManifestField(
+            "tls", .asWritten,
+            "uses the certificate in its Secret; without a Secret, mesh obtains a certificate"),
     ]
 
     private static let choice = all("matchLabels", "matchExpressions")
@@ -229,7 +236,7 @@ extension ManifestField {
         ManifestField("podSelector", .asWritten, "", .fields(choice)),
         ManifestField("namespaceSelector", .asWritten, "", .fields(choice)),
         ManifestField(
-            "ipBlock", .asWritten, "addresses outside the mesh, and never a workload's",
+            "ipBlock", .asWritten, "matches only addresses outside the mesh, never workloads",
             .fields(all("cidr", "except"))),
     ]
 
@@ -238,14 +245,14 @@ extension ManifestField {
 
     static let networkPolicy: [ManifestField] = [
         ManifestField(
-            "podSelector", .asWritten, "by the labels of all objects in the files", .fields(choice)),
+            "podSelector", .asWritten, "matches the labels of all objects in the files", .fields(choice)),
         ManifestField("policyTypes"),
         ManifestField(
             "ingress", .asWritten, "becomes `accepts` of the selected workloads",
             .fields([ManifestField("from", .asWritten, "", .fields(peer)), openPorts])),
         ManifestField(
             "egress", .asWritten,
-            "becomes `calls` and `egress` of the selected workloads; names are always answered",
+            "becomes `calls` and `egress` of the selected workloads; DNS is always allowed",
             .fields([ManifestField("to", .asWritten, "", .fields(peer)), openPorts])),
     ]
 

@@ -95,7 +95,7 @@ package enum ManifestText {
     // MARK: Templates
 
     package static let unrendered = ComposeKey.Fate.refused(
-        "this is a template ({{ … }}), which is to be rendered first",
+        "this is a template ({{ … }}), which must be rendered first",
         fix: "apply the output of helm template NAME CHART")
 
     /// The first line that only a template engine understands; nil where there is none. Files hold templates of other

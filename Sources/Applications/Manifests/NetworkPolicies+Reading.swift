@@ -10,7 +10,7 @@ extension NetworkPolicies {
         let types = try spec?["policyTypes"]?.strings("policyTypes")
         for type in types ?? [] where type != "Ingress" && type != "Egress" {
             throw (spec?["policyTypes"] ?? object.value).note(
-                "the policyType \(type) isn't known", fix: "write Ingress or Egress")
+                "unknown policyType \(type)", fix: "use Ingress or Egress")
         }
         func rules(_ key: String, _ peers: String, _ isMeant: Bool) throws(FileNote) -> [Rule]? {
             guard isMeant else { return nil }
@@ -59,7 +59,7 @@ extension NetworkPolicies {
         let namespaces = value["namespaceSelector"]
         let pods = value["podSelector"]
         guard namespaces != nil || pods != nil else {
-            throw value.note("a peer names nobody", fix: "write podSelector, namespaceSelector or ipBlock")
+            throw value.note("a peer is empty", fix: "add podSelector, namespaceSelector or ipBlock")
         }
         return .pods(
             namespaces: try namespaces.map { (value) throws(FileNote) in try LabelSelector(value) },
@@ -87,7 +87,7 @@ extension NetworkPolicies {
         let last = try value["endPort"]?.port("endPort") ?? number
         guard last >= number else {
             throw value.note(
-                "the ports \(number) to \(last) are none", fix: "write an endPort that isn't below port")
+                "invalid port range \(number) to \(last)", fix: "set endPort to at least port")
         }
         port.range = number...last
         return port

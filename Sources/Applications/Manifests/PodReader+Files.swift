@@ -46,9 +46,10 @@ extension PodReader {
                 to: name, among: objects.all(kind, in: namespace).map(\.name))
             let made = kind == .secret ? "secret generic" : "configmap"
             throw reference.note(
-                "\(kind.rawValue)/\(name) is in none of the files",
+                "\(kind.rawValue)/\(name) isn't defined in these files",
                 fix: near.map { "did you mean \($0)?" }
-                    ?? "name its file, too; kubectl create \(made) \(name) … --dry-run=client -o yaml makes one"
+                    ?? "apply its file too, or generate it with "
+                    + "kubectl create \(made) \(name) … --dry-run=client -o yaml"
             )
         }
         return try ManifestData.read(source)
@@ -73,14 +74,14 @@ extension PodReader {
         if let directory = item["hostPath"] {
             let path = try directory["path"]?.string("path") ?? ""
             guard path.hasPrefix("/"), !path.contains(":"), !path.contains(",") else {
-                throw directory.note("\"\(path)\" is no directory of the host's", fix: "write path: /DIR")
+                throw directory.note("\"\(path)\" is not a valid host path", fix: "write path: /DIR")
             }
             if ["docker.sock", "podman.sock", "containerd.sock", "crio.sock"].contains(where: {
                 path.hasSuffix("/" + $0)
             }) {
                 throw directory.note(
-                    "no container engine is here that could answer",
-                    fix: "leave it out: mesh ps and mesh logs show what runs")
+                    "there is no container engine to connect to",
+                    fix: "remove the volume, and use mesh ps and mesh logs for status")
             }
             return .host(path: path, isMade: directory["type"]?.text?.hasSuffix("OrCreate") == true)
         }
@@ -88,7 +89,8 @@ extension PodReader {
             let claimed = try claim["claimName"]?.string("claimName") ?? name
             if objects.find(.persistentVolumeClaim, claimed, in: namespace) == nil {
                 tell(
-                    .otherwise("the claim \(claimed) is in none of the files, and begins as an empty volume"),
+                    .otherwise(
+                        "the claim \(claimed) isn't defined in these files, and starts as an empty volume"),
                     line: item.line)
             }
             return .kept(claimed)
@@ -108,7 +110,7 @@ extension PodReader {
                 if let secret = part["secret"] { files += try selected(.secret, secret) }
                 if let own = part["downwardAPI"] { files += try facts(own) }
                 if part["serviceAccountToken"] != nil || part["clusterTrustBundle"] != nil {
-                    tell(.otherwise("no token is mounted, since no API server is here that could ask for it"))
+                    tell(.otherwise("no token is mounted, because there is no API server"))
                 }
             }
             return .files(files, name: "pod-\(podName)-\(name)")
@@ -167,8 +169,8 @@ extension PodReader {
             let key = try item["key"]?.string("key") ?? ""
             guard let entry = data.first(where: { $0.key == key }) else {
                 throw item.note(
-                    "there is no key \(key) to lay there",
-                    fix: "name one of \(data.map(\.key).joined(separator: ", "))")
+                    "there is no key \(key) to mount",
+                    fix: "use one of \(data.map(\.key).joined(separator: ", "))")
             }
             files.append(PodFile(path: try PodReader.inner(item["path"], or: key), bytes: entry.bytes))
         }
@@ -207,7 +209,8 @@ extension PodReader {
             parts.contains(where: { $0.isEmpty || $0 == "." || $0 == ".." }) || text.contains(",")
                 || text.contains(":")
         else { return text }
-        throw value.note("\"\(text)\" is no path in a volume", fix: "write DIR/FILE, without . and ..")
+        throw value.note(
+            "\"\(text)\" is not a valid path in a volume", fix: "write DIR/FILE, without . and ..")
     }
 
     /// A StatefulSet's own claims: `www-web-0`, as Kubernetes calls them.
@@ -279,7 +282,7 @@ extension PodReader {
         case .memory(let size), .shared(_, let size): return (.memory(size), false)
         case .kept(let name):
             guard !part.isEmpty else { return (.named(try self.name(name, item)), false) }
-            tell(.otherwise("\(part) is a volume of its own"))
+            tell(.otherwise("\(part) is a separate volume"))
             return (.named(try self.name("\(name).\(part)", item)), false)
         case .host(let path, let isMade):
             let whole = part.isEmpty ? path : "\(path)/\(part)"
@@ -304,7 +307,7 @@ extension PodReader {
             if part.isEmpty { return .memory(0) }
             throw item.note(
                 "the volume has no file \(part)",
-                fix: "name one of \(files.map(\.path).joined(separator: ", "))")
+                fix: "use one of \(files.map(\.path).joined(separator: ", "))")
         }
         // Different files make a different volume, so that no old file remains.
         let paths = own.map { part.isEmpty ? $0.path : String($0.path.dropFirst(part.count + 1)) }
@@ -341,7 +344,7 @@ enum ManifestData {
             throw FileNote(
                 entry.line,
                 ConfigurationError(
-                    "\(object.title): \"\(entry.key)\" can't be a file's name",
+                    "\(object.title): \"\(entry.key)\" is not a valid file name",
                     fix: "use letters, digits, _, . and -"),
                 file: object.value.source.path)
         }
@@ -352,7 +355,7 @@ enum ManifestData {
                     ConfigurationError(
                         "\(object.title): \(entry.key) isn't Base64",
                         fix: object.kind == .secret
-                            ? "write it below stringData: as it is" : "write it below data: as it is"),
+                            ? "put plain text under stringData:" : "put plain text under data:"),
                     file: object.value.source.path)
             }
             found.append((entry.key, bytes))

@@ -88,19 +88,21 @@ extension PodReader {
         if let command = value["exec"]?["command"] { return .command(try command.strings("command")) }
         if let page = value["httpGet"] {
             if let name = page["host"]?.text, !["", "localhost", "127.0.0.1"].contains(name) {
-                throw page.note("a probe asks the program itself, and not \(name)", fix: "leave host out")
+                throw page.note("a probe can check only its own Pod, not \(name)", fix: "remove host")
             }
             // An HTTPS probe would have to trust certificates.
             let isPlain = page["scheme"]?.text?.uppercased() != "HTTPS"
             let text = try page["path"]?.string("path") ?? "/"
             let path = text.hasPrefix("/") ? text : "/" + text
             guard path.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else {
-                throw page.note("\"\(path)\" has letters that no URL has", fix: "write them as %20")
+                throw page.note(
+                    "\"\(path)\" contains characters that are invalid in a URL",
+                    fix: "percent-encode them, as in %20")
             }
             return .probe(ServiceProbe(port: try port(page["port"], page), path: isPlain ? path : nil))
         }
         guard let socket = value["tcpSocket"] ?? value["grpc"] else {
-            throw value.note("the probe asks nothing", fix: "add httpGet, tcpSocket, grpc or exec")
+            throw value.note("the probe has no handler", fix: "add httpGet, tcpSocket, grpc or exec")
         }
         return .probe(ServiceProbe(port: try port(socket["port"], socket), path: nil))
     }
@@ -131,7 +133,7 @@ extension PodReader {
         // A Job tries again by further Pods.
         case ("Never", _) where isJob, ("OnFailure", _) where isJob: break
         case ("Always", _) where isJob:
-            throw value.note("a Job has an end", fix: "write restartPolicy: Never, or OnFailure")
+            throw value.note("a Job can't have restartPolicy: Always", fix: "use Never or OnFailure")
         case ("Always", _): configuration.restart = .always
         case ("OnFailure", .pod): configuration.restart = .onFailure
         case ("Never", .pod):
@@ -139,10 +141,10 @@ extension PodReader {
             workload.forbidsRestart = true
         case ("OnFailure", _), ("Never", _):
             throw value.note(
-                "a \(object.kind.rawValue) starts its programs again",
-                fix: "write a Pod or Job for one that ends")
+                "a \(object.kind.rawValue) always restarts its containers",
+                fix: "use a Pod or Job for a program that exits")
         default:
-            throw value.note("restartPolicy \(text) isn't known", fix: "write Always, OnFailure or Never")
+            throw value.note("unknown restartPolicy \(text)", fix: "use Always, OnFailure or Never")
         }
     }
 
@@ -161,7 +163,7 @@ extension PodReader {
             return tell(.otherwise("only a Job or a Pod has a deadline"))
         }
         let seconds: Int = try value.integer("activeDeadlineSeconds")
-        guard seconds > 0 else { return tell(.otherwise("a deadline of 0 is none")) }
+        guard seconds > 0 else { return tell(.otherwise("0 means no deadline")) }
         let duration = MonotonicTime.Duration.seconds(min(UInt64(seconds), Limits.jobSecondsMaximum))
         if isOfPod, isJob { workload.job.tryDeadline = duration } else { workload.job.deadline = duration }
     }
@@ -183,7 +185,7 @@ extension PodReader {
         try readCount(value)
         let together = try object.jobSpec?["parallelism"]?.integer("parallelism") ?? 1
         if configuration.placement.count != .number(UInt64(together)) {
-            tell(.otherwise("all of them run at once"))
+            tell(.otherwise("all instances run in parallel"))
         }
     }
 
@@ -211,7 +213,7 @@ extension PodReader {
         let text = fields.joined(separator: " ")
         try value.checked { () throws(ConfigurationError) in try configuration.schedule.read(text) }
         if !configuration.schedule.isSet {
-            throw value.note("the CronJob has no times", fix: "write schedule: \"0 3 * * *\"")
+            throw value.note("the CronJob has no schedule", fix: "write schedule: \"0 3 * * *\"")
         }
     }
 
@@ -219,7 +221,7 @@ extension PodReader {
         let text = try value.string("concurrencyPolicy")
         guard let overlap = Schedule.Overlap(rawValue: text.lowercased()) else {
             throw value.note(
-                "concurrencyPolicy \(text) isn't known", fix: "write Allow, Forbid or Replace")
+                "unknown concurrencyPolicy \(text)", fix: "use Allow, Forbid or Replace")
         }
         configuration.schedule.overlap = overlap
     }
@@ -230,8 +232,8 @@ extension PodReader {
         let selector = isPlain ? LabelSelector(plain: value) : try LabelSelector(value)
         guard !selector.matches(object.podLabels) else { return }
         throw value.note(
-            "the template's labels aren't those that the selector wants: \(selector.wording)",
-            fix: "write the same labels into template.metadata.labels")
+            "the template's labels don't match the selector: \(selector.wording)",
+            fix: "add the same labels to template.metadata.labels")
     }
 
     // MARK: Place
@@ -248,7 +250,8 @@ extension PodReader {
         }
         guard terms.items.count == 1 else {
             throw terms.note(
-                "hosts are chosen by all conditions together", fix: "keep one of nodeSelectorTerms")
+                "alternative node selector terms aren't supported",
+                fix: "use exactly one entry in nodeSelectorTerms")
         }
         for item in terms.items[0]["matchExpressions"]?.items ?? [] {
             try spec(
@@ -257,7 +260,7 @@ extension PodReader {
         }
         if let fields = terms.items[0]["matchFields"] {
             throw fields.note(
-                "hosts are chosen by their labels", fix: "write nodeSelector: {kubernetes.io/hostname: NAME}")
+                "matchFields isn't supported", fix: "write nodeSelector: {kubernetes.io/hostname: NAME}")
         }
     }
 
@@ -267,16 +270,16 @@ extension PodReader {
         let name = label.split(separator: "/").last.map(String.init) ?? label
         if label.contains("kubernetes.io/"), ["os", "arch"].contains(name) {
             if name == "os", values != ["linux"] {
-                throw location.note("all hosts have Linux", fix: "take it out")
+                throw location.note("all hosts run Linux", fix: "remove the condition")
             }
-            if name == "arch" { tell(.otherwise("the image is the one for the host's processor")) }
+            if name == "arch" { tell(.otherwise("the image for the host's architecture is used")) }
             return
         }
         let isWanted = way == "In"
         guard isWanted && values.count == 1 || way == "NotIn" else {
             throw location.note(
-                "a host can't be chosen by \(label) \(way) \(values.joined(separator: ", "))",
-                fix: "give the hosts that you mean a label of their own, with one value")
+                "cannot select hosts by \(label) \(way) \(values.joined(separator: ", "))",
+                fix: "give the intended hosts a common label, and select one value")
         }
         for value in values {
             let text = "\(label == "kubernetes.io/hostname" ? "host" : label)\(isWanted ? "=" : "!=")\(value)"
@@ -304,8 +307,8 @@ extension PodReader {
             for entry in value[section]?.entries ?? []
             where entry.key.contains("/") && entry.value.text != "0" {
                 throw entry.value.note(
-                    "\(entry.key) in \(name): a manifest can't name a device of the host",
-                    fix: "run that one from a compose file, with devices:")
+                    "\(entry.key) in \(name): host devices aren't supported in manifests",
+                    fix: "run this workload from a compose file, with devices:")
             }
         }
         try readLimits(value["limits"])
@@ -325,14 +328,14 @@ extension PodReader {
     mutating func readUser(_ value: ComposeValue) throws(FileNote) {
         user = "\(try value.integer("runAsUser"))"
         if user == "0", mustNotBeRoot {
-            throw value.note("runAsNonRoot forbids the user 0", fix: "write another runAsUser")
+            throw value.note("runAsNonRoot forbids the user 0", fix: "change runAsUser")
         }
     }
 
     mutating func readGroup(_ value: ComposeValue) throws(FileNote) {
         group = "\(try value.integer("runAsGroup"))"
         if user == nil {
-            tell(.otherwise("the group is the one that the image names, since there is no runAsUser"))
+            tell(.otherwise("the image's group is used, because runAsUser isn't set"))
         }
     }
 
@@ -340,9 +343,11 @@ extension PodReader {
         mustNotBeRoot = try value.flag("runAsNonRoot")
         guard mustNotBeRoot else { return }
         if user == "0" {
-            throw value.note("the program is to run as the user 0, too", fix: "write another runAsUser")
+            throw value.note("runAsNonRoot conflicts with runAsUser: 0", fix: "change runAsUser")
         }
-        if user == nil { tell(.otherwise("the image's user is taken as it is: runAsUser says which one")) }
+        if user == nil {
+            tell(.otherwise("the image's user isn't checked; set runAsUser to choose the user"))
+        }
     }
 
     // MARK: Names
@@ -356,7 +361,7 @@ extension PodReader {
                     try ConfigurationGrammar.knownName("\(text)=\(address)", namespace: namespace)
                 }
                 guard case .address = known.target else {
-                    throw item.note("\"\(address)\" is no address", fix: "write ip: 192.0.2.7")
+                    throw item.note("\"\(address)\" is not a valid address", fix: "write ip: 192.0.2.7")
                 }
                 configuration.names.append(known)
             }

@@ -13,7 +13,7 @@ extension PodReader {
                     to: entry.key, among: ["memory", "cpu", "ephemeral-storage"])
                 throw entry.value.note(
                     section == "limits"
-                        ? "nothing is limited by \(entry.key)" : "there is no resource \(entry.key)",
+                        ? "unknown resource limit \(entry.key)" : "unknown resource \(entry.key)",
                     fix: near.map { "did you mean \($0)?" } ?? "write memory or cpu")
             }
             tell(

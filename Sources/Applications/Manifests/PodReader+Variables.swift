@@ -20,7 +20,7 @@ extension PodReader {
         if let text = value.text, text.contains(" ") {
             let words = CommandWords.split(text) ?? [text]
             throw value.note(
-                "\(key) is one text, and no shell reads it",
+                "\(key) must be a list, not a string",
                 fix: "write the list [\(words.joined(separator: ", "))]")
         }
         return try value.strings(key)
@@ -59,7 +59,7 @@ extension PodReader {
             let prefix = try item["prefix"]?.string("prefix") ?? ""
             guard let (kind, reference) = PodReader.reference(item, "configMapRef", "secretRef") else {
                 throw item.note(
-                    "an entry of envFrom names nothing",
+                    "an entry of envFrom has no source",
                     fix: "write configMapRef: {name: …} or secretRef: {name: …}")
             }
             guard let data = try data(kind, reference) else { continue }
@@ -98,7 +98,7 @@ extension PodReader {
         if let resource = source["resourceFieldRef"] { return try text(ofResource: resource) }
         guard let (kind, reference) = PodReader.reference(source, "configMapKeyRef", "secretKeyRef") else {
             throw source.note(
-                "\(variable) comes from nothing that is known",
+                "\(variable) has no supported source",
                 fix: "write configMapKeyRef, secretKeyRef or fieldRef")
         }
         let key = try reference["key"]?.string("key") ?? ""
@@ -111,7 +111,8 @@ extension PodReader {
                 fix: near.map { "did you mean \($0)?" } ?? "add it there, or write optional: true")
         }
         guard let text = String(validating: entry.bytes, as: UTF8.self), !text.utf8.contains(0) else {
-            throw reference.note("\(key) is no text, as variables are", fix: "mount it as a file")
+            throw reference.note(
+                "\(key) is binary data, which a variable can't hold", fix: "mount it as a file")
         }
         return text
     }
@@ -133,7 +134,7 @@ extension PodReader {
         switch path {
         case "metadata.name":
             if configuration.placement.count != .number(1) {
-                tell(.otherwise("all instances are told the one name \(podName)"))
+                tell(.otherwise("all instances get the same name \(podName)"))
             }
             return podName
         case "metadata.namespace": return namespace
@@ -141,16 +142,19 @@ extension PodReader {
         case "spec.serviceAccountName":
             return pod?["spec"]?["serviceAccountName"]?.text ?? "default"
         case "spec.nodeName", "status.hostIP", "status.hostIPs":
-            tell(.otherwise("the program isn't told its host, and gets the name \(podName)"))
+            tell(.otherwise("the program gets the name \(podName) instead of its host's name or address"))
             return podName
         case "status.podIP", "status.podIPs":
             tell(
-                .otherwise("in place of an address it gets the name \(podName), by which others know it, too")
+                .otherwise(
+                    "instead of an address, the program gets the name \(podName), which other "
+                        + "Pods can resolve"
+                )
             )
             return podName
         default:
             throw location.note(
-                "a Pod has no field \(path) to tell",
+                "unsupported Pod field \(path)",
                 fix: "write metadata.name, metadata.namespace, metadata.labels['KEY'] or status.podIP")
         }
     }
@@ -169,7 +173,7 @@ extension PodReader {
         }
         let divisor = try reference["divisor"]?.quantity("divisor") ?? 0
         let quotient = (try found.quantity(path) / (divisor > 0 ? divisor : 1)).rounded(.up)
-        guard quotient < 0x1p62 else { throw found.note("\(path) is too much", fix: "write less") }
+        guard quotient < 0x1p62 else { throw found.note("\(path) is too large", fix: "use a smaller value") }
         return "\(Int(quotient))"
     }
 }

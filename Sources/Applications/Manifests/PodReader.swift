@@ -146,7 +146,7 @@ package struct PodReader {
     mutating func readImage(_ value: ComposeValue) throws(FileNote) {
         let name = try value.string("image")
         guard !name.isEmpty, !name.utf8.contains(where: { $0 <= 0x20 }) else {
-            throw value.note("\"\(name)\" can't be an image's name", fix: "write it as nginx:1.27")
+            throw value.note("\"\(name)\" is not a valid image name", fix: "use a name such as nginx:1.27")
         }
         configuration.image.name = name
         let tag = name.split(separator: "/").last?.split(separator: ":").dropFirst().first
@@ -163,7 +163,7 @@ package struct PodReader {
         case "IfNotPresent": workload.pulling = .whenMissing
         case let text:
             throw value.note(
-                "imagePullPolicy \(text) isn't known", fix: "write Always, IfNotPresent or Never")
+                "unknown imagePullPolicy \(text)", fix: "use Always, IfNotPresent or Never")
         }
     }
 
@@ -171,7 +171,7 @@ package struct PodReader {
         for item in value.items {
             guard let number = item["containerPort"] else {
                 throw item.note(
-                    "a port has no containerPort", fix: "add containerPort: 80, the program's own")
+                    "a port has no containerPort", fix: "add the program's port, such as containerPort: 80")
             }
             let port = try number.port("containerPort")
             let flowProtocol = try (item["protocol"] ?? item.with(.text("TCP", isPlain: true))).flowProtocol()
@@ -184,7 +184,7 @@ package struct PodReader {
                 publication.address = IPAddress(literal: address)
                 guard publication.address != nil else {
                     throw item.note(
-                        "\"\(address)\" is not an address", fix: "write hostIP: 127.0.0.1, or leave it out")
+                        "\"\(address)\" is not an address", fix: "write hostIP: 127.0.0.1, or remove hostIP")
                 }
             }
             publication.isOnOwnHost = true
@@ -198,7 +198,7 @@ package struct PodReader {
     private mutating func finish() {
         location = (object.line, object.title, object.value.source.path)
         if object.kind == .cronJob, !configuration.schedule.isSet, !findings.contains(where: \.isRefusal) {
-            tell(.refused("the CronJob has no times", fix: "add schedule: \"0 3 * * *\""))
+            tell(.refused("the CronJob has no schedule", fix: "add schedule: \"0 3 * * *\""))
         }
         probes.expand(variables)
         configuration.health = probes.check
@@ -236,7 +236,7 @@ extension ComposeValue {
     func flowProtocol() throws(FileNote) -> FlowProtocol {
         let text = try string("protocol")
         guard let found = FlowProtocol(named: text.lowercased()) else {
-            throw note("the protocol \(text) isn't carried", fix: "write TCP or UDP")
+            throw note("unsupported protocol \(text)", fix: "use TCP or UDP")
         }
         return found
     }
@@ -244,7 +244,7 @@ extension ComposeValue {
     func integer(_ key: String) throws(FileNote) -> Int {
         let text = try string(key)
         guard let number = Int(text), number >= 0 else {
-            throw note("\(key) \"\(text)\" is no number", fix: "write a whole number, such as 3")
+            throw note("\(key) \"\(text)\" is not a valid number", fix: "write a whole number, such as 3")
         }
         return number
     }
@@ -255,7 +255,7 @@ extension ComposeValue {
         guard let number = ManifestText.quantity(text) else {
             let isInBytes = text.last == "B" && ManifestText.quantity(String(text.dropLast())) != nil
             throw note(
-                "\(key) \"\(text)\" is no quantity",
+                "\(key) \"\(text)\" is not a valid quantity",
                 fix: isInBytes ? "write \(text.dropLast()), without the B" : "write it as 500m, 2 or 512Mi")
         }
         return number

@@ -22,7 +22,7 @@ enum MountPropagation {
         guard self != .none else { return nil }
         if isReadOnly {
             return .otherwise(
-                "\(target) is read-only, so it shows no mounts that the host makes later, which would be writable"
+                "\(target) is read-only, so later host mounts don't appear in it: they would be writable"
             )
         }
         guard self == .bothWays else { return nil }

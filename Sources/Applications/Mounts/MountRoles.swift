@@ -194,9 +194,9 @@ package struct MountRoles {
                         || service.configuration.images.contains(where: { service.declared[$0.name] == nil })
                 else {
                     throw ConfigurationError(
-                        "\(name): \(role.rawValue): names \(text), where nothing is mounted",
+                        "\(name): \(role.rawValue): nothing is mounted at \(text)",
                         fix: own.isEmpty
-                            ? "take it out" : "name one of \(own.map(\.target).joined(separator: ", "))")
+                            ? "remove the entry" : "use one of \(own.map(\.target).joined(separator: ", "))")
                 }
                 marks += found.map { Mark(workload: name, mount: $0, role: role) }
             }
@@ -210,7 +210,7 @@ package struct MountRoles {
             else { continue }
             throw ConfigurationError(
                 "\(mark.mount.wording) is both \(mark.role.rawValue) and \(other.role.rawValue)",
-                fix: "take one of them out")
+                fix: "remove one of the two entries")
         }
         return marks
     }
@@ -266,10 +266,10 @@ package struct MountRoles {
     private func reasonToStay(_ path: String, _ service: Service) -> String? {
         let real: String = surroundings.resolve(path)
         if surroundings.resolve(service.spec.source).isWithin(path: real) {
-            return "it holds the project's own file"
+            return "it contains the project file"
         }
         if real.overlaps(path: surroundings.resolve(surroundings.stateDirectory)) {
-            return "it holds mesh's own files"
+            return "it contains mesh's own files"
         }
         guard standingRoot(of: path, in: service) == nil else { return nil }
         let other: WorkloadSpec? = surroundings.standing.first { spec in
@@ -355,7 +355,7 @@ package struct MountRoles {
                 else { continue }
                 guard [.data, .host, .carried].contains(mount.role) else {
                     throw ConfigurationError(
-                        "\(path) is \(mount.role.rawValue), and lies within \(root.path), which is data",
+                        "\(path) is \(mount.role.rawValue), but is inside \(root.path), which is data",
                         fix: "give both the same role, or move one out of the other")
                 }
                 used[service.spec.directory, default: []].append(root)

@@ -56,8 +56,8 @@ package final class WritableBinds {
         let (real, passage) = follow(path)
         guard let passage, !real.isWithin(path: passage.root) else { return }
         throw ConfigurationError(
-            "\(path) is a link that leads out of \(passage.root), which a service can write to",
-            fix: "remove the link; if you made it yourself, write its target into the file instead")
+            "\(path) is a symlink that points outside \(passage.root), which a service can write to",
+            fix: "remove the link; if you created it yourself, mount its target instead")
     }
 
     private func follow(_ path: String) -> (real: String, passage: Passage?) {

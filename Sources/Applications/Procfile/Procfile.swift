@@ -22,7 +22,8 @@ package enum Procfile {
         for (index, line) in text.lines.enumerated() where !isSilent(line) {
             guard let (name, command) = entry(line) else {
                 throw FileNote(
-                    index + 1, "\"\(line.prefix(80))\" names no process", fix: "write NAME: COMMAND")
+                    index + 1, "\"\(line.prefix(80))\" is not a valid process definition",
+                    fix: "write NAME: COMMAND")
             }
             var program = PlannedProgram(name: String(name), command: words(String(command)))
             // Ports as foreman assigns them: a hundred for each type.
@@ -44,7 +45,7 @@ package enum Procfile {
             }
         }
         guard !programs.isEmpty else {
-            throw FileNote(1, "the Procfile names no process", fix: "write NAME: COMMAND")
+            throw FileNote(1, "the Procfile defines no processes", fix: "write NAME: COMMAND")
         }
         return programs
     }

@@ -20,7 +20,7 @@ package enum InitScript {
         program.settings = PlannedProgram.Setting.open(beside: [])
         if host.userID != 0 {
             program.notes.append(
-                FileNote(1, "a script of /etc/init.d is written for root", fix: "apply it as root"))
+                FileNote(1, "scripts in /etc/init.d expect to run as root", fix: "apply it as root"))
         }
         return program
     }

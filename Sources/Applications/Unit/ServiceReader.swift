@@ -101,18 +101,18 @@ package struct ServiceReader {
             } else {
                 program.notes.append(
                     FileNote(
-                        line, "User=\(name) has no effect: only root can start a program for another user",
+                        line, "User=\(name) has no effect: only root can start a program as another user",
                         fix: "apply it as root, or let it run as \(host.userName)"))
             }
         } else if let (value, line) = try last("DynamicUser"), ServiceReader.isTrue(value) {
             program.notes.append(
-                FileNote(line, "DynamicUser has no effect: no user is made up", fix: "name one by User="))
+                FileNote(line, "DynamicUser has no effect: no user is created", fix: "set User="))
         }
         guard let (directory, line) = try last("WorkingDirectory") else { return }
         let path = directory.hasPrefix("-") ? String(directory.dropFirst()) : directory
         guard path == "~" || path.hasPrefix("/") else {
             throw FileNote(
-                line, "WorkingDirectory=\(directory) isn't a whole path", fix: "name the directory from / on")
+                line, "WorkingDirectory=\(directory) is not an absolute path", fix: "start the path with /")
         }
         program.directory = path == "~" ? host.home : path
     }
@@ -128,14 +128,14 @@ package struct ServiceReader {
             guard let content = host.read(path) else {
                 if value.hasPrefix("-") { continue }
                 throw FileNote(
-                    entry.line, "the EnvironmentFile \(path) can't be read",
-                    fix: "make it, or put a - before it")
+                    entry.line, "cannot read EnvironmentFile \(path)",
+                    fix: "create it, or prefix the path with -")
             }
             guard content.count <= Limits.configurationBytesMaximum else {
                 throw FileNote(
                     entry.line,
                     "the EnvironmentFile \(path) is longer than \(Limits.configurationBytesMaximum) bytes",
-                    fix: "keep variables alone in it")
+                    fix: "keep only variables in it")
             }
             for variable in EnvironmentFile.read(String(decoding: content, as: UTF8.self)) { set(variable) }
         }
@@ -241,7 +241,7 @@ package struct ServiceReader {
                     [command.words[0]] + UnitText.substituted(Array(command.words.dropFirst()), variables)
             }
             guard !first.isEmpty else {
-                throw FileNote(entry.line, "\(entry.key) names no program", fix: "write its path")
+                throw FileNote(entry.line, "\(entry.key) has no command", fix: "add the program's path")
             }
             commands.append(command)
         }
@@ -255,7 +255,8 @@ package struct ServiceReader {
         program.user = nil
         guard entry.value == "root" else { return }
         guard let account = host.account(name) else {
-            throw FileNote(entry.line, "user \(name) isn't known on this host", fix: "make it first")
+            throw FileNote(
+                entry.line, "user \(name) doesn't exist on this host", fix: "create the user first")
         }
         let group = try last("Group")?.value ?? account.group
         program.command =
@@ -272,8 +273,8 @@ package struct ServiceReader {
         guard program.command.count == 1, program.command[0].hasSuffix("/true") else { return }
         program.notes.append(
             FileNote(
-                line, "the unit runs nothing itself, and stands for others",
-                fix: "apply those, such as \(program.name)@INSTANCE.service"))
+                line, "the unit runs nothing itself, and only groups other units",
+                fix: "apply those units, such as \(program.name)@INSTANCE.service"))
     }
 
     private mutating func readRestart() throws(FileNote) {
@@ -286,8 +287,8 @@ package struct ServiceReader {
             let isNear = ServiceReader.restarts.contains(value)
             program.notes.append(
                 FileNote(
-                    written.line, "Restart=\(written.value) is none of systemd's",
-                    fix: "write Restart=\(isNear ? value : "on-failure"), for which it is taken"))
+                    written.line, "Restart=\(written.value) is not a valid systemd value",
+                    fix: "write Restart=\(isNear ? value : "on-failure"), which mesh assumes"))
         }
         program.restart =
             switch value {
@@ -336,13 +337,13 @@ extension ServiceReader {
         }
         if let (text, line) = try last("UMask") {
             guard let mask = UInt32(text, radix: 8), mask <= 0o777 else {
-                throw FileNote(line, "UMask=\(text) isn't an octal number", fix: "write one such as 0027")
+                throw FileNote(line, "UMask=\(text) isn't an octal number", fix: "use a value such as 0027")
             }
             program.preparation.umask = mask
         }
         if let (text, line) = try last("Nice") {
             guard let nice = Int8(text), (-20...19).contains(nice) else {
-                throw FileNote(line, "Nice=\(text) isn't of -20 to 19", fix: "write one that is")
+                throw FileNote(line, "Nice=\(text) is not valid", fix: "use a number from -20 to 19")
             }
             program.preparation.nice = nice
         }

@@ -6,11 +6,11 @@ enum UnitKeys {
         var found: [(what: String, fix: String, entries: [UnitFile.Entry])] = []
         for entry in entries where isTold(entry) {
             let group = groups.first { $0.keys.contains { entry.key.hasPrefix($0) } }
-            let what = group?.what ?? "that isn't known here"
+            let what = group?.what ?? "not supported by mesh"
             if let index = found.firstIndex(where: { $0.what == what }) {
                 found[index].entries.append(entry)
             } else {
-                found.append((what, group?.fix ?? "do without it", [entry]))
+                found.append((what, group?.fix ?? "remove the setting", [entry]))
             }
         }
         return found.map { reason in
@@ -71,11 +71,12 @@ enum UnitKeys {
 
     private static let groups: [(keys: [String], what: String, fix: String)] = [
         (
-            ["ExecStopPost"], "nothing is run after the end", "run it by ExecStartPre of the next start"
+            ["ExecStopPost"], "no command is run after the program exits",
+            "use ExecStartPre to run it before the next start"
         ),
         (
             ["ExecStop", "KillSignal", "FinalKillSignal", "SendSIGHUP"],
-            "a program is asked to end by SIGTERM", "see that it listens to that"
+            "programs are stopped with SIGTERM", "make sure that the program handles SIGTERM"
         ),
         (
             [
@@ -83,16 +84,16 @@ enum UnitKeys {
                 "Conflicts",
                 "PropagatesReload", "ReloadPropagated", "OnFailure", "OnSuccess", "JoinsNamespace",
             ],
-            "other units aren't known here", "see that they run, by systemctl or mesh apply"
+            "mesh doesn't track other units", "start them with systemctl or mesh apply"
         ),
         (
-            ["Condition", "Assert", "ExecCondition"], "the program is started in any case",
-            "apply the file only where it holds"
+            ["Condition", "Assert", "ExecCondition"], "the program is started unconditionally",
+            "apply the file only on hosts that meet the condition"
         ),
         (
             ["IPAddress", "SocketBind", "RestrictNetworkInterfaces", "PrivateNetwork"],
-            "a workload's network is mesh's, and reaches nothing that isn't named",
-            "name what it may reach by egress= in [X-Mesh]"
+            "mesh controls the workload's network, and blocks unlisted destinations",
+            "list allowed destinations with egress= in [X-Mesh]"
         ),
         (
             [
@@ -102,21 +103,23 @@ enum UnitKeys {
                 "RemoveIPC", "SecureBits", "Bind", "TemporaryFileSystem", "Root", "Mount", "Proc", "Keyring",
                 "AppArmor", "SELinux", "Smack",
             ],
-            "the program sees the host's files, as its user may", "rely on its user's permissions"
+            "the program can access the same host files as its user", "rely on its user's permissions"
         ),
         (
             [
                 "Memory", "CPU", "IO", "Tasks", "Slice", "Delegate", "Device", "BlockIO", "IPAccounting",
                 "ManagedOOM", "OOM",
             ],
-            "a workload has no control group of its own", "limit the program by a Limit… key"
+            "a workload has no control group of its own", "use a Limit… key instead"
         ),
         (
-            ["Standard", "TTY", "Log", "Syslog", "Utmp"], "output goes where mesh keeps it", "read it there"
+            ["Standard", "TTY", "Log", "Syslog", "Utmp"], "output goes to mesh's log",
+            "read it with mesh logs"
         ),
         (
             ["Watchdog", "BusName", "Sockets", "FileDescriptorStore", "Service"],
-            "the program isn't watched by these means", "let it listen and end by itself"
+            "mesh doesn't supervise programs this way",
+            "have the program open its own sockets and exit by itself"
         ),
     ]
 }

@@ -25,7 +25,7 @@ struct UnitSpecifiers {
             }
             guard let letter = rest.popFirst(), let value = value(letter) else {
                 throw FileNote(
-                    line, "the specifier in \"\(text.prefix(80))\" isn't known",
+                    line, "unknown specifier in \"\(text.prefix(80))\"",
                     fix: "write its value, or %% for %")
             }
             out += value

@@ -56,8 +56,10 @@ package struct ConfigurationCompiler {
             let root = try YAMLDocument.read(bytes)
             guard case .mapping(let pairs) = root.content else {
                 throw ConfigurationProblem(
-                    line: root.line, "the file holds \(root.isNull ? "no value" : root.spelling)",
-                    fix: "begin with \"mesh: 1\", then a key a line")
+                    line: root.line,
+                    "the file must contain a mapping, but contains "
+                        + "\(root.isNull ? "no value" : root.spelling)",
+                    fix: "start with \"mesh: 1\", then one key per line")
             }
             return try configuration(pairs, line: root.line)
         } catch {
@@ -71,12 +73,12 @@ package struct ConfigurationCompiler {
     ) throws(ConfigurationProblem) -> WorkloadConfiguration? {
         if ConfigurationKind(pairs) == .node {
             throw ConfigurationProblem(
-                line: line, "the file is a node's, not a workload's, since it names no workload",
-                fix: "leave it to mesh-node, or add \"workload: NAME\" and take seeds out")
+                line: line, "the file has no workload key, and looks like a node config",
+                fix: "use it with mesh-node, or add \"workload: NAME\" and remove seeds")
         }
         if let key = pairs.first(where: { $0.key.text == "alerts" })?.key {
             throw ConfigurationProblem(
-                line: key.line, "alerts are the whole domain's, not a workload's",
+                line: key.line, "alerts apply to the whole domain, not to a workload",
                 fix: ConfigurationCompiler.alertsAdvice)
         }
         var values = try keyed(
@@ -135,11 +137,12 @@ package struct ConfigurationCompiler {
     ) throws(ConfigurationProblem) {
         guard let first, case .text("mesh", _) = first.key.content else {
             throw ConfigurationProblem(
-                line: line, "the file doesn't begin with its schema", fix: "make \"mesh: 1\" its first key")
+                line: line, "the file doesn't start with a schema version",
+                fix: "make \"mesh: 1\" its first key")
         }
         guard case .text("1", _) = first.value.content else {
             throw ConfigurationProblem(
-                line: first.value.line, "the schema mesh: \(first.value.spelling) isn't known",
+                line: first.value.line, "unknown schema version mesh: \(first.value.spelling)",
                 fix: "write \"mesh: 1\", or use a newer mesh")
         }
     }
@@ -170,8 +173,8 @@ package struct ConfigurationCompiler {
             if let what = text.flatMap({ ShellText.variable(in: $0) ?? SavedText.oddity(in: $0) }) {
                 notes.append(
                     ConfigurationProblem(
-                        line: value.line, "\(key.name) holds \(what), which stays as it stands",
-                        fix: "write the value itself"))
+                        line: value.line, "\(key.name) contains \(what), which isn't expanded",
+                        fix: "use a literal value"))
             }
         case .health:
             read { () throws(ConfigurationProblem) in
@@ -258,7 +261,7 @@ package struct ConfigurationCompiler {
     }
 
     package static let alertsAdvice =
-        "give them a file of their own, with \"mesh: 1\" and alerts: alone, and mesh apply that"
+        "move them to a separate file with only \"mesh: 1\" and alerts:, and run mesh apply on it"
 
     package static func content(
         _ file: String, atMost maximum: Int = Limits.configurationBytesMaximum
@@ -298,14 +301,14 @@ extension ConfigurationCompiler {
             guard text.contains(" "), words.count > 1 else { return [value] }
             problems.append(
                 ConfigurationProblem(
-                    line: value.line, "\(key.name) is one text, \"\(text.prefix(80))\"",
+                    line: value.line, "\(key.name) must be a list, not the string \"\(text.prefix(80))\"",
                     fix: "write the list [\(words.joined(separator: ", "))]"))
             return []
         }
         guard value.isNull else { return [value] }
         problems.append(
             ConfigurationProblem(
-                line: value.line, "\(key.name) is nothing, not a list",
+                line: value.line, "\(key.name) must be a list, but has no value",
                 fix: "write \(key.name): [\(YAMLText.scalar(key.example))], or \(key.name): [] for none"))
         return []
     }
@@ -318,7 +321,7 @@ extension ConfigurationCompiler {
         case .text:
             problems.append(
                 ConfigurationProblem(
-                    line: value.line, "programs holds \(value.spelling), and no program by its name",
+                    line: value.line, "programs must map names to programs, but is \(value.spelling)",
                     fix: "write {worker: [python3, worker.py]}"))
             return []
         }
@@ -342,7 +345,7 @@ extension ConfigurationCompiler {
             let words = Spelling.words(text).map(YAMLText.scalar)
             problems.append(
                 ConfigurationProblem(
-                    line: value.line, "\(key) is one text, \"\(text.prefix(80))\", and no shell reads it",
+                    line: value.line, "\(key) must be a list, not the string \"\(text.prefix(80))\"",
                     fix: "write the list [\(words.joined(separator: ", "))]"))
             return []
         }
@@ -360,7 +363,7 @@ extension ConfigurationCompiler {
                     item, key, allowsEmpty: !words.isEmpty || key == "entrypoint")
                 guard !word.utf8.contains(0) else {
                     throw ConfigurationProblem(
-                        line: item.line, "a word of \(key) holds a zero byte", fix: "remove it")
+                        line: item.line, "an argument of \(key) contains a NUL byte", fix: "remove it")
                 }
                 return word
             }.map { words.append(($0, item.line)) }

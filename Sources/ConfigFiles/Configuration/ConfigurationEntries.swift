@@ -28,7 +28,7 @@ extension ConfigurationCompiler {
         }
         guard !text.contains("/") || parsed.protocol == flowProtocol else {
             throw ConfigurationProblem(
-                line: line, "an entry of serves says both \(text) and protocol \(flowProtocol)",
+                line: line, "an entry of serves has both \(text) and protocol \(flowProtocol)",
                 fix: "keep one of them, or write two entries")
         }
         return (ServicePort(parsed.port, flowProtocol), target)
@@ -54,7 +54,7 @@ extension ConfigurationCompiler {
         let values = try uniqueKeys(pairs, known: ["channels", end], what: "an entry of \(key.name)")
         guard let channels = values["channels"] else {
             throw ConfigurationProblem(
-                line: line, "an entry of \(key.name) names no channels",
+                line: line, "an entry of \(key.name) has no channels",
                 fix: "write {channels: \"orders.*\", \(end): billing}")
         }
         let who = try values[end].map { (value) throws(ConfigurationProblem) in try text(value, end) }
@@ -112,7 +112,7 @@ extension ConfigurationCompiler {
         var values = try uniqueKeys(pairs, known: ["from", "ports"], what: "an entry of accepts")
         guard let from = values.removeValue(forKey: "from") else {
             throw ConfigurationProblem(
-                line: line, "an entry of accepts names no caller",
+                line: line, "an entry of accepts has no caller",
                 fix: "write {from: client, ports: [8080]}")
         }
         let ports = try values.removeValue(forKey: "ports").map(ConfigurationCompiler.ports) ?? []
@@ -131,15 +131,15 @@ extension ConfigurationCompiler {
         if case .list(let list) = value.content { items = list } else { items = [value] }
         guard !items.isEmpty, !value.isNull else {
             throw ConfigurationProblem(
-                line: value.line, "ports holds \(items.isEmpty ? "an empty list" : "nothing")",
-                fix: "write a list such as [8080], or leave ports out to accept on all that serves lists")
+                line: value.line, "ports contains \(items.isEmpty ? "an empty list" : "nothing")",
+                fix: "write a list such as [8080], or omit ports to allow all ports in serves")
         }
         var ports: [UInt16] = []
         for item in items {
             let port = try number(item)
             guard !ports.contains(port) else {
                 throw ConfigurationProblem(
-                    line: item.line, "ports names \(port) twice", fix: "keep one of them")
+                    line: item.line, "ports lists \(port) twice", fix: "keep one of them")
             }
             ports.append(port)
         }
@@ -179,7 +179,7 @@ extension ConfigurationCompiler {
     ) throws(ConfigurationProblem) -> String {
         guard case .text(let text, let isPlain) = value.content else {
             throw ConfigurationProblem(
-                line: value.line, "\(key) holds \(value.spelling), not a text",
+                line: value.line, "\(key) must be a string, not \(value.spelling)",
                 fix: value.pair.map { name, value in
                     let joint = ConfigurationKey.named(key)?.joint ?? ":"
                     return "write \(name)\(joint)\(value), without a space"
@@ -187,12 +187,12 @@ extension ConfigurationCompiler {
         }
         guard !value.isNull else {
             throw ConfigurationProblem(
-                line: value.line, "\(key) holds nothing",
+                line: value.line, "\(key) has no value",
                 fix: isPlain && !text.isEmpty
                     ? "put \"\(text)\" in quotes, or remove it" : "add a value, or remove it")
         }
         guard allowsEmpty || !text.isEmpty else {
-            throw ConfigurationProblem(line: value.line, "\(key) holds an empty text", fix: "add a value")
+            throw ConfigurationProblem(line: value.line, "\(key) is an empty string", fix: "add a value")
         }
         return text
     }
@@ -232,9 +232,9 @@ extension YAMLValue {
         } catch {
             var fix = error.fix
             if let variable = text.flatMap(ShellText.variable) {
-                fix = "write the value itself, since \(variable) isn't replaced here"
+                fix = "use a literal value, because \(variable) isn't expanded here"
             } else if let oddity = text.flatMap(SavedText.oddity) {
-                fix = "put a plain character in place of \(oddity)"
+                fix = "replace \(oddity) with its ASCII equivalent"
             }
             throw ConfigurationProblem(line: line, error.what, fix: fix)
         }

@@ -48,7 +48,7 @@ extension ConfigurationCompiler {
         }
         if case .mapping = test.content {
             throw ConfigurationProblem(
-                line: test.line, "test holds a mapping", fix: "write a URL, or a command's words")
+                line: test.line, "test can't be a mapping", fix: "use a URL or a command")
         }
         guard var check = try healthCheck(test) else { return nil }
         func read(
@@ -68,7 +68,7 @@ extension ConfigurationCompiler {
             let text = try text(value, "retries")
             guard let retries = UInt32(text) else {
                 throw ConfigurationProblem(
-                    line: value.line, "retries: \(text) is no number", fix: "write retries: 3")
+                    line: value.line, "retries: \(text) is not a number", fix: "write retries: 3")
             }
             check.retries = retries
         }
@@ -83,6 +83,6 @@ extension ConfigurationCompiler {
         if ["true", "yes", "on"].contains(word) { return true }
         if ["false", "no", "off"].contains(word) { return false }
         throw ConfigurationProblem(
-            line: value.line, "\(key): \(word) is neither true nor false", fix: "write one of them")
+            line: value.line, "\(key): \(word) is neither true nor false", fix: "write true or false")
     }
 }

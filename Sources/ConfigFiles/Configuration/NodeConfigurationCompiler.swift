@@ -38,8 +38,9 @@ package struct NodeConfigurationCompiler {
         let root = try YAMLDocument.read(bytes)
         guard case .mapping(let pairs) = root.content else {
             throw ConfigurationProblem(
-                line: root.line, "the file holds \(root.isNull ? "no value" : root.spelling)",
-                fix: "begin with \"mesh: 1\", then a key a line")
+                line: root.line,
+                "the file must contain a mapping, but contains \(root.isNull ? "no value" : root.spelling)",
+                fix: "start with \"mesh: 1\", then one key per line")
         }
         let values = try ConfigurationCompiler.uniqueKeys(
             pairs, known: NodeConfigurationCompiler.keys, what: "a node's config file")
@@ -61,7 +62,7 @@ package struct NodeConfigurationCompiler {
                 guard parsed.count < Limits.nodeSeedsMaximum else {
                     throw ConfigurationProblem(
                         line: item.line, "\(key.name) has more than \(Limits.nodeSeedsMaximum) entries",
-                        fix: "keep the most useful ones")
+                        fix: "remove some entries")
                 }
                 let text = try ConfigurationCompiler.text(item, key.name)
                 parsed.append(try item.checked { () throws(ConfigurationError) in try key.read(text) })

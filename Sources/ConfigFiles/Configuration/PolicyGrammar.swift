@@ -14,7 +14,7 @@ package enum PolicyGrammar {
             (1...31_536_000 / unit).contains(count), text.dropLast().allSatisfy(\.isNumber)
         else {
             throw ConfigurationError(
-                "\"\(text)\" is not a length of time", fix: "write 90s, 10m, 2h or 7d, of a year at most")
+                "\"\(text)\" is not a valid duration", fix: "write 90s, 10m, 2h or 7d, up to one year")
         }
         return .seconds(count * unit)
     }
@@ -23,7 +23,7 @@ package enum PolicyGrammar {
         guard text.utf8.count <= Limits.policyReasonBytesMaximum else {
             throw ConfigurationError(
                 "the reason has \(text.utf8.count) bytes",
-                fix: "keep it within \(Limits.policyReasonBytesMaximum)")
+                fix: "use at most \(Limits.policyReasonBytesMaximum)")
         }
         return text
     }
@@ -39,7 +39,7 @@ package enum PolicyGrammar {
                 spelled = name.description
             }
             throw ConfigurationError(
-                "\"\(text)\" has no namespace, and a policy is of all of them", fix: "write \(spelled)")
+                "\"\(text)\" has no namespace, which a policy requires", fix: "write \(spelled)")
         }
         return try ConfigurationGrammar.pattern(text, namespace: "", trustDomain: trustDomain)
     }
@@ -63,19 +63,20 @@ package enum PolicyGrammar {
             guard case .exactly(let space) = pattern.namespace, case .exactly(let name) = pattern.name else {
                 throw ConfigurationError(
                     "\"\(text)\" is a pattern, and a revocation is permanent",
-                    fix: "name each identity, or lock the pattern")
+                    fix: "list each identity, or lock the pattern")
             }
             return .identity(try ConfigurationGrammar.workload(namespace: space, name: name))
         case "instance":
             guard let instance = [UInt8](hex: text).flatMap(InstanceID.init) else {
                 throw ConfigurationError(
-                    "\"\(text)\" is not an instance's id", fix: "write its 32 digits, from mesh status NAME")
+                    "\"\(text)\" is not a valid instance ID",
+                    fix: "use the 32 hex digits from mesh status NAME")
             }
             return .instance(instance)
         case "issuer":
             guard let keyID = [UInt8](hex: text), keyID.count == 16 else {
                 throw ConfigurationError(
-                    "\"\(text)\" is not the id of a key", fix: "write its 32 digits, from mesh trust show")
+                    "\"\(text)\" is not a valid key ID", fix: "use the 32 hex digits from mesh trust show")
             }
             return .issuer(keyID: keyID)
         default:
@@ -109,7 +110,7 @@ extension PolicyGrammar {
             let names = choices.map { $0[keyPath: name] }
             let near = Spelling.nearest(to: text, among: names)
             throw ConfigurationProblem(
-                line: value.line, "\(key) \"\(text.prefix(80))\" isn't known",
+                line: value.line, "unknown \(key) value \"\(text.prefix(80))\"",
                 fix: near.map { "did you mean \"\($0)\"?" } ?? "use \(names.joined(separator: " or "))")
         }
         return choice
@@ -126,7 +127,7 @@ extension PolicyGrammar {
         guard items.count <= maximum else {
             throw ConfigurationProblem(
                 line: value.line, "\(key) has \(items.count) entries",
-                fix: "keep it within \(maximum)")
+                fix: "use at most \(maximum)")
         }
         return items
     }
@@ -139,7 +140,7 @@ extension PolicyGrammar {
         guard (1...maximum).contains(items.count) else {
             throw ConfigurationProblem(
                 line: value.line, "\(key) has \(items.count) entries",
-                fix: items.isEmpty ? "add one, or remove \(key)" : "keep it within \(maximum)")
+                fix: items.isEmpty ? "add an entry, or remove \(key)" : "use at most \(maximum)")
         }
         return items
     }
@@ -149,7 +150,8 @@ extension PolicyGrammar {
     ) throws(ConfigurationProblem) -> [String: YAMLValue] {
         guard case .mapping(let pairs) = value.content else {
             throw ConfigurationProblem(
-                line: value.line, "\(what) is \(value.spelling)", fix: "write \(example)")
+                line: value.line, "\(what) must be a mapping, but is \(value.spelling)",
+                fix: "write \(example)")
         }
         return try ConfigurationCompiler.uniqueKeys(pairs, known: known, what: what)
     }
@@ -159,7 +161,7 @@ extension PolicyGrammar {
         let text = try ConfigurationCompiler.text(value, key)
         guard let seconds = WallClock.seconds(rfc3339: text), seconds >= 0 else {
             throw ConfigurationProblem(
-                line: value.line, "\(key) holds \(value.spelling), which isn't a time",
+                line: value.line, "\(key) is \(value.spelling), which is not a valid time",
                 fix: "write it in UTC, such as 2026-01-31T12:00:00Z")
         }
         return WallTime(seconds: Int64(seconds))

@@ -68,8 +68,8 @@ extension ConfigurationCompiler {
             guard let value = values[name], let key = ConfigurationKey.named(name) else { continue }
             guard values["image"] != nil else {
                 throw ConfigurationProblem(
-                    line: value.line, "\(name) is for a program that has an image of its own",
-                    fix: "add image: NAME to it, or leave \(name) out")
+                    line: value.line, "\(name) requires the program to have its own image",
+                    fix: "add image: NAME to the program, or remove \(name)")
             }
             for item in texts(value) {
                 let text = try text(item, name, allowsEmpty: name == "entrypoint")
@@ -90,7 +90,7 @@ extension ConfigurationCompiler {
         }
         guard !words.isEmpty, !words.contains(where: { $0.utf8.contains(0) }) else {
             throw ConfigurationProblem(
-                line: value.line, "the command of \(name) is \(words.isEmpty ? "empty" : "no text")",
+                line: value.line, "the command of \(name) is \(words.isEmpty ? "empty" : "not valid text")",
                 fix: "write [PROGRAM, ARGUMENT]")
         }
         return words
@@ -101,7 +101,7 @@ extension ConfigurationCompiler {
         for (text, line) in try pairs(value, "environment") {
             guard let variable = try? ConfigurationGrammar.variable(text) else {
                 throw ConfigurationProblem(
-                    line: line, "environment has \"\(text)\", which is no variable",
+                    line: line, "\"\(text)\" is not a valid environment variable",
                     fix: "write {NAME: value}")
             }
             variables.append(variable)

@@ -29,7 +29,7 @@ package enum SavedText {
             : String(validating: units.map { UInt16(truncatingIfNeeded: $0) }, as: UTF16.self)
         guard let text, bytes.count.isMultiple(of: encoding.width) else {
             throw ConfigurationProblem(
-                line: 1, "the file begins as \(encoding.name) and doesn't go on as such",
+                line: 1, "the file starts as \(encoding.name), but is not valid in that encoding",
                 fix: "save the file as UTF-8")
         }
         let utf8 = Array(text.utf8)
@@ -41,7 +41,7 @@ package enum SavedText {
     package static func text(_ bytes: [UInt8], atMost limit: Int) throws(ConfigurationProblem) -> String {
         guard bytes.count <= limit else {
             throw ConfigurationProblem(
-                line: 1, "the file is longer than \(limit) bytes", fix: "split it, or name another")
+                line: 1, "the file is longer than \(limit) bytes", fix: "split it, or use another file")
         }
         let plain = withPlainLineEnds(try utf8(bytes))
         if let text = String(validating: plain, as: UTF8.self) { return text }
@@ -53,7 +53,7 @@ package enum SavedText {
                 continue
             }
             throw ConfigurationProblem(
-                line: index + 1, "the line holds bytes that are not UTF-8 text", fix: "save the file as UTF-8"
+                line: index + 1, "the line is not valid UTF-8", fix: "save the file as UTF-8"
             )
         }
         return String(decoding: plain, as: UTF8.self)
@@ -128,9 +128,9 @@ package enum SavedText {
 
     /// Describes a character that a web page or a word processor has put in place of a plain one.
     static func oddity(in text: String) -> String? {
-        if text.unicodeScalars.contains(where: isForeignSpace) { return "a space of another kind" }
+        if text.unicodeScalars.contains(where: isForeignSpace) { return "a non-ASCII space" }
         let quotes = "\u{201C}\u{201D}\u{201E}\u{2018}\u{2019}\u{201A}"
-        if let first = text.first, quotes.contains(first) { return "a quotation mark of another kind" }
+        if let first = text.first, quotes.contains(first) { return "a typographic quote" }
         return nil
     }
 

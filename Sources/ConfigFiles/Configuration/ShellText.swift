@@ -35,20 +35,21 @@ enum ShellText {
             let words = Spelling.words(first.word).map(YAMLText.scalar).joined(separator: ", ")
             notes.append(
                 ConfigurationProblem(
-                    line: first.line, "command is one word with spaces in it, \"\(first.word.prefix(80))\"",
-                    fix: "write [\(words)], unless the program is called so"))
+                    line: first.line,
+                    "command is a single argument that contains spaces: \"\(first.word.prefix(80))\"",
+                    fix: "write [\(words)], unless that is the program's name"))
         }
         for (word, line) in command {
             if let what = unread(word, by: program) {
                 notes.append(
                     ConfigurationProblem(
-                        line: line, "command holds \(what), which the program gets as it stands",
-                        fix: "write the value itself, or let a shell read it: [sh, -c, \"exec …\"]"))
+                        line: line, "command contains \(what), which is passed to the program literally",
+                        fix: "use a literal value, or run a shell: [sh, -c, \"exec …\"]"))
             } else if let what = SavedText.oddity(in: word) {
                 notes.append(
                     ConfigurationProblem(
-                        line: line, "command holds \(what) in \"\(word.prefix(80))\"",
-                        fix: "write a plain one, unless it is meant"))
+                        line: line, "command contains \(what) in \"\(word.prefix(80))\"",
+                        fix: "use the ASCII character, unless this is intended"))
             }
         }
         return notes

@@ -70,7 +70,8 @@ package enum YAMLDocument {
     ) throws(ConfigurationProblem) -> YAMLValue {
         guard bytes.count <= maximum else {
             throw ConfigurationProblem(
-                line: 1, "the file has \(bytes.count) bytes", fix: "keep it within \(maximum)")
+                line: 1, "the file is too large: \(bytes.count) bytes", fix: "reduce it to at most \(maximum)"
+            )
         }
         let bytes = try SavedText.utf8(bytes)
         let text = try validText(bytes)
@@ -81,7 +82,7 @@ package enum YAMLDocument {
             return try withExtendedLifetime(parser) {
                 guard let root = try parser.singleRoot() else {
                     throw ConfigurationProblem(
-                        line: 1, "the file is empty", fix: "begin with \"\(beginning)\"")
+                        line: 1, "the file is empty", fix: "start with \"\(beginning)\"")
                 }
                 return try value(root, within: 1, depth: 0)
             }
@@ -101,14 +102,14 @@ package enum YAMLDocument {
             let lines = bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
             let first = lines.firstIndex { String(validating: $0, as: UTF8.self) == nil } ?? 0
             throw ConfigurationProblem(
-                line: first + 1, "the line holds bytes that are not UTF-8 text", fix: "save the file as UTF-8"
+                line: first + 1, "the line is not valid UTF-8", fix: "save the file as UTF-8"
             )
         }
         let isControl = { (byte: UInt8) in byte < 0x20 && !"\t\n\r".utf8.contains(byte) || byte == 0x7F }
         if let index = bytes.firstIndex(where: isControl) {
             throw ConfigurationProblem(
                 line: line(of: index, in: bytes),
-                "a control character (0x\([bytes[index]].hex)) is in the file",
+                "the file contains a control character (0x\([bytes[index]].hex))",
                 fix: "remove it, or write it as an escape inside double quotes")
         }
         return text
@@ -128,7 +129,7 @@ package enum YAMLDocument {
             if bytes[index] == UInt8(ascii: "*") { aliases += 1 }
             guard anchors <= 8 || aliases == 0, aliases <= 32 || anchors == 0 else {
                 throw ConfigurationProblem(
-                    line: line(of: index, in: bytes), "the file seems to be full of anchors and aliases",
+                    line: line(of: index, in: bytes), "the file appears to have too many anchors and aliases",
                     fix: "write each value out")
             }
         }
@@ -139,11 +140,11 @@ package enum YAMLDocument {
     ) throws(ConfigurationProblem) -> YAMLValue {
         let line = node.mark?.line ?? line
         guard depth < 8 else {
-            throw ConfigurationProblem(line: line, "values are nested too deeply", fix: "write them flat")
+            throw ConfigurationProblem(line: line, "values are nested too deeply", fix: "reduce the nesting")
         }
         if node.anchor != nil {
             throw ConfigurationProblem(
-                line: line, "an anchor (&name) is in the file", fix: "write each value out")
+                line: line, "anchors (&name) aren't supported", fix: "write each value out")
         }
         switch node {
         case .scalar(let scalar):
@@ -167,14 +168,14 @@ package enum YAMLDocument {
             return YAMLValue(content: .mapping(pairs), line: line)
         case .alias:
             throw ConfigurationProblem(
-                line: line, "an alias (*name) is in the file", fix: "write each value out")
+                line: line, "aliases (*name) aren't supported", fix: "write each value out")
         }
     }
 
     private static func refuseTag(_ node: Node, _ wanted: String, _ line: Int) throws(ConfigurationProblem) {
         let name = node.tag.description
         guard name == "tag:yaml.org,2002:\(wanted)" else {
-            throw ConfigurationProblem(line: line, "a tag (\(name)) is in the file", fix: "remove it")
+            throw ConfigurationProblem(line: line, "tags (\(name)) aren't supported", fix: "remove the tag")
         }
     }
 }
@@ -186,8 +187,8 @@ extension ConfigurationProblem {
         if let fence = lines.firstIndex(where: { $0.drop { $0 == " " }.hasPrefix("```") }) {
             self.init(
                 line: fence + 1,
-                "the line holds ```, which belongs to the page that the text was copied from",
-                fix: "remove the lines of ```")
+                "the line contains a Markdown code fence (```)",
+                fix: "remove the ``` lines")
             return
         }
         func isTab(_ mark: Mark) -> Bool {
@@ -200,49 +201,50 @@ extension ConfigurationProblem {
         case .scanner(_, _, let mark, _) where followsVariable(mark),
             .parser(_, _, let mark, _) where followsVariable(mark):
             self.init(
-                line: mark.line, "the file is not YAML at a ${…}, which isn't replaced here either",
-                fix: "write the value itself, or put the text in \"quotes\"")
+                line: mark.line, "invalid YAML at ${…}, and variables aren't expanded here",
+                fix: "use a literal value, or put the text in \"quotes\"")
         case .scanner(_, _, let mark, _) where isTab(mark):
             self.init(
-                line: mark.line, "the file is not YAML, since a tab indents the line", fix: "indent by spaces"
+                line: mark.line, "invalid YAML: the line is indented with a tab", fix: "indent with spaces"
             )
         case .scanner(let context, let problem, let mark, _), .parser(let context, let problem, let mark, _):
             self.init(
                 line: mark.line,
-                "the file is not YAML: \(context.map { $0.text + ", " } ?? "")\(problem)",
+                "invalid YAML: \(context.map { $0.text + ", " } ?? "")\(problem)",
                 fix: ConfigurationProblem.advice(problem: problem, context: context?.text ?? ""))
         case .composer(_, let problem, let mark, _) where problem.contains("another document"):
             self.init(
-                line: mark.line, "a second document begins", fix: "give each workload a file of its own")
+                line: mark.line, "the file has more than one document",
+                fix: "use a separate file for each workload")
         case .composer(_, let problem, let mark, _) where problem.contains("alias"):
             self.init(
-                line: mark.line, "an alias (*name) is in the file",
-                fix: "write each value out, and put a pattern that begins with * in \"quotes\"")
+                line: mark.line, "aliases (*name) aren't supported",
+                fix: "write each value out, and put a pattern that starts with * in \"quotes\"")
         case .composer(_, let problem, let mark, _):
-            self.init(line: mark.line, "the file is not YAML: \(problem)", fix: "correct the line")
+            self.init(line: mark.line, "invalid YAML: \(problem)", fix: "correct the line")
         case .duplicatedKeysInMapping(let keys, let context):
             self.init(
                 line: context.mark.line, "the key \"\(keys.first ?? "")\" appears more than once",
                 fix: "keep one of them")
         case .reader(let problem, let offset, _, _):
             let before = text.prefix(offset ?? 0).count { $0.isLineEnd }
-            self.init(line: before + 1, "the file is not YAML: \(problem)", fix: "remove the character")
+            self.init(line: before + 1, "invalid YAML: \(problem)", fix: "remove the character")
         case .memory:
-            self.init(line: 1, "values are nested too deeply", fix: "write them flat")
+            self.init(line: 1, "values are nested too deeply", fix: "reduce the nesting")
         case .no, .writer, .emitter, .representer, .dataCouldNotBeDecoded:
-            self.init(line: 1, "the file is not YAML: \(error)", fix: "correct it")
+            self.init(line: 1, "invalid YAML: \(error)", fix: "correct it")
         }
     }
 
     private static func advice(problem: String, context: String) -> String {
-        if problem.contains("nesting level") { return "write the values flat" }
-        if context.contains("alias") { return "put a pattern that begins with * in \"quotes\"" }
-        if context.contains("anchor") { return "put a text that begins with & in \"quotes\"" }
+        if problem.contains("nesting level") { return "reduce the nesting" }
+        if context.contains("alias") { return "put a pattern that starts with * in \"quotes\"" }
+        if context.contains("anchor") { return "put a string that starts with & in \"quotes\"" }
         if problem.contains("cannot start any token") {
-            return "put the value in \"quotes\", and indent by spaces"
+            return "put the value in \"quotes\", and indent with spaces"
         }
         if problem.contains("mapping values are not allowed") {
-            return "put a value that holds \": \" in \"quotes\", or correct the indentation"
+            return "put a value that contains \": \" in \"quotes\", or correct the indentation"
         }
         return "correct the line, or the one before it"
     }

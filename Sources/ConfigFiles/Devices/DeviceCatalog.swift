@@ -88,8 +88,9 @@ package struct DeviceCatalog {
             if let problem = problems.first {
                 problem
             } else if known.isEmpty {
-                "write one by the vendor's tool, such as nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml"
-            } else { "there are \(known.sorted().prefix(8).joined(separator: ", "))" }
+                "generate a CDI file with the vendor's tool, such as nvidia-ctk cdi generate "
+                    + "--output=/etc/cdi/nvidia.yaml"
+            } else { "available devices: \(known.sorted().prefix(8).joined(separator: ", "))" }
         return "no CDI file in \(directories.joined(separator: ", ")) describes \(text); \(fix)"
     }
 

@@ -22,7 +22,7 @@ struct DeviceFile {
             bytes, atMost: DeviceFile.bytesMaximum, beginning: "cdiVersion: 0.6.0")
         guard let kind = root["kind"]?.text, root["cdiVersion"] != nil else {
             throw ConfigurationProblem(
-                line: 1, "the file has no cdiVersion and kind", fix: "generate it again")
+                line: 1, "the file is missing cdiVersion or kind", fix: "generate it again")
         }
         self.kind = kind
         common = root["containerEdits"]
@@ -108,7 +108,7 @@ extension YAMLValue {
         let text = try required(key)
         guard let path = try? ConfigurationGrammar.volumeTarget(text) else {
             throw ConfigurationProblem(
-                line: line, "\(key) \"\(text)\" is no whole path", fix: "write it from / on")
+                line: line, "\(key) \"\(text)\" is not a valid absolute path", fix: "start the path with /")
         }
         return path
     }

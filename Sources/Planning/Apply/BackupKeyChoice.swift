@@ -41,10 +41,11 @@ struct BackupKeyChoice {
         var notice: String?
         if let shared {
             notice =
-                "the backups of \(spec.workload) share their place, and so their key, with \(shared.owner)"
+                "the backups of \(spec.workload) share their repository and key with \(shared.owner)"
         } else if known == nil {
             notice =
-                "the backups of \(spec.workload) have a new key, which is shown only now. Keep it away from these hosts: no"
+                "the backups of \(spec.workload) have a new key, which is shown only now. Store it outside "
+                + "these hosts: no"
                 + " backup can be read without it.\n  RESTIC_PASSWORD=\(key)"
         }
         draft.add(.storeKey(key, volumes: spec.volumes, notice: notice))

@@ -45,8 +45,8 @@ struct BindOrigins {
             let origin: String =
                 spec.mounts.first { spec.title(ofVolume: $0.volume) == volume }?.origin?.host ?? here
             throw .invalid(
-                "\(path) would begin without the data of \(volume), which is on \(home); nothing was changed",
-                fix: "mesh volume move \(volume) \(origin), and apply it on \(origin)")
+                "\(path) would start without the data of \(volume), which is on \(home); nothing was changed",
+                fix: "run mesh volume move \(volume) \(origin), then apply the file on \(origin)")
         }
     }
 
@@ -217,7 +217,8 @@ struct BindOrigins {
         guard case .missing(let isCreatable) = draft.state(of: path) else { return here }
         guard isCreatable else { return nil }
         draft.makeDirectory(path)
-        draft.plan.notes.append("note: \(path) isn't on any host, and begins as a new directory on \(here)")
+        draft.plan.notes.append(
+            "note: \(path) doesn't exist on any host, and is created as a new directory on \(here)")
         return here
     }
 }

@@ -36,7 +36,8 @@ struct InstanceAddressChoice {
         else {
             if isSeveral, workload.compose != nil {
                 draft.plan.notes.append(
-                    "note: the instances of \(name) share one address, as under the release that began it;"
+                    "note: the instances of \(name) share one address, as under the release that "
+                        + "first deployed it;"
                         + " instance-addresses: true gives each its own (docs/guides/networking.md)")
             }
             return

@@ -70,7 +70,8 @@ package struct NetworkLinks {
                 scope == .host || draft.facts.mayOperate(name)
             else {
                 draft.plan.notes.append(
-                    "note: \(name) shares a network with this project from its next apply on: mesh apply \(spec.source)"
+                    "note: \(name) joins this project's network when it is next applied: mesh apply "
+                        + "\(spec.source)"
                 )
                 continue
             }

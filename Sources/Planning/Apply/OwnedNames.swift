@@ -25,9 +25,11 @@ struct OwnedNames {
         }
         guard barred.isEmpty else {
             throw .invalid(
-                "this host wasn't invited to run \(barred.map(\.description).joined(separator: ", ")); nothing was changed",
+                "this host isn't permitted to run \(barred.map(\.description).joined(separator: ", ")); "
+                    + "nothing was changed",
                 fix:
-                    "apply it on the host that invited this one, or join again by a join token that permits it: mesh invite"
+                    "apply it on the host that invited this one, or join again with a join token that "
+                    + "permits it: mesh invite"
                     + " --may-run, and mesh join --leave")
         }
     }
@@ -41,9 +43,9 @@ struct OwnedNames {
             !draft.flag(.knowsDomain)
         else { return }
         throw .invalid(
-            "this host doesn't hear enough others of its domain, which may run \(first.workload); that must never"
-                + " run twice, and nothing was changed",
-            fix: "apply it again once more of them answer (mesh ps --wide), or apply it there")
+            "too few hosts are reachable to rule out that \(first.workload) runs elsewhere; it must never"
+                + " run twice, so nothing was changed",
+            fix: "apply it again once more hosts are reachable (mesh ps --wide), or apply it on one of them")
     }
 
     private func refusal(of works: [PlacedList.Work], _ hosts: [ViewedHost]) -> PlanRefusal {
@@ -51,7 +53,8 @@ struct OwnedNames {
         let rest: String =
             own.isEmpty
             ? ""
-            : "; this host keeps one of its own beside that, which mesh rm \(own.joined(separator: " ")) ends here"
+            : "; this host also has a local duplicate, which you can remove with mesh rm "
+                + "\(own.joined(separator: " "))"
         return .invalid(
             "the domain \(works.map { state(of: $0, hosts) }.joined(separator: ", and ")); nothing was changed",
             fix: operators(of: works, hosts) + rest)
@@ -73,10 +76,10 @@ struct OwnedNames {
         let able: [ViewedHost] = hosts.filter { host in
             works.allSatisfy { host.hostStatus.details.mayOperate($0.workload) }
         }
-        let key: String = "give this host an operator's key: mesh trust operator-key"
+        let key: String = "give this host an operator key: mesh trust operator-key"
         if let host = able.first(where: \.isAlive) { return "apply it on \(host.hostStatus.host), or \(key)" }
         if let advice = draft.text(.managerAdvice) { return advice }
         guard let host = able.first else { return "apply it on the host that invited this one, or \(key)" }
-        return "apply it on \(host.hostStatus.host) once that answers, or \(key)"
+        return "apply it on \(host.hostStatus.host) once that host is reachable, or \(key)"
     }
 }

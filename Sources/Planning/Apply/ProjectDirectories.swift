@@ -30,7 +30,7 @@ struct ProjectDirectories {
         guard let archive, !archive.isEmpty || former?.host == here && former?.path == path else {
             if former != nil {
                 draft.plan.notes.append(
-                    "note: \(path) has no files here, so \(spec.workload) keeps those that were applied before"
+                    "note: \(path) has no files here, so \(spec.workload) keeps the previously applied files"
                 )
             }
             return former

@@ -89,8 +89,8 @@ struct ProjectPlanner {
         let sharing = WorkloadSharing(names.union(operated.flatMap(\.spec.needs).map(\.workload)), draft)
         if let name = sharing.duplicates.first(where: names.contains) {
             throw .invalid(
-                "this host keeps \(name) alone, beside the one that the domain runs; nothing was changed",
-                fix: "end the one here first: mesh rm \(name)")
+                "this host has a local duplicate of \(name), which the domain also runs; nothing was changed",
+                fix: "remove the duplicate first: mesh rm \(name)")
         }
         if try sharing.addOperations() { step() }
     }
@@ -99,12 +99,13 @@ struct ProjectPlanner {
         guard facts.domain != nil, !names.isEmpty else { return }
         guard facts.operatorNames == nil else {
             return draft.plan.notes.append(
-                "note: this host's operator's key isn't for \(names.map(\.description).joined(separator: ", ")),"
-                    + " which it keeps alone")
+                "note: this host's operator key doesn't cover "
+                    + "\(names.map(\.description).joined(separator: ", ")),"
+                    + " which will run only here")
         }
         draft.plan.notes.append(
-            "note: this host has no operator's key, and so runs it alone; apply it on the one that invited it,"
-                + " for any host to run it")
+            "note: this host has no operator key, so the workloads run only here; apply them on a manager"
+                + " to let any host run them")
         if let advice = draft.text(.managerAdvice) { draft.plan.notes.append("note: \(advice)") }
     }
 
@@ -170,7 +171,7 @@ struct ProjectPlanner {
                         spec.title(ofVolume: $0.volume)
                     }
                 guard let volume = written.first(where: taken.contains) else { continue }
-                let cause: String = "the file no longer names it, and a new service has \(volume)"
+                let cause: String = "it is no longer in the file, and a new service uses \(volume)"
                 orders.append(PlannedOrder(name, .run(spec, isStopped: true, turn: turn), because: cause))
                 draft.plan.notes.append("note: \(name) is stopped, since \(cause)")
             }

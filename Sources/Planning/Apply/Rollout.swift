@@ -358,7 +358,8 @@ struct Rollout {
             spec.setHome(to: next, among: domain.view.hosts)
             BindOrigins.complete(&spec, after: group.home)
             return PlannedOrder(
-                spec.workload, .run(spec, isStopped: false, turn: member.turn), because: "its home refuses it"
+                spec.workload, .run(spec, isStopped: false, turn: member.turn),
+                because: "rejected by its home host"
             )
         }
         draft.place(orders, in: .domain, isAtomic: true)

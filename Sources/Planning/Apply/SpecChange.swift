@@ -45,8 +45,9 @@ package enum SpecChange: Equatable {
         switch self {
         case .new: "would be started"
         case .none: "nothing changes"
-        case .live(let keys), .kept(let keys): "would take over \(keys.joined(separator: ", ")) while it runs"
-        case .restart(let keys): "would be restarted, for \(keys.joined(separator: ", "))"
+        case .live(let keys), .kept(let keys):
+            "would update \(keys.joined(separator: ", ")) without a restart"
+        case .restart(let keys): "would be restarted to update \(keys.joined(separator: ", "))"
         }
     }
 

@@ -70,7 +70,8 @@ struct UnusedDirectories {
             throw .invalid(
                 "the edits of \(bind.paths(of: edits.files)) can't reach \(bind.workload): \(edits.obstacle); nothing was changed",
                 fix:
-                    "fix that, or bring the data back: mesh volume move \(bind.directory) \(draft.facts.domain?.here ?? "")"
+                    "fix the cause, or move the data back: mesh volume move \(bind.directory) "
+                    + "\(draft.facts.domain?.here ?? "")"
             )
         }
         if let file = edits.conflicts.first {

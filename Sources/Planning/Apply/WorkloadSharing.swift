@@ -85,7 +85,8 @@ struct WorkloadSharing {
         }
         guard let configuration = draft.configuration(of: spec) else {
             throw .invalid(
-                "the config of \(spec.workload) can't be read", fix: "end it by mesh rm, and apply it again")
+                "cannot read the config of \(spec.workload)",
+                fix: "remove the workload with mesh rm, and apply it again")
         }
         let workload = AppliedWorkload(spec: spec, configuration: configuration)
         // A port relay publishes its ports itself.

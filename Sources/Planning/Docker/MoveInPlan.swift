@@ -31,8 +31,8 @@ package struct MoveInPlan {
         }
         if let title = volumes.keys.sorted().first(where: project.protectedVolumes.contains) {
             throw .invalid(
-                "mesh has a volume \(title), which may hold other data than docker's",
-                fix: "--replace keeps it aside, and copies docker's in its place")
+                "mesh already has a volume \(title), whose data may differ from docker's",
+                fix: "use --replace to set it aside and copy docker's volume")
         }
         let used = Set(volumes.values).union(containers.flatMap(\.mounts).map(\.source))
         notes += project.labelledVolumes.filter { !used.contains($0) }.map {
@@ -50,7 +50,7 @@ package struct MoveInPlan {
                 else { continue }
                 throw .invalid(
                     "docker's container \(container.name) uses \(shared.source) too; nothing was changed",
-                    fix: "wait for its end, or stop it")
+                    fix: "wait for it to exit, or stop it")
             }
             guard !services.contains(container.service) else { continue }
             throw .invalid(
@@ -86,7 +86,8 @@ package struct MoveInPlan {
         case .image where theirs.isVolume && mount.role == .data: name = mount.volume
         case .image where theirs.isVolume:
             let note =
-                "note: \(mount.target) of \(namespace)/\(container.service) is each instance's own, and stays in docker"
+                "note: \(mount.target) of \(namespace)/\(container.service) is per-instance data, and "
+                + "stays in docker"
             if !notes.contains(note) { notes.append(note) }
             return
         case .path(let path)
@@ -108,8 +109,10 @@ package struct MoveInPlan {
         -> PlanRefusal
     {
         .invalid(
-            "docker has \(theirs.source) at \(theirs.target) of \(container.service), where this file has \(own); nothing was changed",
-            fix: "type this on that machine, in the project's directory, with \(options(of: container))"
+            "docker mounts \(theirs.source) at \(theirs.target) of \(container.service), but this file has "
+                + "\(own); nothing was changed",
+            fix:
+                "run this command on that machine, in the project's directory, with \(options(of: container))"
                 + (container.isRunning ? "" : "; or remove the container: docker rm \(container.name)"))
     }
 

@@ -37,7 +37,7 @@ struct LifecyclePlanner {
     func start(_ names: [WorkloadName], named: Set<WorkloadName>) throws(PlanRefusal) {
         let existing: [WorkloadName] = names.filter(exists)
         guard !existing.isEmpty else {
-            throw .invalid("there is no service to start", fix: "mesh up -d makes them")
+            throw .invalid("there is no service to start", fix: "create the services with mesh up -d")
         }
         let scopes: [OrderScope: [WorkloadName]] = divide(existing.map { [$0] }, for: .restart)
         for scope in OrderScope.allCases {
@@ -69,7 +69,7 @@ struct LifecyclePlanner {
             }
             throw .invalid(
                 "\(title) is on \(host.host), and nothing was changed",
-                fix: "type mesh down, and then on that host: mesh volume remove \(title)")
+                fix: "run mesh down, and then on that host: mesh volume remove \(title)")
         }
         if draft.defect != .refusesLate { try refuseUsers(of: own, besides: Set(names)) }
         try plan(.remove, WorkloadSelection(names.filter(exists)))
@@ -105,8 +105,9 @@ struct LifecyclePlanner {
             case .rollback: groups.append([slot.workload])
             case .stop, .remove:
                 throw .invalid(
-                    "\(slot.workload).\(slot.number + 1) is one instance, and another would take its place; nothing was changed",
-                    fix: "lower the number of instances in its file, or end all: mesh "
+                    "\(slot.workload).\(slot.number + 1) is a single instance, and would be replaced; "
+                        + "nothing was changed",
+                    fix: "lower the number of instances in its file, or stop all instances: mesh "
                         + "\(change == .stop ? "stop" : "rm") \(slot.workload)")
             }
         }
@@ -134,7 +135,7 @@ struct LifecyclePlanner {
             scopes[.host, default: []] += names.filter(here.contains)
             if changesOthers { scopes[.domain, default: []] += others }
             for name in names where isOfDomain(name) && (here.contains(name) || !changesOthers) {
-                draft.plan.notes.append("note: \(name) goes on where the domain runs it")
+                draft.plan.notes.append("note: \(name) keeps running in the domain")
             }
         }
         return scopes
@@ -155,7 +156,7 @@ struct LifecyclePlanner {
                 else { continue }
                 throw .invalid(
                     "\(title) is in use by \(work.workload), and nothing was changed",
-                    fix: "mesh stop \(work.workload) first")
+                    fix: "run mesh stop \(work.workload) first")
             }
         }
     }

@@ -101,13 +101,13 @@ struct RemovalPlanner {
     private func obstacle(at host: ViewedHost) -> (reason: String, fix: String)? {
         let name: String = host.hostStatus.host
         if !host.isAlive {
-            return ("doesn't answer", "bring it back, or remove it: mesh hosts remove \(name)")
+            return ("is unreachable", "bring it back, or remove it: mesh hosts remove \(name)")
         }
         if host.hostStatus.details.generation < HostStatus.Details.currentGeneration {
-            return ("has an earlier release", "see mesh upgrade")
+            return ("runs an earlier release", "see mesh upgrade")
         }
         return names.allSatisfy(facts.mayOperate)
-            ? nil : ("takes no orders from this host", "type this on a manager (mesh hosts)")
+            ? nil : ("doesn't accept orders from this host", "run this command on a manager (mesh hosts)")
     }
 
     /// Data that stayed on one host would come back with the next `up`. Any host may have had a replica of a state.

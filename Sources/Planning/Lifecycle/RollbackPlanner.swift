@@ -29,7 +29,7 @@ struct RollbackPlanner {
             let text: String = "was never changed"
             draft.add(
                 grouped.contains(name)
-                    ? .report(name, text) : .fail(name, text, fix: "there is nothing to go back to"))
+                    ? .report(name, text) : .fail(name, text, fix: "there is no version to roll back to"))
         }
         draft.plan.notes += ProtectionLoss.all(from: draft.facts.specs, to: earlier).map(\.warning)
         draft.plan.mayRepeat = false

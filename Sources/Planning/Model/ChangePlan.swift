@@ -169,7 +169,9 @@ package struct AwaitedState {
     /// The line of `mesh apply --diff`; nil for a wait that isn't about an applied workload.
     package var preview: String? {
         guard case .applied(let change, let isSame) = reason else { return nil }
-        if scope == .domain, change.needsStart, change != .new { return "would be changed, one by one" }
+        if scope == .domain, change.needsStart, change != .new {
+            return "would be updated, one instance at a time"
+        }
         return change == .none && !isSame ? SpecChange.new.plan : change.plan
     }
 }

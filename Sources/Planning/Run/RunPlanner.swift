@@ -80,7 +80,7 @@ struct RunPlanner {
         if let wanted, wanted != here, known.isEmpty {
             let names: String = all.map(\.hostStatus.host).sorted().joined(separator: ", ")
             throw refusal(
-                "no host \"\(wanted)\" runs work of this domain",
+                "no host \"\(wanted)\" runs workloads in this domain",
                 fix: all.isEmpty ? "see mesh hosts" : "use one of: \(names)")
         }
         func rank(_ host: ViewedHost) -> (Int, Int, String) {
@@ -102,14 +102,15 @@ struct RunPlanner {
         let subject: String =
             (work?.home == status.host ? "the data of \(name) is on" : "\(name) has to run on")
             + " \(status.host)"
-        guard host.isAlive else { throw refusal("\(subject), which doesn't answer", fix: "see mesh ps") }
+        guard host.isAlive else { throw refusal("\(subject), which is unreachable", fix: "see mesh ps") }
         guard status.details.instances != nil else {
-            throw refusal("\(subject), which runs an earlier release", fix: "do it on \(status.host)")
+            throw refusal(
+                "\(subject), which runs an earlier release", fix: "run this command on \(status.host)")
         }
         guard facts.mayOperate(name) else {
             throw refusal(
-                "\(subject), and this host has no operator's key for it",
-                fix: "do it on \(status.host), or on a host that operates the domain (mesh hosts)")
+                "\(subject), and this host has no operator key for it",
+                fix: "run this command on \(status.host), or on a manager (mesh hosts)")
         }
         return status
     }
@@ -127,7 +128,7 @@ struct RunPlanner {
         guard homes.count <= 1 else {
             throw refusal(
                 "the volumes of \(name) are on \(homes.sorted().joined(separator: " and "))",
-                fix: "bring them together with mesh volume move")
+                fix: "move them to one host with mesh volume move")
         }
         let hosts: [HostStatus] = domain.view.hosts.map(\.hostStatus)
         let holders: [HostStatus] = hosts.filter { !$0.volumes.isDisjoint(with: volumes) }
@@ -160,7 +161,8 @@ struct RunPlanner {
                 != true
         else { return }
         throw refusal(
-            "the data of \(name) is on \(home), and this host would begin with none", fix: "do it on \(home)")
+            "the data of \(name) is on \(home), and this host would start without it",
+            fix: "run this command on \(home)")
     }
 
     // MARK: The spec for another host
@@ -179,7 +181,8 @@ struct RunPlanner {
             guard let known = ordered.first(where: { $0.isRedirected && $0.volume == mount.volume })
             else {
                 throw refusal(
-                    "\(name) has to run on \(host.host), which doesn't have the new bind \(mount.wording)",
+                    "\(name) has to run on \(host.host), which doesn't have the new bind mount "
+                        + "\(mount.wording)",
                     fix: "apply the file first")
             }
             workload.spec.mounts[index].origin = known.origin
@@ -196,7 +199,7 @@ struct RunPlanner {
         } else if !isCurrent {
             throw refusal(
                 "\(name) has to run on \(host.host), whose earlier release only runs applied services",
-                fix: "type this there, or see mesh upgrade")
+                fix: "run this command on that host, or see mesh upgrade")
         }
         if !directories.new.isEmpty { draft.add(.offerFiles(directories.new, isForManagers: false)) }
         return spec(of: withOwnFileNames(workload))

@@ -29,17 +29,17 @@ package struct ChannelRule: Hashable, Sendable {
                 throw ConfigurationError(
                     "\"\(text)\": \(error.what)",
                     fix:
-                        "behind the last @ stands a workload; for channels with an @ of their own write \"\(text)@*\""
+                        "put a workload after the last @; if the channel name contains @, write \"\(text)@*\""
                 )
             }
         }
         let count = channels.utf8.count
         guard (1...Limits.channelPatternBytesMaximum).contains(count) else {
             throw ConfigurationError(
-                count == 0 ? "\"\(text)\" names no channel" : "a pattern of channels has \(count) bytes",
+                count == 0 ? "\"\(text)\" has no channel" : "a channel pattern is too long: \(count) bytes",
                 fix: count == 0
-                    ? "write one, such as orders.new, or a pattern: \"orders.*\""
-                    : "write at most \(Limits.channelPatternBytesMaximum)")
+                    ? "use a name such as orders.new, or a pattern such as \"orders.*\""
+                    : "use at most \(Limits.channelPatternBytesMaximum) bytes")
         }
         if peers == IdentityPattern(namespace: .exactly(namespace), name: .any) { peers = nil }
         self.channels = channels

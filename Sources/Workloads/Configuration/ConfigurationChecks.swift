@@ -53,8 +53,9 @@ extension WorkloadConfiguration {
                 Contradiction(
                     key: "accepts", index: index,
                     error: ConfigurationError(
-                        "accepts names the one workload that is called \(name)",
-                        fix: "write \"*\" for all of the own namespace, or \"*/*\" for all there are")))
+                        "accepts matches only a workload literally named \(name)",
+                        fix: "write \"*\" for all workloads in this namespace, or \"*/*\" for all namespaces")
+                ))
         }
         for (index, line) in egress.enumerated() {
             guard let host = line.host,
@@ -65,7 +66,7 @@ extension WorkloadConfiguration {
                 Contradiction(
                     key: "egress", index: index,
                     error: ConfigurationError(
-                        "egress names the one host that is called \(host)",
+                        "egress matches only a host literally named \(host)",
                         fix: "write public for everything but private addresses")))
         }
         found += publishedPorts()
@@ -74,7 +75,7 @@ extension WorkloadConfiguration {
                 Contradiction(
                     key: "instances", index: 0,
                     error: ConfigurationError(
-                        "a strong state of two instances stops while one of them is away",
+                        "strong state with two instances is unavailable while either is down",
                         fix: "write 3, or run a witness on a third machine (consistency: witness)")))
         }
         if let telemetry, telemetry.base.hasSuffix("/v1/traces") {
@@ -82,8 +83,8 @@ extension WorkloadConfiguration {
                 Contradiction(
                     key: "otlp", index: 0,
                     error: ConfigurationError(
-                        "otlp ends in /v1/traces, and spans are posted to \(telemetry.path)",
-                        fix: "leave /v1/traces out, which is added to it")))
+                        "otlp ends in /v1/traces, so spans are posted to \(telemetry.path)",
+                        fix: "remove /v1/traces, which is appended automatically")))
         }
         return found
     }
@@ -95,7 +96,7 @@ extension WorkloadConfiguration {
             found.append(
                 Contradiction(
                     key: key, index: index,
-                    error: ConfigurationError("\(key) names \(entry) twice", fix: "keep one of them")))
+                    error: ConfigurationError("\(key) lists \(entry) twice", fix: "keep one of them")))
         }
         if entries.count > Limits.configurationListMaximum {
             found.append(
@@ -116,8 +117,8 @@ extension WorkloadConfiguration {
         }
         if programs.count > Limits.workloadProgramsMaximum {
             add(
-                "programs", "there are \(programs.count) programs",
-                "keep \(Limits.workloadProgramsMaximum) at most")
+                "programs", "too many programs: \(programs.count)",
+                "use at most \(Limits.workloadProgramsMaximum)")
         }
         let names = Set(programs.map(\.name))
         for program in programs {
@@ -129,7 +130,8 @@ extension WorkloadConfiguration {
             if let need = program.needs.first(where: { !names.contains($0.name) || $0.name == program.name })
             {
                 add(
-                    "programs", "\(program.name) needs \(need.name), which is none of the others",
+                    "programs",
+                    "\(program.name) needs \(need.name), which is not another program of this workload",
                     "correct its name")
             }
         }
@@ -137,22 +139,22 @@ extension WorkloadConfiguration {
             let other = programs.first(where: \.hasImage)
         {
             add(
-                "programs", "\(program.name) is a program of the host's, and \(other.name) one of an image",
-                "give \(program.name) an image, too, or all of them one by the workload's own key image")
+                "programs", "\(program.name) runs on the host, but \(other.name) runs in an image",
+                "give \(program.name) an image too, or set image for the whole workload")
         }
         if Need.circle(among: needsOfPrograms) != nil {
             add(
-                "programs", "programs need each other, so that none could ever start",
-                "take one of these needs out")
+                "programs", "the programs have a dependency cycle",
+                "remove one of the needs")
         }
         if !programs.isEmpty, !command.isEmpty {
-            add("programs", "there are a command and programs", "make the command one of the programs")
+            add("programs", "command and programs are both set", "move the command into programs")
         }
         if !["all", "any"].contains(ends), !programs.contains(where: { $0.name == ends }) {
             let names = programs.map(\.name).joined(separator: ", ")
             add(
-                "ends", "ends names \(ends), which is none of programs",
-                names.isEmpty ? "leave it out" : "write all, any or one of: \(names)")
+                "ends", "ends refers to an unknown program \(ends)",
+                names.isEmpty ? "remove ends" : "write all, any or one of: \(names)")
         }
         return found
     }
@@ -172,7 +174,7 @@ extension WorkloadConfiguration {
     private func withoutTime() -> [Contradiction] {
         [("schedule", schedule), ("update", placement.update)].filter { !$1.isSet && $1 != Schedule() }.map {
             key, _ in
-            let error = ConfigurationError("\(key) names no time", fix: "add at: \"0 3 * * *\"")
+            let error = ConfigurationError("\(key) has no time", fix: "add at: \"0 3 * * *\"")
             return Contradiction(key: key, index: 0, error: error)
         }
     }
@@ -180,8 +182,8 @@ extension WorkloadConfiguration {
     private func withoutTag() -> [Contradiction] {
         guard placement.update.isSet, images.allSatisfy({ $0.name.contains("@") }) else { return [] }
         let error = ConfigurationError(
-            "update follows the tag of an image, and there is none",
-            fix: "write the image as nginx:1.27, without a digest; or leave update out")
+            "update requires an image that is referenced by tag",
+            fix: "use a tag without a digest, such as nginx:1.27, or remove update")
         return [Contradiction(key: "update", index: 0, error: error)]
     }
 
@@ -197,8 +199,8 @@ extension WorkloadConfiguration {
             add(
                 "devices",
                 ConfigurationError(
-                    "a program of the host's finds \(path) where it is, and not at \(target)",
-                    fix: "write \(path) alone, or add image: NAME"))
+                    "cannot map \(path) to \(target) for a program without an image",
+                    fix: "write only \(path), or add image: NAME"))
         }
         for (key, isThere) in [
             ("entrypoint", !image.entrypoint.isEmpty), ("volumes", !image.volumes.isEmpty),
@@ -209,8 +211,8 @@ extension WorkloadConfiguration {
             add(
                 key,
                 ConfigurationError(
-                    "\(key) is for programs of an image, and there is none",
-                    fix: "add image: NAME, or leave \(key) out: a program of the host's sees the host's files"
+                    "\(key) requires an image",
+                    fix: "add image: NAME, or remove \(key): a program without an image sees the host's files"
                 ))
         }
         return found
@@ -228,7 +230,7 @@ extension WorkloadConfiguration {
                 Contradiction(
                     key: "publish", index: index,
                     error: ConfigurationError(
-                        "publish names the host's port \(publication.port) twice, by \(first.spelling) and "
+                        "publish uses host port \(publication.port) twice: \(first.spelling) and "
                             + publication.spelling,
                         fix: "give one of them another port or address")))
         }
@@ -247,7 +249,7 @@ extension WorkloadConfiguration {
                     Contradiction(
                         key: "accepts", index: index,
                         error: ConfigurationError(
-                            "accepts names port \(port), which serves doesn't list",
+                            "accepts uses port \(port), which serves doesn't list",
                             fix: "add it to serves, or use one of: \(known)")))
             }
         }

@@ -87,21 +87,21 @@ package enum ConfigurationGrammar {
             let parts = text.split(separator: separator, omittingEmptySubsequences: false).map(plainPort)
             return parts.count > 1 && !parts.contains(nil) ? parts.compactMap { $0 } : nil
         }
-        if ports("-") != nil { return "list each port, since a range isn't known" }
+        if ports("-") != nil { return "list each port, because ranges aren't supported here" }
         if let port = ports(":")?.last {
-            return "write \(port), if that is where the program listens, since no port becomes another"
+            return "write \(port) if the program listens on that port, because ports can't be mapped here"
         }
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
         if parts.count == 2, let port = plainPort(parts[0]), FlowProtocol(named: parts[1].lowercased()) != nil
         {
-            return "write \(port) alone, which is for tcp and udp alike"
+            return "write only \(port), which covers both tcp and udp"
         }
         return "use a number from 1 to 65535"
     }
 
     package static func flowProtocol(_ text: String) throws(ConfigurationError) -> FlowProtocol {
         guard let flowProtocol = FlowProtocol(named: text.lowercased()) else {
-            throw ConfigurationError("protocol \"\(text)\" isn't known", fix: "use tcp or udp")
+            throw ConfigurationError("unknown protocol \"\(text)\"", fix: "use tcp or udp")
         }
         return flowProtocol
     }
@@ -115,7 +115,7 @@ package enum ConfigurationGrammar {
         _ text: String, of key: String, fix: String
     ) throws(ConfigurationError) -> Word {
         guard let word = Word(rawValue: text.lowercased()) else {
-            throw ConfigurationError("\(key) \"\(text)\" isn't known", fix: fix)
+            throw ConfigurationError("unknown \(key) value \"\(text)\"", fix: fix)
         }
         return word
     }
@@ -135,7 +135,7 @@ package enum ConfigurationGrammar {
         guard let count = UInt64(text), 1...Limits.stateReplicasMaximum ~= count else {
             throw ConfigurationError(
                 "replicas \"\(text)\" isn't a number from 1 to \(Limits.stateReplicasMaximum)",
-                fix: "three is usual")
+                fix: "use 3 if unsure")
         }
         return count
     }
@@ -160,7 +160,8 @@ package enum ConfigurationGrammar {
                 fix: "use 1 to \(Limits.versionBytesMaximum) bytes")
         }
         guard text.unicodeScalars.allSatisfy({ $0.value >= 0x20 && !(0x7F...0x9F).contains($0.value) }) else {
-            throw ConfigurationError("the version holds a control character", fix: "use visible text")
+            throw ConfigurationError(
+                "the version contains a control character", fix: "use printable characters")
         }
         return text
     }
@@ -171,7 +172,7 @@ package enum ConfigurationGrammar {
         guard WorkloadName.isLabel(name) else { throw label(text, "namespace") }
         guard !name.hasPrefix("v--") else {
             throw ConfigurationError(
-                "namespace \"\(name)\" begins with v--, which is reserved for versions in names",
+                "namespace \"\(name)\" starts with v--, which is reserved for versions in names",
                 fix: "choose another namespace")
         }
         return name
@@ -206,7 +207,7 @@ package enum ConfigurationGrammar {
         }
         guard allowsAnyAddress || !NetworkLiteral.isUnspecified(host) else {
             throw ConfigurationError(
-                "\"\(text)\" is an address that nobody can dial", fix: "advertise the host's own address")
+                "\"\(text)\" is not a connectable address", fix: "advertise the host's own address")
         }
         return text
     }
@@ -262,14 +263,16 @@ package enum ConfigurationGrammar {
     /// The advice to write `my-web` for `My_Web`; nil if the text yields no valid name.
     static func labelFix(_ text: String) -> String? {
         let label = String(text.lowercased().map { "_. ".contains($0) ? "-" : $0 })
-        return WorkloadName.isLabel(label) ? "write \(label), since a name holds a-z, 0-9 and - alone" : nil
+        return WorkloadName.isLabel(label)
+            ? "write \(label), because a name may contain only a-z, 0-9 and -" : nil
     }
 
     private static func label(_ text: String, _ what: String) -> ConfigurationError {
         ConfigurationError(
             "\(what) \"\(text)\" is not a DNS label",
             fix: labelFix(text)
-                ?? "use 1 to \(Limits.nameBytesMaximum) of a-z, 0-9 and -, neither first nor last a -")
+                ?? "use 1 to \(Limits.nameBytesMaximum) characters (a-z, 0-9, -), with no - at either end"
+        )
     }
 }
 

@@ -7,13 +7,14 @@ extension ConfigurationKey {
     static let channels: [ConfigurationKey] = [
         .list(
             "publishes", \.publishes, form: .channels, .live,
-            Flag("--publish-channel", "CHANNELS[@WHO]", "channels of state.mesh that others may hear"),
+            Flag("--publish-channel", "CHANNELS[@WHO]", "state.mesh channels that others may subscribe to"),
             example: "orders.*",
             """
-            The channels that other workloads may hear when this one says `PUBLISH` at `state.mesh:6379`, where their \
-            `subscribes` has them, too: names, or patterns as Redis has them. All workloads of the own namespace may, or those \
-            that are named: `orders.*@billing`, `orders.*@shop/*` or `{channels: "orders.*", to: billing}`. Unlisted \
-            channels stay among the workload's own instances. Without `consistency`, the state is an `eventual` one.
+            The channels on which other workloads may receive this workload's `PUBLISH` messages at \
+            `state.mesh:6379`, if their `subscribes` also lists them. Entries are names or Redis patterns. \
+            They apply to all workloads in the same namespace, unless restricted: `orders.*@billing`, \
+            `orders.*@shop/*` or `{channels: "orders.*", to: billing}`. Unlisted channels are private to the \
+            workload's instances. If `consistency` isn't set, the state is `eventual`.
             """,
             value: { .text($0.spelling) },
             read: { (text, names) throws(ConfigurationError) in
@@ -28,12 +29,13 @@ extension ConfigurationKey {
             }),
         .list(
             "subscribes", \.subscribes, form: .channels, .live,
-            Flag("--subscribe-channel", "CHANNELS[@WHO]", "channels of others' state that it hears"),
+            Flag("--subscribe-channel", "CHANNELS[@WHO]", "channels of other workloads to subscribe to"),
             example: "orders.*",
             """
-            The channels of other workloads that this one's `SUBSCRIBE` and `PSUBSCRIBE` hear at `state.mesh:6379`, where \
-            the others' `publishes` has them, too. `orders.*` is for all workloads of the own namespace, `orders.*@shop/web` \
-            or `{channels: "orders.*", from: shop/web}` for the one that is named, `orders.*@*/*` for everybody.
+            The channels of other workloads that `SUBSCRIBE` and `PSUBSCRIBE` receive at `state.mesh:6379`, \
+            if the sender's `publishes` also lists them. `orders.*` matches all workloads in the same \
+            namespace, `orders.*@shop/web` or `{channels: "orders.*", from: shop/web}` one workload, and \
+            `orders.*@*/*` all workloads.
             """,
             value: { .text($0.spelling) },
             read: { (text, names) throws(ConfigurationError) in
@@ -61,7 +63,7 @@ extension WorkloadConfiguration {
                     key: publishes.isEmpty ? "subscribes" : "publishes", index: 0,
                     error: ConfigurationError(
                         "a witness has no state.mesh, and so no channels",
-                        fix: "leave them to the workload's other instances")))
+                        fix: "set channels only on the workload's other instances")))
         }
         return found
     }
@@ -73,7 +75,7 @@ extension WorkloadConfiguration {
             return Contradiction(
                 key: "publishes", index: index,
                 error: ConfigurationError(
-                    "publishes names the channel \(rule.channels), and no port of the host",
+                    "publishes treats \(rule.channels) as a channel, not as a host port",
                     fix: "write publish: [\"\(rule.channels)\"] for a port"))
         }
     }

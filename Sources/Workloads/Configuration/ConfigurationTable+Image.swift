@@ -6,11 +6,11 @@ extension ConfigurationKey {
     static let image: [ConfigurationKey] = [
         .single(
             "image", \.image.name, .fixed,
-            Flag("--image", "IMAGE", "the image whose program and files it has, such as nginx:1.27"),
+            Flag("--image", "IMAGE", "the image to run, such as nginx:1.27"),
             example: "nginx:1.27",
             """
-            The image whose files the program sees in place of the host's, by docker's names. `mesh image pull` brings it. \
-            Without `command` it runs what the image says.
+            The container image to run, named as in Docker. The program sees the image's files instead of \
+            the host's. `mesh image pull` downloads it. Without `command`, the image's default command runs.
             """,
             value: { .text($0.isEmpty ? "none" : $0) },
             read: { (text, _) throws(ConfigurationError) in
@@ -19,23 +19,24 @@ extension ConfigurationKey {
         .list(
             "entrypoint", \.image.entrypoint, form: .command, .atNextStart, example: "[/entrypoint.sh]",
             """
-            In place of the image's own entrypoint, which gets `command` as its arguments. `[""]` runs `command` alone.
+            Overrides the image's entrypoint, which receives `command` as its arguments. `[""]` runs \
+            `command` directly.
             """,
             value: { .text($0) }, read: { text, _ in text }),
         .list(
             "environment", \.image.environment, form: .pairs, .atNextStart,
-            Flag("--env", "NAME=VALUE", "a variable for it"), example: "TZ=UTC",
+            Flag("--env", "NAME=VALUE", "set an environment variable"), example: "TZ=UTC",
             """
-            Variables for the program: `{TZ: UTC}` or `[TZ=UTC]`. A host program also inherits those \
-            of `mesh-launch`, and an image's program those of the image.
+            Environment variables: `{TZ: UTC}` or `[TZ=UTC]`. A host program also inherits the environment \
+            of `mesh-launch`, and a container that of its image.
             """,
             value: { .text($0) },
             replaces: { $0.prefix { $0 != "=" } == $1.prefix { $0 != "=" } },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.variable(text) }),
         .single(
             "folder", \.image.directory, .atNextStart,
-            Flag("--workdir", "DIR", "where it begins, if not here"), example: "/srv",
-            "The directory that the program begins in, if not the launcher's, or the image's.",
+            Flag("--workdir", "DIR", "the program's working directory"), example: "/srv",
+            "The program's working directory. Defaults to the launcher's, or the image's.",
             value: { .text($0.isEmpty ? "none" : $0) },
             read: { (text, _) throws(ConfigurationError) in text.lowercased() == "none" ? "" : text }),
         .list(
@@ -43,12 +44,13 @@ extension ConfigurationKey {
             Flag("--volume", "SOURCE:DIR", "a volume to mount in its image, such as data:/var/lib/data"),
             example: "data:/var/lib/data",
             """
-            Volumes to mount in the image: `data:/var/lib/data`, a volume that mesh keeps for the \
-            namespace; `./www:/srv/www:ro`, a directory or file of the host's; `memory:/run:size=64m`, in memory alone; \
-            `memory/cache:/cache`, the same, shared by the workload's `programs`; `memory/docker.sock:/var/run/docker.sock`, \
-            mesh's read-only Docker API for the namespace; `memory/disk.cache:/cache`, an instance's own directory on the disk, \
-            which outlives restarts (`disk-once.cache` doesn't). With `:rslave`, which is stored as `:rbind,consistent`, a writable \
-            directory of the host's shows later mounts.
+            Volumes to mount in the container: `data:/var/lib/data`, a named volume of the namespace; \
+            `./www:/srv/www:ro`, a host directory or file; `memory:/run:size=64m`, an in-memory directory; \
+            `memory/cache:/cache`, the same, shared by the workload's `programs`; \
+            `memory/docker.sock:/var/run/docker.sock`, mesh's read-only Docker API for the namespace; \
+            `memory/disk.cache:/cache`, a per-instance directory on disk that survives restarts \
+            (`disk-once.cache` doesn't). With `:rslave`, which is stored as `:rbind,consistent`, later host \
+            mounts appear in a writable host directory.
             """,
             value: { .text($0.spelling) },
             replaces: { $0.target == $1.target },
@@ -56,18 +58,18 @@ extension ConfigurationKey {
         .list(
             "devices", \.image.devices, .fixed,
             Flag(
-                "--device", "DEVICE", "a device of this host for it, such as /dev/dri or nvidia.com/gpu=all"),
+                "--device", "DEVICE", "a host device to add, such as /dev/dri or nvidia.com/gpu=all"),
             example: "/dev/ttyUSB0:/dev/modem",
             """
-            The devices of the host that the program needs: `/dev/dri`, `/dev/ttyUSB0:/dev/modem` (the host's, then the \
-            image's), or by their names in a CDI file, `nvidia.com/gpu=0` or `gpu=all`. `mesh apply` runs it on a host that \
-            has them.
+            The host devices that the program needs: `/dev/dri`, `/dev/ttyUSB0:/dev/modem` (host path, then \
+            container path), or CDI names such as `nvidia.com/gpu=0` or `gpu=all`. `mesh apply` chooses a \
+            host that has them.
             """,
             value: { .text($0.spelling) },
             read: { (text, _) throws(ConfigurationError) in try Device(parsing: text) }),
         .single(
             "hostname", \.image.hostName, .fixed, example: "web-1",
-            "The hostname that a program of an image sees, if not the workload's name (`web`, `web-2`, …).",
+            "The container's hostname. Defaults to the workload's name (`web`, `web-2`, …).",
             value: { .text($0.isEmpty ? "none" : $0) },
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "none" ? "" : try ConfigurationGrammar.hostName(text)
@@ -75,8 +77,8 @@ extension ConfigurationKey {
         .list(
             "capabilities", \.image.capabilities, .fixed, example: "NET_ADMIN",
             """
-            Capabilities to add to docker's usual ones (`NET_ADMIN`), or to drop (`-CHOWN`, `-ALL`). They hold \
-            in the workload's own namespaces alone.
+            Capabilities to add to Docker's default set (`NET_ADMIN`), or to drop (`-CHOWN`, `-ALL`). They \
+            apply only within the workload's own namespaces.
             """,
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.capability(text) }),
@@ -89,14 +91,15 @@ extension ConfigurationKey {
             }),
         .single(
             "stop-signal", \.image.stopSignal, .atNextStart, example: "SIGQUIT",
-            "The signal that the program gets in place of SIGTERM, if not the one that its image names.",
+            "The signal that stops the program. Defaults to the image's stop signal, or SIGTERM.",
             value: { .text($0.isEmpty ? "none" : $0) },
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "none" ? "" : try ConfigurationGrammar.stopSignal(text)
             }),
         .decision(
             "init", \.hasInit, .atNextStart,
-            "Whether an image's program runs below an init that reaps orphans, and not as [process 1](../guides/images.md#process-1)."
+            "Whether an image's program runs under an init that reaps orphans, instead of as [process "
+                + "1](../guides/images.md#process-1)."
         ),
     ]
 
@@ -104,10 +107,11 @@ extension ConfigurationKey {
         .list(
             "names", \.names, form: .pairs, .live, example: "database=db",
             """
-            Other names by which the program asks for workloads, addresses or hosts outside: `{database: db, printer: \
-            192.0.2.7}`. A name that stands twice, `[page=web-a, page=web-b]`, leads to either, and to those that answer \
-            before others; where each also has a name below it (`a.page`), it has all their addresses. \
-            They permit nothing; `calls` and `egress` do. Names of addresses change only with a new start.
+            DNS aliases for workloads, addresses or external hosts: `{database: db, printer: 192.0.2.7}`. A \
+            name that is listed twice, `[page=web-a, page=web-b]`, resolves to either target, preferring \
+            those that respond; if each target also has a subdomain (`a.page`), it resolves to all their \
+            addresses. Aliases grant no access; `calls` and `egress` do. Changing the alias of an address \
+            requires a restart.
             """,
             value: { .text($0.spelling) },
             replaces: { $0.name == $1.name },
@@ -126,10 +130,11 @@ extension ConfigurationKey {
         ConfigurationKey(
             name: "instances", form: .pairs, change: .ofKeeping, flag: nil, example: "3",
             explanation: """
-                How many instances `mesh apply` runs, over all hosts of the domain; `each-host` is one on every host. `{least: 2, \
-                most: 10, processor: 70%}` scales their number so that each uses 70% of the processor time that \
-                it `reserves`; `memory` works, too, and so do amounts in place of shares. `down: 5m` and `up: 1m` set \
-                how long the load must last before the number falls or rises.
+                How many instances `mesh apply` runs across the domain; `each-host` runs one on every host. \
+                `{min: 2, max: 10, cpu: 70%}` (also spelled `least`, `most` and `processor`) autoscales so \
+                that each instance uses 70% of the CPU that it `reserves`. The target can also be `memory`, \
+                and an amount instead of a percentage. `down: 5m` and `up: 1m` set how long the load must \
+                last before scaling down or up.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
                 try configuration.placement.readInstances(text)
@@ -145,7 +150,8 @@ extension ConfigurationKey {
         ConfigurationKey(
             name: "available", form: .pairs, change: .ofKeeping, flag: nil, example: "2",
             explanation: """
-                How many instances stay ready while others are changed, or moved by `mesh hosts drain`: `2`, `50%`, or `{missing: 1}` for \
+                How many instances stay ready while others are updated, or moved by `mesh hosts drain`: \
+                `2`, `50%`, or `{missing: 1}` for \
                 all but one. Workloads with the same `group` are counted together: `{missing: 1, group: db}`.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
@@ -158,8 +164,8 @@ extension ConfigurationKey {
         ConfigurationKey(
             name: "reserves", form: .pairs, change: .ofKeeping, flag: nil, example: "memory=512MiB",
             explanation: """
-                The resources that each instance is expected to need, so that no host gets more than it has: `{memory: 512MiB, \
-                processors: 0.5}`. It limits nothing; `limits` does.
+                The resources that each instance is expected to need, used to avoid overcommitting hosts: \
+                `{memory: 512MiB, processors: 0.5}`. They aren't enforced; see `limits`.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
                 try ConfigurationGrammar.reserve(text, into: &configuration.placement.reserve)
@@ -175,14 +181,15 @@ extension ConfigurationKey {
             extend: { $1.placement.reserve = $0.placement.reserve }),
         .list(
             "hosts", \.placement.conditions, .ofKeeping, example: "disk=ssd",
-            "The hosts on which it may run: names of hosts, any of which will do; `!b` for every host but b; or labels of hosts (`disk=ssd`, `disk!=ssd`), all of which have to hold.",
+            "The hosts on which the workload may run: host names, of which any may match; `!b` for every "
+                + "host but b; or host labels (`disk=ssd`, `disk!=ssd`), of which all must match.",
             value: { .text($0.spelling) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.condition(text) }),
         .single(
             "exclusive", \.placement.isExclusive, .ofKeeping, example: "true",
             """
-            Whether it must never run twice, even for a moment: it then stays on one host until `mesh hosts drain`. A \
-            named volume implies this.
+            Whether the workload must never run twice, even briefly. It then stays on one host until \
+            `mesh hosts drain`. A named volume implies this.
             """,
             value: { .text($0 ? "true" : "false") },
             read: { (text, _) throws(ConfigurationError) in
@@ -191,8 +198,9 @@ extension ConfigurationKey {
         .single(
             "copies", \.placement.data.copies, .ofKeeping, example: "2",
             """
-            On how many hosts its data is stored, its own host included. The copies are renewed every 10 s, or \
-            each minute for much data. The program pauses for less than a second each time.
+            The number of hosts that store the workload's data, including its own host. Copies are updated \
+            every 10 s, or every minute for large volumes. The program pauses for less than a second each \
+            time.
             """,
             value: { .text("\($0)") },
             read: { (text, _) throws(ConfigurationError) in try DataSettings.copies(text) }),
@@ -200,15 +208,16 @@ extension ConfigurationKey {
             "pause", \.placement.data.pauseSeconds, .ofKeeping, example: "30s",
             """
             How long the program may be paused for a snapshot of its data, from 1s to 10m. Large files that keep changing need \
-            more than a second. Its health checks rest meanwhile.
+            more than a second. Health checks are suspended meanwhile.
             """,
             value: { .text("\($0)s") },
             read: { (text, _) throws(ConfigurationError) in try DataSettings.pauseSeconds(text) }),
         .single(
             "independent", \.placement.data.isIndependent, .ofKeeping, example: "true",
             """
-            Whether its data has a home and snapshots of its own. By default the services of a project that have `copies` or \
-            `backup` share both, so that all their data is restored to one point in time.
+            Whether the workload's data has its own home host and snapshots. By default, the services of a \
+            project that have `copies` or `backup` share both, so that all their data is restored to one \
+            point in time.
             """,
             value: { .text($0 ? "true" : "false") },
             read: { (text, _) throws(ConfigurationError) in
@@ -217,8 +226,9 @@ extension ConfigurationKey {
         .single(
             "takeover", \.placement.data.takesOver, .ofKeeping, example: "true",
             """
-            Whether another host goes on by itself from the newest copy when the host with its data is lost. It needs \
-            three hosts, and implies two `copies`. The program is killed whenever its host can't reach a majority for 4.5 s.
+            Whether another host automatically starts the workload from the newest copy when its home host \
+            is lost. Requires three hosts, and implies two `copies`. The program is killed whenever its host \
+            can't reach a majority for 4.5 s.
             """,
             value: { .text($0 ? "true" : "false") },
             read: { (text, _) throws(ConfigurationError) in
@@ -228,11 +238,12 @@ extension ConfigurationKey {
             name: "backup", form: .pairs, change: .ofKeeping, flag: nil,
             example: "{to: /mnt/backups, keep: 14}",
             explanation: """
-                Encrypted backups of its data by restic, `to` a directory, `host:NAME` or a repository such as `s3:…`. `at` is a \
-                time as `schedule` has it, daily without it; `keep` the number of backups that stay, 7 without it; `before` a \
-                shell's command that runs in the workload first; `password` a key of your own, in place of one that `mesh apply` \
-                makes and prints. `trial: files` keeps the weekly trial from starting the service. Keys that begin with `AWS_` \
-                or `B2_` are variables for restic.
+                Encrypted restic backups of the workload's data. `to` is a directory, `host:NAME` or a \
+                repository such as `s3:…`. `at` has the format of `schedule` (default: daily). `keep` is the \
+                number of backups to retain (default: 7). `before` is a shell command to run in the workload \
+                first. `password` sets your own key; otherwise `mesh apply` generates and prints a key. With \
+                `trial: files`, the weekly restore test doesn't start the service. Keys that start with \
+                `AWS_` or `B2_` are passed to restic as environment variables.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
                 try BackupSettings.read(text, into: &configuration.placement.data.backup)
@@ -243,17 +254,20 @@ extension ConfigurationKey {
             extend: { $1.placement.data.backup = $0.placement.data.backup }),
         .list(
             "scratch", \.placement.data.exceptions.scratch, .ofKeeping, example: "[/cache]",
-            "Mounts that may begin empty on any host, by their targets. They are neither copied nor backed up.",
+            "Mounts that may start empty on any host, listed by target path. They are neither copied "
+                + "nor backed up.",
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in try DataSettings.Exceptions.entry(text) }),
         .list(
             "shared", \.placement.data.exceptions.shared, .ofKeeping, example: "[/media]",
-            "Mounts that show the same files on every host that has them, such as a share of a file server. They aren't copied.",
+            "Mounts that show the same files on every host that has them, such as a network share. They "
+                + "aren't copied.",
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in try DataSettings.Exceptions.entry(text) }),
         .list(
             "local", \.placement.data.exceptions.local, .ofKeeping, example: "[/library]",
-            "Mounts that never leave their host, such as a library that is too large to copy. The workload stays with them.",
+            "Mounts that never leave their host, such as a library that is too large to copy. The workload "
+                + "stays on that host.",
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in try DataSettings.Exceptions.entry(text) }),
     ]

@@ -6,12 +6,13 @@ extension ConfigurationKey {
     static let limits: [ConfigurationKey] = [
         ConfigurationKey(
             name: "limits", form: .pairs, change: .atNextStart,
-            flag: Flag("--limit", "WHAT=AMOUNT", "the most that it may take, such as memory=512MiB"),
+            flag: Flag("--limit", "WHAT=AMOUNT", "a resource limit, such as memory=512MiB"),
             example: "memory=512MiB",
             explanation: """
-                The most that the program may take, with all that it starts: `{memory: 512MiB, processors: 0.5, processes: 100}`. \
-                The kernel kills a program that exceeds its memory, and `mesh ps` says so. Processor time and processes are capped. \
-                `mesh check` says where limits act; elsewhere it runs without.
+                Resource limits for the program and its child processes: \
+                `{memory: 512MiB, processors: 0.5, processes: 100}`. The kernel kills a program that exceeds \
+                its memory limit, and `mesh ps` reports it. CPU time and processes are capped. `mesh check` \
+                shows whether a host can enforce limits; if not, the program runs without them.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
                 try ConfigurationGrammar.limit(text, into: &configuration.limits)

@@ -7,12 +7,14 @@ extension ConfigurationKey {
         ConfigurationKey(
             name: "schedule", form: .pairs, change: .ofKeeping, flag: nil, example: "0 3 * * mon-fri",
             explanation: """
-                The times at which `mesh apply` starts the program, instead of keeping it running: minute, hour, day, month and \
-                day of the week, as cron has them; `@daily` and similar; or `@every 10m`. The long form: `{at: "0 3 * * *", \
-                zone: Europe/Berlin, overlap: forbid, late: 1h}`. `overlap` applies if the last run is still \
-                going: `forbid` skips the new one, `allow` runs another one beside it, `replace` ends the first. Runs that were missed \
-                while the host was off cause one start, unless the last is older than `late`. With `restart: \
-                on-failure` it is tried again until it succeeds.
+                Runs the program on a schedule under `mesh apply`, instead of continuously: a cron \
+                expression (minute, hour, day, month, day of the week), `@daily` and similar, or \
+                `@every 10m`. The long form: \
+                `{at: "0 3 * * *", zone: Europe/Berlin, overlap: forbid, late: 1h}`. `overlap` applies if \
+                the previous run is still active: `forbid` skips the new run, `allow` runs both, and \
+                `replace` stops the previous run. Runs missed while the host was down cause one start, \
+                unless the last is older than `late`. With `restart: on-failure`, a run is retried until it \
+                succeeds.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
                 try configuration.schedule.read(text)
@@ -22,9 +24,9 @@ extension ConfigurationKey {
         ConfigurationKey(
             name: "update", form: .pairs, change: .ofKeeping, flag: nil, example: "0 4 * * *",
             explanation: """
-                The times at which the registry is asked whether its image's tag leads to a newer image, which then replaces the \
-                running one as by `mesh apply`. If that fails, the former image comes back. `at`, `zone` and `late` are as \
-                `schedule` has them.
+                When to check the registry for a newer image with the same tag. A newer image is deployed as \
+                with `mesh apply`, and rolled back if that fails. `at`, `zone` and `late` work as in \
+                `schedule`.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
                 try configuration.placement.update.read(text, of: "update")

@@ -11,15 +11,16 @@ extension ConfigurationKey {
     private static let names: [ConfigurationKey] = [
         ConfigurationKey(
             name: "mesh", form: .schema, change: .fixed, flag: nil, example: "1",
-            explanation: "The file's schema. It is the first key of every file.",
+            explanation: "The schema version. It must be the first key of every file.",
             read: { _, _, _ in }, value: { _ in .text("\(WorkloadConfiguration.schema)") },
             differs: { _, _ in false }, copy: { _, _ in }, extend: { _, _ in }),
         ConfigurationKey(
             name: "workload", form: .workload, change: .fixed,
-            flag: Flag("--name", "[NAMESPACE/]NAME", "its name; without one it may call, but not serve"),
+            flag: Flag("--name", "[NAMESPACE/]NAME", "the workload's name; required to accept connections"),
             example: "web",
             explanation:
-                "The workload's name: 1 to 63 of a-z, 0-9 and -. Others reach it as `web` or `web.mesh`.",
+                "The workload's name: 1 to 63 characters from a-z, 0-9 and -. Others reach it as `web` "
+                + "or `web.mesh`.",
             read: { (text, names, configuration) throws(ConfigurationError) in
                 configuration.workload = try ConfigurationGrammar.workload(
                     namespace: names.namespace, name: text)
@@ -31,7 +32,7 @@ extension ConfigurationKey {
         ConfigurationKey(
             name: "namespace", form: .namespace, change: .fixed,
             flag: Flag("--namespace", "NAMESPACE", "default: \"default\""), example: "shop",
-            explanation: "The namespace of the workload, and of the names in this file that give none.",
+            explanation: "The namespace of the workload, and of unqualified names in this file.",
             read: { (text, _, configuration) throws(ConfigurationError) in
                 configuration.workload = try ConfigurationGrammar.workload(
                     namespace: text, name: configuration.workload.name)
@@ -40,37 +41,41 @@ extension ConfigurationKey {
             differs: { $0.workload.namespace != $1.workload.namespace },
             copy: { $1.workload = $0.workload }, extend: { $1.workload = $0.workload }),
         .single(
-            "version", \.version, .fixed, Flag("--workload-version", "TEXT", "its version"), example: "1.4.2",
+            "version", \.version, .fixed, Flag("--workload-version", "TEXT", "the workload's version"),
+            example: "1.4.2",
             """
-            The workload's version, as `mesh policy split`, policies, records and metrics name it. Without it, it is the tag of its \
-            image: 1.4 for `web:1.4`.
+            The workload's version, as used by `mesh policy split`, policies, records and metrics. Defaults \
+            to the image tag: 1.4 for `web:1.4`.
             """, value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.version(text) }),
         .list(
             "command", \.command, form: .command, .atNextStart, example: "[nginx, -c, /etc/nginx/web.conf]",
             """
-            The program and its arguments, a list entry each. No shell reads them, so that `$HOME` and `~` stay as \
-            they are. The words after `--` override it.
+            The program and its arguments, as a list. No shell is involved, so `$HOME` and `~` aren't \
+            expanded. Arguments after `--` override it.
             """,
             value: { .text($0) }, read: { text, _ in text }),
         .list(
             "programs", \.programs, form: .programs, .atNextStart, example: "worker: python3 worker.py",
             """
-            In place of `command`: several programs behind one sidecar, which reach each other at 127.0.0.1. Each has a \
-            name, and a command or `{command: [python3, worker.py], environment: {QUEUE: mail}, folder: jobs, restart: \
-            on-failure}`. One that ends is started again, unless its `restart` is `on-failure` or `never`. The \
-            certificate names the first one's executable. Each may have an `image` of its own, and with it `entrypoint`, \
-            `user`, `volumes`, `devices`, `capabilities`, `read-only` and `stop-signal`. `needs: [proxy, "migrate:completed"]` waits for \
-            others to start, or to succeed; a `helper: true` ends with the others. A program with its own `health` is restarted \
-            alone when it is unhealthy, and with `ready` callers find the workload only while that program is ready, too.
+            Instead of `command`: several programs behind one sidecar, which reach each other at 127.0.0.1. \
+            Each has a name, and a command or `{command: [python3, worker.py], environment: {QUEUE: mail}, \
+            folder: jobs, restart: on-failure}`. A program that exits is restarted, unless its `restart` is \
+            `on-failure` or `never`. The certificate names the first program's executable. Each may have its \
+            own `image`, and with it `entrypoint`, `user`, `volumes`, `devices`, `capabilities`, `read-only` \
+            and `stop-signal`. `needs: [proxy, "migrate:completed"]` waits for other programs to start or to \
+            succeed. A program with `helper: true` stops when the others exit. A program with its own \
+            `health` is restarted individually when unhealthy. With `ready`, the workload is reachable only \
+            while that program is also ready.
             """,
             value: \.value,
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.program(text) }),
         .single(
             "ends", \.ends, .atNextStart, example: "any",
             """
-            The program whose end ends the workload: `all`, once none of them is started again; `any`, with the first; \
-            or the name of one. Its exit code is that program's.
+            When the workload exits: `all`, once no program is left to restart; `any`, when the first \
+            program exits; or a program's name, when that program exits. The workload returns that program's \
+            exit code.
             """,
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in
@@ -82,9 +87,10 @@ extension ConfigurationKey {
             Flag("--user", "USER", "auto, keep, root or (when started by root) a Unix user"),
             example: "www-data",
             """
-            The Unix user that the program sees itself as: `keep`, the one who starts it; `root`; or, when root starts \
-            it, any user's name. `auto` is `root` for root, and `keep` for all others. With an `image` it is one of the \
-            image's users, as docker has it: `www-data`, `1000` or `1000:1000`; `auto` is the one that the image names.
+            The Unix user that the program sees itself as: `keep` (the invoking user), `root`, or any user \
+            name if started by root. `auto` means `root` for root, and `keep` otherwise. With an `image`, it \
+            is a user in the image, as in Docker: `www-data`, `1000` or `1000:1000`; `auto` is the image's \
+            default user.
             """,
             value: { .text($0 == .automatic ? "auto" : $0.spelling) },
             read: { (text, _) throws(ConfigurationError) in try WorkloadConfiguration.User(parsing: text) }),
@@ -93,14 +99,15 @@ extension ConfigurationKey {
     private static let flows: [ConfigurationKey] = [
         .list(
             "serves", \.serves, form: .ports, .live,
-            Flag("--serve", "PORT[/udp]", "a port that it listens on; 80:8080 for callers who dial 80"),
+            Flag("--serve", "PORT[/udp]", "a port the program listens on; 80:8080 maps 80 to 8080"),
             example: "8080",
             """
-            The ports that the program listens on. `8080` is `8080/tcp`; `{port: 8080, protocol: tcp}` says the same. `auto`, \
-            the default, serves all TCP ports on which the program listens to the callers that \
-            `accepts` names, except those on 127.0.0.1 alone. UDP has to be named. `any` serves UDP ports, too, and where \
-            a program of the host's listens on 127.0.0.1 alone, those. `80:8080` (or `{port: 80, to: 8080}`) has callers dial 80 where \
-            the program listens on 8080. Of a range, `50000-50100/udp`, the ports that the program has open are served.
+            The ports that the program listens on. `8080` is short for `8080/tcp` or \
+            `{port: 8080, protocol: tcp}`. `auto`, the default, exposes all listening TCP ports to the \
+            callers in `accepts`, except ports bound only to 127.0.0.1; UDP ports must be listed. `any` also \
+            exposes UDP ports, and a host program's ports on 127.0.0.1. With `80:8080` (or \
+            `{port: 80, to: 8080}`), callers connect to 80 and the program listens on 8080. A range, \
+            `50000-50100/udp`, exposes the ports in it that the program has open.
             """, none: "auto", value: { .text($0.description) },
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "any" ? .any : try ServicePort(parsing: text)
@@ -111,9 +118,9 @@ extension ConfigurationKey {
             Flag("--accept", "WHO[:PORT,…]", "workloads that may call it, and on which ports"),
             example: "client:8080",
             """
-            The workloads that may call this one, on all ports of `serves` or on those named: `client`, \
-            `client:8080,8081` or `{from: client, ports: [8080]}`. `*` is every workload of the own namespace, \
-            `shop/*` every one of another, `*/*` every one there is. All others are refused.
+            The workloads that may call this workload, on all ports in `serves` or on the listed ports: \
+            `client`, `client:8080,8081` or `{from: client, ports: [8080]}`. `*` matches all workloads in \
+            the same namespace, `shop/*` all in `shop`, and `*/*` all workloads. Other callers are refused.
             """,
             value: { accept in
                 let from = ("from", ConfigurationValue.text(accept.from.description))
@@ -133,8 +140,8 @@ extension ConfigurationKey {
                 "workloads that it may call; with a port, the call waits for its callee"),
             example: "db:5432",
             """
-            The workloads that this one may call, as `db.mesh`. With a port, a connection is taken at once and waits \
-            for the callee. Other names of the mesh don't exist for the program.
+            The workloads that this workload may call, by names such as `db.mesh`. With a port, a connection \
+            is accepted immediately and waits for the callee. Other mesh names don't resolve.
             """,
             value: { .text($0.spelling) },
             read: { (text, names) throws(ConfigurationError) in
@@ -145,27 +152,30 @@ extension ConfigurationKey {
             "egress", \.egress, .live,
             Flag(
                 "--egress", "WHERE[:PORT]",
-                "a host, a network, lan or public: where it may go outside the mesh"),
+                "allowed external destination: host, network, lan or public"),
             example: "api.example.com:443",
             """
-            Where the program may go outside the mesh: names, IPv4 addresses, networks (`10.0.0.0/8:5432`), `lan` (the \
-            private networks that the host is in) or `public` (everything but the host itself, its links and private \
-            addresses). A port or a range follows the colon, `8000-8100`; without it, all are open. A name never \
-            opens a private address, and a network never the host itself: list such an address. `localhost` is the \
-            workload's own. An IPv6 address has no effect, and gets a warning.
+            The destinations that the program may reach outside the mesh: names, IPv4 addresses, networks \
+            (`10.0.0.0/8:5432`), `lan` (the host's private networks) or `public` (everything but the host \
+            itself, its links and private addresses). A port or range (`8000-8100`) may follow a colon; the \
+            default is all ports. A name never allows a private address, and a network never allows the host \
+            itself: list such addresses explicitly. `localhost` is the workload itself. An IPv6 address has \
+            no effect, and causes a warning.
             """,
             value: { .text($0.spelling) },
             read: { (text, _) throws(ConfigurationError) in try WorkloadConfiguration.Egress(parsing: text) }),
         .list(
             "publish", \.publish, form: .publications, .live,
-            Flag("--publish", "[PORT:]PORT", "a port of this host that leads to it, such as 80:8080"),
+            Flag("--publish", "[PORT:]PORT", "publish a port on this host, such as 80:8080"),
             example: "443:8443",
             """
-            The ports of the host that lead to the program, for clients outside the mesh: `8080`, `443:8443` (the host's, \
-            then the program's), `127.0.0.1:80:8080` or `53/udp`. `{port: 443, to: 8443, from: [192.0.2.0/24]}` takes \
-            connections of those networks alone; `proxy: v2` (or `v1`) tells the program of its clients by the PROXY \
-            protocol, and `accept-proxy: true` requires such a header from the clients. With `own-host: true` only the instance on the port's own host answers. `443:web:8443` leads to a workload \
-            that `calls` names; a launch with such lines alone needs no command.
+            The host ports that are forwarded to the program, for clients outside the mesh: `8080`, \
+            `443:8443` (host port, then program port), `127.0.0.1:80:8080` or `53/udp`. \
+            `{port: 443, to: 8443, from: [192.0.2.0/24]}` accepts connections only from those networks. \
+            `proxy: v2` (or `v1`) passes client addresses to the program using the PROXY protocol, and \
+            `accept-proxy: true` requires that header from clients. With `own-host: true`, each host \
+            forwards only to its local instance. `443:web:8443` forwards to a workload listed in `calls`; a \
+            launch with only such entries needs no command.
             """,
             value: { $0.value },
             replaces: { $0.collides(with: $1) },
@@ -177,8 +187,9 @@ extension ConfigurationKey {
             Flag("--datapath", "PATH", "auto, veth or slirp", words: ["auto", "veth", "slirp"]),
             example: "slirp",
             """
-            How the program's connections reach the sidecar: `veth`, by the kernel; `slirp`, by a user-space TCP/IP stack, where \
-            the kernel permits no more. `auto` takes the first that works. [datapaths.md](datapaths.md) lists the differences.
+            How the program's connections reach the sidecar: `veth`, through the kernel; or `slirp`, through \
+            a user-space TCP/IP stack, if the kernel doesn't permit `veth`. `auto` uses the first that \
+            works. [datapaths.md](datapaths.md) lists the differences.
             """,
             value: { .text($0.rawValue) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.datapath(text) }),
@@ -188,22 +199,23 @@ extension ConfigurationKey {
         .single(
             "consistency", \.consistency, .fixed,
             Flag(
-                "--consistency", "KIND", "none, eventual, strong or witness: of its state at state.mesh:6379",
+                "--consistency", "KIND", "state at state.mesh:6379: none, eventual, strong or witness",
                 words: ["none", "eventual", "strong", "witness"]),
             example: "eventual",
             """
-            The kind of state that the workload's instances share at `state.mesh:6379`, by Redis's protocol. `eventual`: each \
-            answers by itself, and they merge. `strong`: they agree on each change, reads are \
-            linearizable, and a majority has to be up. `witness`: this one votes in a strong state of two others, \
-            so that either of them may fail, and holds none of it. `none`: there is no state.
+            The kind of state that the workload's instances share at `state.mesh:6379`, using the Redis \
+            protocol. `eventual`: each instance responds locally, and changes are merged. `strong`: \
+            instances agree on each change, reads are linearizable, and a majority must be up. `witness`: \
+            this instance stores no data, but votes in the strong state of two others, so that either may \
+            fail. `none`: no state.
             """,
             value: { .text($0.rawValue) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.consistency(text) }),
         .single(
             "fsync", \.state.fsync, .fixed, example: "always",
             """
-            When a change of the state is on the disk: `always`, before it is answered; `interval`, a tenth of a second \
-            later; `none`, when the kernel sees fit. Under `consistency: strong` it is `always`.
+            When state changes are flushed to disk: `always`, before the reply; `interval`, 0.1 s later; \
+            `none`, when the kernel decides. `consistency: strong` implies `always`.
             """,
             value: { .text($0.rawValue) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.fsync(text) }),
@@ -218,16 +230,17 @@ extension ConfigurationKey {
         .single(
             "memory", \.state.memory, .fixed, example: "1GiB",
             """
-            The memory that the state may take, with its metadata; writes beyond are refused. `256MiB`, `256MB`, `256Mi` and `256m` \
-            are equal, as in docker: a unit is always 1,024 of the next smaller one.
+            The state's memory limit, including metadata; writes beyond it are refused. `256MiB`, `256MB`, \
+            `256Mi` and `256m` are equal, as in Docker: units are powers of 1,024.
             """,
             value: { .text("\($0)") },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.memory(text) }),
         .single(
             "replicas", \.state.replicas, .fixed, example: "5",
             """
-            Under `consistency: strong`: how many instances vote on each change, 3 by default. Of three, one may \
-            fail; of five, two. Further instances have all of the state, and don't vote.
+            With `consistency: strong`, the number of instances that vote on each change (default: 3). Three \
+            tolerate one failure, and five tolerate two. Additional instances store the full state, but \
+            don't vote.
             """,
             value: { .text("\($0)") },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.replicas(text) }),
@@ -236,9 +249,10 @@ extension ConfigurationKey {
     private static let sidecar: [ConfigurationKey] = [
         .list(
             "sockets", \.sockets, .fixed,
-            Flag("--socket", "PATH", "a unix socket that stays reachable for it"),
+            Flag("--socket", "PATH", "a host unix socket that the program may use"),
             example: "/run/postgresql",
-            "The unix sockets of the host, or directories of them, that are otherwise hidden from the program.",
+            "The host's unix sockets, or directories of sockets, to expose to the program. They are "
+                + "hidden by default.",
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.socketPath(text) }),
         .list(
@@ -246,8 +260,9 @@ extension ConfigurationKey {
             Flag("--run-directory", "NAME", "a directory in /run that it shares with the host"),
             example: "gunicorn",
             """
-            Directories in /run that are made before the program starts, for its user. The host and other workloads see them, \
-            whereas a directory that the program itself makes directly in /run is private.
+            Directories to create in /run for the program's user before it starts. They are visible to the \
+            host and other workloads, whereas a directory that the program itself creates directly in /run \
+            is private.
             """,
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.runDirectory(text) }),
@@ -255,9 +270,9 @@ extension ConfigurationKey {
             "listen", \.listen, .fixed,
             Flag("--listen", "ADDRESS:PORT", "where its sidecar listens for peers"), example: "0.0.0.0:7500",
             """
-            The address at which the sidecar listens for peers, which a firewall has to let in. Callers of the same host then come this \
-            way, too, and their bytes are encrypted like all others. Without it, a free port \
-            of all addresses.
+            The address on which the sidecar listens for peers; the firewall must allow it. Callers on the \
+            same host then use it too, and their traffic is also encrypted. Defaults to a free port on all \
+            addresses.
             """,
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in
@@ -265,9 +280,9 @@ extension ConfigurationKey {
             }),
         .list(
             "advertise", \.advertise, .fixed,
-            Flag("--advertise", "ADDRESS:PORT", "the address that peers dial instead"),
+            Flag("--advertise", "ADDRESS:PORT", "the address to advertise to peers"),
             example: "192.0.2.7:7500",
-            "The addresses that peers are told to dial in place of those of `listen`, as behind a NAT.",
+            "The addresses advertised to peers instead of those in `listen`, for example behind NAT.",
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in
                 try ConfigurationGrammar.endpoint(text, allowsAnyAddress: false)
@@ -275,37 +290,39 @@ extension ConfigurationKey {
         .single(
             "records", \.records, .live,
             Flag(
-                "--records", "KIND", "optional, or required: no new flow while its records can't be written",
+                "--records", "KIND", "optional, or required: refuse flows that can't be recorded",
                 words: ["optional", "required"]),
             example: "required",
-            "How to treat new flows while their records can't be written: `optional`, they open; `required`, none does.",
+            "How to treat new flows while their records can't be written: `optional` allows them, and "
+                + "`required` refuses them.",
             value: { .text($0.rawValue) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.recordKeeping(text) }),
         .single(
             "records-kept", \.recordBound, .atNextStart, example: "1GiB,days=365",
             """
-            How much is kept of the workload's records, those of ended instances included, and for how long; `128MiB` and 90 \
-            days without it.
+            The maximum size and age of the workload's records, including those of exited instances. \
+            Defaults to `128MiB` and 90 days.
             """,
             value: { .text($0.description) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.recordBound(text) }),
         .single(
             "otlp", \.telemetry, .live,
-            Flag("--otlp", "URL", "where spans of its flows go, such as http://127.0.0.1:4318, or none"),
+            Flag("--otlp", "URL", "trace collector, such as http://127.0.0.1:4318, or none"),
             example: "http://127.0.0.1:4318",
-            "The OpenTelemetry collector that is sent a span of each flow, by OTLP over HTTP; `none` for nobody.",
+            "The OpenTelemetry collector that receives a span for each flow, using OTLP over HTTP. "
+                + "`none` disables it.",
             value: { .text($0?.description ?? "none") },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.telemetry(text) }),
         .single(
             "log", \.log, .atNextStart,
             Flag(
                 "--log", "SIZE",
-                "keep its output for mesh logs, such as 10mb a file, or file; not of a terminal"),
+                "save non-terminal output for mesh logs: a size (10mb), or file"),
             example: "10MiB",
             """
-            How much of the program's output is kept for `mesh logs`, where its standard output isn't a terminal: the size \
-            of a file, of which there are five, or three by `10mb,keep=3` (docker's `max-size` and `max-file`). `file` is \
-            `20mb`. The output then goes to those files alone.
+            How much output is retained for `mesh logs`, if standard output isn't a terminal. The value is \
+            the size of each of five log files; `10mb,keep=3` retains three (Docker's `max-size` and \
+            `max-file`). `file` means `20mb`. Output then goes only to these files.
             """,
             value: { .text($0?.description ?? "none") },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.outputKeeping(text) }),
@@ -316,27 +333,27 @@ extension ConfigurationKey {
         .single(
             "health", \.health, form: .health, .ofKeeping, example: "http://localhost:8080/health",
             """
-            The program's health check for `mesh apply`: a page or port of its own \
-            (`tcp://localhost:5432`), or a command that runs inside, such as `[pg_isready, -q]`. The long form: \
-            `{test: …, interval: 30s, timeout: 30s, retries: 3, start-period: 0s, restart: true}`, as in docker's \
-            `healthcheck`; `restart: false` leaves an unhealthy program alone.
+            The program's health check for `mesh apply`: a local URL or port (`tcp://localhost:5432`), or a \
+            command that runs in the workload, such as `[pg_isready, -q]`. The long form: \
+            `{test: …, interval: 30s, timeout: 30s, retries: 3, start-period: 0s, restart: true}`, as in \
+            Docker's `healthcheck`. With `restart: false`, an unhealthy program keeps running.
             """,
             value: { $0?.value ?? .text("none") },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.healthCheck(text) }),
         .single(
             "restart", \.restart, .ofKeeping, example: "on-failure",
             """
-            When `mesh apply` restarts the program: `always`, `on-failure` (not after exit code 0, nor a \
-            signal that asks it to end) or `never`, which docker calls `no`.
+            When `mesh apply` restarts the program: `always`, `on-failure` (not after exit code 0 or a stop \
+            signal) or `never`, which Docker calls `no`.
             """,
             value: { .text($0.rawValue) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.restart(text) }),
         .list(
             "needs", \.needs, .ofKeeping, example: "db:healthy",
             """
-            The workloads that `mesh apply` waits for before it starts this one: `db` or `db:started` runs, \
-            `db:healthy` passes its `health` check, `migrate:completed` has ended with exit code 0. This doesn't permit \
-            calls to them; `calls` does.
+            The workloads that `mesh apply` waits for before starting this workload: `db` or `db:started` \
+            must be running, `db:healthy` must pass its `health` check, and `migrate:completed` must have \
+            exited with code 0. This doesn't permit calls to them; `calls` does.
             """,
             value: { .text($0.spelling) },
             read: { (text, names) throws(ConfigurationError) in

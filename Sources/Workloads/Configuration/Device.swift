@@ -10,8 +10,8 @@ package enum Device: Hashable, Sendable {
 
     package init(parsing text: String) throws(ConfigurationError) {
         let refusal = ConfigurationError(
-            "\"\(text)\" is no device",
-            fix: "write /dev/dri, /dev/ttyUSB0:/dev/modem, or a name of a CDI file such as nvidia.com/gpu=all"
+            "\"\(text)\" is not a valid device",
+            fix: "write /dev/dri, /dev/ttyUSB0:/dev/modem, or a CDI name such as nvidia.com/gpu=all"
         )
         guard text.hasPrefix("/") else {
             let parts = text.split(separator: "=", omittingEmptySubsequences: false).map(String.init)

@@ -17,7 +17,7 @@ extension WorkloadConfiguration.Egress {
             try ConfigurationGrammar.ports(ports)
         }
         guard url == nil || ports != nil else {
-            throw ConfigurationError("\"\(text)\" has no port", fix: "write \(name):443, or its other port")
+            throw ConfigurationError("\"\(text)\" has no port", fix: "add a port, as in \(name):443")
         }
         let destination = try WorkloadConfiguration.Egress.destination(name, in: text)
         self.init(destination, ports ?? .allPorts)
@@ -38,7 +38,7 @@ extension WorkloadConfiguration.Egress {
                 throw ConfigurationError("\"\(host)\" is not an IPv6 address", fix: form)
             }
             guard rest.isEmpty || rest.hasPrefix(":") else {
-                throw ConfigurationError("\"\(text)\" has no port behind its address", fix: form)
+                throw ConfigurationError("\"\(text)\" has no port after its address", fix: form)
             }
             return (host, rest.isEmpty ? nil : String(rest.dropFirst()))
         }
@@ -58,8 +58,8 @@ extension WorkloadConfiguration.Egress {
         case "lan": return .addresses(.lan)
         case _ where host.contains("*"):
             throw ConfigurationError(
-                "\"\(text)\" is more than one host",
-                fix: "list each name, as in api.example.com:443, or write public for all of them")
+                "\"\(text)\" contains a wildcard",
+                fix: "list each name, as in api.example.com:443, or write public for all public hosts")
         case _ where host.contains("/"): return try network(host, in: text)
         default: break
         }
@@ -68,20 +68,20 @@ extension WorkloadConfiguration.Egress {
         }
         guard host != "mesh", !host.hasSuffix(".mesh") else {
             throw ConfigurationError(
-                "\"\(text)\" is inside the mesh, and egress is for hosts outside",
-                fix: "name the workload in calls")
+                "\"\(text)\" is inside the mesh, but egress is for external hosts",
+                fix: "list the workload in calls")
         }
         return .host(host)
     }
 
     private static func network(_ name: String, in text: String) throws(ConfigurationError) -> Destination {
         let network = try IPNetwork(parsing: name)
-        guard network.address.isIPv4 else { throw onlyIPv4(text, "a network of IPv6") }
+        guard network.address.isIPv4 else { throw onlyIPv4(text, "an IPv6 network") }
         guard network.length < 32 else { return .host("\(network.address)") }
         guard !closed.contains(where: { $0.length <= network.length && $0.contains(network.address) }) else {
             throw ConfigurationError(
-                "\"\(text)\" holds no address that a network may lead to",
-                fix: "write one outside this host and its links, such as 10.0.0.0/8")
+                "\"\(text)\" contains no address that an egress network can allow",
+                fix: "use a network outside this host and its links, such as 10.0.0.0/8")
         }
         return .addresses(.network(network))
     }
@@ -95,7 +95,7 @@ extension WorkloadConfiguration.Egress {
 
     private static func onlyIPv4(_ text: String, _ what: String) -> ConfigurationError {
         ConfigurationError(
-            "\"\(text)\" is \(what), and the way out of the mesh has IPv4 alone",
+            "\"\(text)\" is \(what), but egress supports only IPv4",
             fix: "write the host's name, or its IPv4 address")
     }
 
@@ -111,21 +111,21 @@ extension WorkloadConfiguration.Egress {
     private static func obstacle(to host: String, in text: String) -> ConfigurationError? {
         if NetworkLiteral.isOfHostItself(host) {
             return ConfigurationError(
-                "\"\(text)\" is the workload itself, which can't reach the loopback of its host",
+                "\"\(text)\" is the workload itself, which can't reach the host's loopback interface",
                 fix: """
-                    run that server as a workload and name it in calls, name its unix socket in sockets, or let it \
-                    listen on another address of the host and name that one
+                    run the server as a workload and list it in calls, list its unix socket in sockets, or \
+                    bind it to another host address and list that address
                     """)
         }
         if NetworkLiteral.isIPv6(host) { return onlyIPv4(text, "an IPv6 address") }
         guard let address = IPv4Address(host), AddressReach(address) == .never else { return nil }
         guard !MeshRange.original.contains(address) else {
             return ConfigurationError(
-                "\"\(text)\" is an address inside the mesh, and egress is for hosts outside",
-                fix: "name the workload in calls")
+                "\"\(text)\" is an address inside the mesh, but egress is for external hosts",
+                fix: "list the workload in calls")
         }
         return ConfigurationError(
-            "\"\(text)\" is an address that nobody can dial", fix: "write the address of one host")
+            "\"\(text)\" is not a connectable address", fix: "use the address of a single host")
     }
 }
 
@@ -141,7 +141,7 @@ extension ConfigurationGrammar {
         let first = try port(ends[0])
         let last = try port(ends[1])
         guard first <= last else {
-            throw ConfigurationError("\"\(text)\" ends before it begins", fix: "write \(last)-\(first)")
+            throw ConfigurationError("the port range \"\(text)\" is reversed", fix: "write \(last)-\(first)")
         }
         return first...last
     }
@@ -163,7 +163,7 @@ struct WebAddress {
         guard !authority.isEmpty, rest[end...].isEmpty || rest[end...] == "/", rest[..<end] == authority[...]
         else {
             throw ConfigurationError(
-                "\"\(text)\" says more than a host and a port, and only these can be permitted",
+                "\"\(text)\" has more than a host and a port, which is all that egress can match",
                 fix: authority.isEmpty ? "write name:port" : "write \(endpoint)")
         }
     }

@@ -10,24 +10,24 @@ extension WorkloadConfiguration.Egress {
         guard let host else { return nil }
         guard !NetworkLiteral.isOfHostItself(host) else {
             return ConfigurationError(
-                "egress names \(spelling), and in a workload \(host) is the workload itself",
-                fix: "run the server on this host as a workload and name that in calls, or let it listen on "
-                    + "an address of the host's network and list that one")
+                "egress lists \(spelling), but inside a workload \(host) is the workload itself",
+                fix: "run the server on this host as a workload and list it in calls, or bind it to "
+                    + "one of the host's network addresses and list that address")
         }
         if NetworkLiteral.isIPv6(host) {
             return ConfigurationError(
-                "egress names \(spelling), and only IPv4 leaves the mesh",
+                "egress lists \(spelling), but only IPv4 leaves the mesh",
                 fix: "list the host's name, or its IPv4 address")
         }
         guard let number = IPAddress(parsing: host)?.v4 else { return nil }
         let address = IPv4Address(number: number)
         if MeshRange.original.contains(address) {
             return ConfigurationError(
-                "egress names \(spelling), an address inside the mesh", fix: "name the workload in calls")
+                "egress lists \(spelling), an address inside the mesh", fix: "list the workload in calls")
         }
         guard AddressReach(address) == .never else { return nil }
         return ConfigurationError(
-            "egress names \(spelling), which is no host's address", fix: "list the host's own address")
+            "egress lists \(spelling), which is not a host address", fix: "list the host's own address")
     }
 }
 

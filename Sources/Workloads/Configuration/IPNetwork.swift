@@ -18,8 +18,8 @@ package struct IPNetwork: Hashable, Sendable, CustomStringConvertible {
         let parts = text.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         guard parts.count <= 2, let address = IPAddress(literal: parts[0]) else {
             throw ConfigurationError(
-                "\"\(text)\" is no network",
-                fix: "write one such as 192.0.2.0/24 or 2001:db8::/32, or an address")
+                "\"\(text)\" is not a valid network",
+                fix: "use a network such as 192.0.2.0/24 or 2001:db8::/32, or an address")
         }
         let most: UInt8 = address.isIPv4 ? 32 : 128
         guard parts.count == 2 else {
@@ -28,13 +28,13 @@ package struct IPNetwork: Hashable, Sendable, CustomStringConvertible {
         }
         guard let length = UInt8(parts[1]), length <= most, "\(length)" == parts[1] else {
             throw ConfigurationError(
-                "\"\(text)\" has the length \(parts[1])", fix: "write 0 to \(most) after the /")
+                "\"\(text)\" has an invalid prefix length \(parts[1])", fix: "write 0 to \(most) after the /")
         }
         let network = IPNetwork(address, length)
         guard network.start == address else {
             throw ConfigurationError(
-                "\"\(text)\" has an address past its first \(length) bits",
-                fix: "write \(network.start)/\(length) for the network, or \(address) for the address alone")
+                "\"\(text)\" has host bits set beyond its /\(length) prefix",
+                fix: "write \(network.start)/\(length) for the network, or \(address) for the single address")
         }
         self = network
     }

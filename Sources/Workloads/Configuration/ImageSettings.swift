@@ -88,7 +88,7 @@ extension ConfigurationGrammar {
     /// `SOURCE:TARGET`, and after another colon docker's options: `ro`, `rslave`, and those that change nothing here.
     package static func volume(_ text: String) throws(ConfigurationError) -> Volume {
         let fix =
-            "write NAME:/DIR, /HOST/DIR:/DIR or memory:/DIR, and :ro behind it for reading only"
+            "write NAME:/DIR, /HOST/DIR:/DIR or memory:/DIR, and append :ro for read-only"
         let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
         guard (2...3).contains(parts.count), !parts[0].isEmpty, !text.utf8.contains(0) else {
             throw ConfigurationError("the volume \"\(text)\" isn't SOURCE:DIR", fix: fix)
@@ -106,12 +106,13 @@ extension ConfigurationGrammar {
                 break
             case _ where option.hasPrefix("size="):
                 guard let bytes = bytes(String(option.dropFirst(5))), (1...0x1p60).contains(bytes) else {
-                    throw ConfigurationError("the volume \"\(text)\" has no size", fix: "write size=64m")
+                    throw ConfigurationError(
+                        "the volume \"\(text)\" has an invalid size", fix: "write size=64m")
                 }
                 size = UInt64(bytes)
             default:
                 throw ConfigurationError(
-                    "the volume \"\(text)\" has the option \(option), which isn't known", fix: fix)
+                    "the volume \"\(text)\" has an unknown option \(option)", fix: fix)
             }
         }
         let source = parts[0]
@@ -123,14 +124,14 @@ extension ConfigurationGrammar {
         }
         guard size == 0 else {
             throw ConfigurationError(
-                "only a volume in memory has a size", fix: "write memory:\(target):size=64m")
+                "only an in-memory volume can have a size", fix: "write memory:\(target):size=64m")
         }
         if source.hasPrefix("/") || source.hasPrefix(".") {
             return Volume(.path(source), at: target, isReadOnly: isReadOnly, followsHost: followsHost)
         }
         guard !source.hasPrefix("~") else {
             throw ConfigurationError(
-                "~ isn't replaced in the volume \"\(text)\"", fix: "write the whole path")
+                "~ isn't expanded in the volume \"\(text)\"", fix: "use an absolute path")
         }
         return Volume(.named(try volumeName(source)), at: target, isReadOnly: isReadOnly)
     }
@@ -143,7 +144,7 @@ extension ConfigurationGrammar {
         else {
             throw ConfigurationError(
                 "a volume can't be mounted at \"\(text)\"",
-                fix: "write a whole path in the image, without . and ..")
+                fix: "use an absolute path in the image, without . and ..")
         }
         return "/" + parts.joined(separator: "/")
     }
@@ -154,8 +155,8 @@ extension ConfigurationGrammar {
             bytes.allSatisfy({ NetworkLiteral.isAlphanumeric($0) || "_.-".utf8.contains($0) })
         else {
             throw ConfigurationError(
-                "\"\(text)\" can't be a volume's name",
-                fix: "use letters, digits, _, . and -, or begin a directory of the host's with / or ./")
+                "\"\(text)\" is not a valid volume name",
+                fix: "use letters, digits, _, . and -, or start a host path with / or ./")
         }
         return text
     }
@@ -163,7 +164,8 @@ extension ConfigurationGrammar {
     /// Parses the host name that an image's program sees; it may be empty.
     package static func hostName(_ text: String) throws(ConfigurationError) -> String {
         guard text.utf8.count <= 64, text.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else {
-            throw ConfigurationError("\"\(text)\" can't be a host's name", fix: "use 64 letters at most")
+            throw ConfigurationError(
+                "\"\(text)\" is not a valid hostname", fix: "use at most 64 printable ASCII characters")
         }
         return text
     }
@@ -171,7 +173,8 @@ extension ConfigurationGrammar {
     /// `NAME=value`.
     package static func variable(_ text: String) throws(ConfigurationError) -> String {
         guard let end = text.firstIndex(of: "="), end > text.startIndex, !text.utf8.contains(0) else {
-            throw ConfigurationError("\"\(text)\" is no variable", fix: "write NAME=value")
+            throw ConfigurationError(
+                "\"\(text)\" is not a valid environment variable", fix: "write NAME=value")
         }
         return text
     }
@@ -184,7 +187,8 @@ extension ConfigurationGrammar {
         if name.hasPrefix("CAP_") { name = String(name.dropFirst(4)) }
         guard name == "ALL" || ImageSettings.capabilityNames.contains(name) else {
             throw ConfigurationError(
-                "\"\(text)\" is no capability", fix: "write one of capabilities(7), such as NET_ADMIN, or ALL"
+                "unknown capability \"\(text)\"",
+                fix: "use a name from capabilities(7), such as NET_ADMIN, or ALL"
             )
         }
         return (isTaken ? "-" : "") + name
@@ -200,7 +204,7 @@ extension ConfigurationGrammar {
         }
         guard numbers[name] != nil || isRealTimeSignal(name) else {
             throw ConfigurationError(
-                "\"\(text)\" is no signal", fix: "write SIGTERM, SIGINT, SIGQUIT or their like")
+                "unknown signal \"\(text)\"", fix: "use a name such as SIGTERM, SIGINT or SIGQUIT")
         }
         return "SIG" + name
     }

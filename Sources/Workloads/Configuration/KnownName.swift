@@ -36,7 +36,7 @@ extension ConfigurationGrammar {
     /// `database=db`, `database=shop/db`, `printer=192.0.2.7` or `mail=mail.example.com`.
     package static func knownName(_ text: String, namespace: String) throws(ConfigurationError) -> KnownName {
         guard let end = text.firstIndex(of: "=") else {
-            throw ConfigurationError("\"\(text)\" gives no name to anything", fix: "write {database: db}")
+            throw ConfigurationError("the alias \"\(text)\" has no target", fix: "write {database: db}")
         }
         var name = text[..<end].lowercased()
         if name.hasSuffix(".") { name.removeLast() }
@@ -49,7 +49,7 @@ extension ConfigurationGrammar {
             }
         guard isName, labels.last != "mesh", name != "localhost" else {
             throw ConfigurationError(
-                "\"\(name)\" can't be another name for something",
+                "\"\(name)\" is not a valid alias",
                 fix: "use letters, digits, -, _ and dots, but neither localhost nor a name that ends in .mesh"
             )
         }
@@ -59,7 +59,7 @@ extension ConfigurationGrammar {
             let host = target[..<colon].lowercased()
             guard NetworkLiteral.isHostName(host) else {
                 throw ConfigurationError(
-                    "\"\(host)\" is no host's name", fix: "write {_http._tcp.web: web:80}")
+                    "\"\(host)\" is not a valid hostname", fix: "write {_http._tcp.web: web:80}")
             }
             return KnownName(
                 name, .service(host, port: try port(String(target[target.index(after: colon)...]))))
@@ -73,7 +73,7 @@ extension ConfigurationGrammar {
         guard parts.count <= 2 else {
             throw ConfigurationError(
                 "\"\(target)\" is neither a workload nor an address",
-                fix: "write NAME, NAMESPACE/NAME, 192.0.2.7 or a host's whole name")
+                fix: "write NAME, NAMESPACE/NAME, 192.0.2.7 or a fully qualified hostname")
         }
         return KnownName(
             name,

@@ -12,13 +12,13 @@ package struct LaunchOption: Sendable {
 
     package static let all = [
         LaunchOption("--config", takesFile: true, "the workload's config file"),
-        LaunchOption("--init", "run the image's program below an init that reaps, and not as process 1"),
-        LaunchOption("--join", "run beside another instance of this name that has another config"),
-        LaunchOption("--keep-changes", "keep its changes to the image's files for its next start"),
-        LaunchOption("--log-stderr", "the sidecar logs to standard error, not to its file"),
-        LaunchOption("--print-config", "print the configuration as YAML, and end"),
-        LaunchOption("--dry-run", "print what would be done, and end"),
-        LaunchOption("--version", "print the version, and end"),
-        LaunchOption("--help", "print this, and end"),
+        LaunchOption("--init", "run the image's program under an init, not as process 1"),
+        LaunchOption("--join", "run alongside an instance of this name with a different config"),
+        LaunchOption("--keep-changes", "keep changes to the image's files for the next start"),
+        LaunchOption("--log-stderr", "write the sidecar's log to standard error, not to its file"),
+        LaunchOption("--print-config", "print the configuration as YAML and exit"),
+        LaunchOption("--dry-run", "print what would be done and exit"),
+        LaunchOption("--version", "print the version and exit"),
+        LaunchOption("--help", "print this help and exit"),
     ]
 }

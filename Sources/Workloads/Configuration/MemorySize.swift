@@ -8,16 +8,16 @@ extension ConfigurationGrammar {
     /// Units are docker's: in any letter case, with or without `i` and `b`, and each 1,024 of the one before.
     /// (`mb` is that in Redis, too; its `m` alone is a million.)
     package static func memory(_ text: String) throws(ConfigurationError) -> UInt64 {
-        let fix = "write it as 256MiB, 1MiB at least"
+        let fix = "use a size of at least 1MiB, such as 256MiB"
         guard let bytes = bytes(text) else {
-            throw ConfigurationError("\"\(text)\" is no amount of memory", fix: fix)
+            throw ConfigurationError("\"\(text)\" is not a valid memory size", fix: fix)
         }
         guard bytes >= Double(Limits.stateMemoryMinimum) else {
-            throw ConfigurationError("\"\(text)\" is too little memory for a state", fix: fix)
+            throw ConfigurationError("\"\(text)\" is too little memory for the state store", fix: fix)
         }
         guard bytes <= Double(Limits.stateMemoryMaximum) else {
             throw ConfigurationError(
-                "\"\(text)\" is more memory than a state can have",
+                "\"\(text)\" is too much memory for the state store",
                 fix: "write at most \(Limits.stateMemoryMaximum >> 40)TiB")
         }
         return UInt64(bytes)

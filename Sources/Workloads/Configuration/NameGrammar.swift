@@ -15,8 +15,8 @@ extension WorkloadConfiguration.Call {
         let pattern = try ConfigurationGrammar.pattern(name, namespace: namespace, trustDomain: trustDomain)
         guard case .exactly(let space) = pattern.namespace, case .exactly(let name) = pattern.name else {
             throw ConfigurationError(
-                "\"\(text)\" calls a pattern",
-                fix: "name each workload that is called, since * is for accepts")
+                "cannot call the pattern \"\(text)\"",
+                fix: "list each workload, because * is valid only in accepts")
         }
         self.init(
             target: try ConfigurationGrammar.workload(namespace: space, name: name),
@@ -66,15 +66,15 @@ extension ConfigurationGrammar {
             throw error
         } catch IdentityError.foreignDomain(let domain) {
             throw ConfigurationError(
-                "\"\(text)\" names the trust domain \"\(domain)\""
-                    + (trustDomain.map { ", but one's own is \"\($0)\"" }
-                        ?? ", and one's own isn't known here"),
-                fix: "write namespace/name, since another trust domain can't be named yet")
+                "\"\(text)\" is in the trust domain \"\(domain)\""
+                    + (trustDomain.map { ", but the local trust domain is \"\($0)\"" }
+                        ?? ", but the local trust domain is unknown"),
+                fix: "write namespace/name, because other trust domains aren't supported yet")
         } catch {
             throw ConfigurationError(
-                "\"\(text)\" is not a workload's name",
+                "\"\(text)\" is not a valid workload name",
                 fix: labelFix(text)
-                    ?? "write name or namespace/name, each of a-z, 0-9 and -, or * for a whole part")
+                    ?? "write name or namespace/name, using a-z, 0-9 and -, or * for a whole part")
         }
     }
 
@@ -84,14 +84,14 @@ extension ConfigurationGrammar {
             let parts = text.dropFirst(scheme.count).split(separator: "/", omittingEmptySubsequences: false)
             guard parts.count == 5, parts[1] == "ns", parts[3] == "w" else {
                 throw ConfigurationError(
-                    "\"\(text)\" is not a workload's identity",
+                    "\"\(text)\" is not a valid workload identity",
                     fix: "write namespace/name, or spiffe://DOMAIN/ns/NAMESPACE/w/NAME")
             }
             return "\(parts[0])/\(parts[2])/\(parts[4])"
         }
         if text == MeshNames.state {
             throw ConfigurationError(
-                "\(text) is the workload's own state, which needs no permission", fix: "take it out")
+                "\(text) is the workload's own state, which needs no permission", fix: "remove it")
         }
         if text.hasSuffix(".mesh"), case .workload(let name) = MeshNames.read(text, namespace: namespace) {
             return name.description

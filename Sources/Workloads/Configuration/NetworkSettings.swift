@@ -42,12 +42,12 @@ extension ConfigurationKey {
     static let network: [ConfigurationKey] = [
         .single(
             "addresses", \.network.addresses, .atNextStart,
-            Flag("--addresses", "RANGE", "auto, private or a /15: its addresses in the mesh"),
+            Flag("--addresses", "RANGE", "the virtual address range: auto, private or a /15"),
             example: "172.30.0.0/15",
             """
-            The range in which the program sees itself and its peers. With `auto` a new workload gets a private range that \
-            no network of the host and no line of `egress` covers, `10.198.0.0/15` as a rule, and keeps it. `private` moves \
-            a workload that has `198.18.0.0/15` into such a range.
+            The address range in which the program sees itself and its peers. With `auto`, a new workload \
+            gets and keeps a private range that overlaps no host network or `egress` entry, usually \
+            `10.198.0.0/15`. `private` moves a workload from `198.18.0.0/15` to such a range.
             """, value: { .text($0.spelling) },
             read: { (text, _) throws(ConfigurationError) in try NetworkSettings.Addresses(parsing: text) }),
         .single(
@@ -55,13 +55,13 @@ extension ConfigurationKey {
             Flag("--lan", "WORD", "discover: relay mDNS and SSDP; or none", words: ["discover", "none"]),
             example: "discover",
             """
-            `discover` relays mDNS and SSDP between the program and the private networks that the host is in. Connections to \
-            the devices that it finds need `egress: [lan]`, and those from them `publish`.
+            `discover` relays mDNS and SSDP between the program and the host's private networks. Connections \
+            to discovered devices require `egress: [lan]`, and connections from them require `publish`.
             """, value: { .text($0 ? "discover" : "none") },
             read: { (text, _) throws(ConfigurationError) in
                 guard ["discover", "none"].contains(text.lowercased()) else {
                     throw ConfigurationError(
-                        "lan \"\(text)\" isn't known",
+                        "unknown lan value \"\(text)\"",
                         fix: "use discover or none; egress: [lan] allows connections")
                 }
                 return text.lowercased() == "discover"

@@ -137,15 +137,16 @@ package struct NodeConfigurationKey: Sendable {
     package static let all = [
         NodeConfigurationKey(
             name: "listen", field: \.listen, example: "0.0.0.0:7400",
-            explanation: "Where the nodes of other hosts may connect; without it, none may.",
+            explanation:
+                "The addresses on which this node accepts connections from other nodes. Default: none.",
             read: { (text) throws(ConfigurationError) in
                 try ConfigurationGrammar.endpoint(text, allowsAnyAddress: true)
             }),
         NodeConfigurationKey(
             name: "advertise", field: \.advertise, example: "192.0.2.7:7400",
             explanation: """
-                The addresses under which others know this node. A seed of the same name is passed over, so that all \
-                hosts may share one file.
+                The addresses at which other nodes reach this node. A seed with the same address is skipped, \
+                so all hosts can share one file.
                 """,
             read: { (text) throws(ConfigurationError) in
                 try ConfigurationGrammar.endpoint(text, allowsAnyAddress: false)
@@ -153,42 +154,44 @@ package struct NodeConfigurationKey: Sendable {
         NodeConfigurationKey(
             name: "seeds", field: \.seeds, example: "node-b.example.com:7400",
             explanation: """
-                The nodes that this one connects to, and stays connected with; beyond 20 hosts while it has few other neighbours.
+                The nodes that this node stays connected to. With more than 20 hosts, it does so only while \
+                it has few other neighbours.
                 """,
             read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.seed(text) }),
         NodeConfigurationKey(
             name: "discover", field: \.discover, example: "hosts",
             explanation: """
-                Further ways in which this node finds others: `hosts` connects to every host of the domain where it has said that \
-                it is, so that they know each other when a seed ends. `lan` announces this host on the local network by multicast, so that \
-                they find each other when addresses have changed. `mesh invite` and `mesh join` write these two. `internet` also leaves \
-                this host's address in BitTorrent's public DHT, and looks for the others there: see \
+                Additional ways to find other nodes. `hosts` connects to every host of the domain at its \
+                advertised address, so that hosts stay connected if a seed goes down. `lan` announces this \
+                host on the local network using multicast, so that hosts find each other after addresses \
+                change. `mesh invite` and `mesh join` enable both. `internet` also publishes this host's \
+                address in BitTorrent's public DHT, and looks up the other hosts there: see \
                 [hosts.md](../guides/hosts.md#over-the-internet).
                 """,
             read: { (text) throws(ConfigurationError) in
                 let way: NodeConfiguration.Discovery = try ConfigurationGrammar.word(
-                    text, of: "discover", fix: "use hosts, lan or internet, or leave it out")
+                    text, of: "discover", fix: "use hosts, lan or internet, or remove the key")
                 return way.rawValue
             }),
         NodeConfigurationKey(
             name: "relay", field: \.relay, example: "10MB",
             explanation: """
-                Whether calls between other hosts, of which neither can connect to the other, may go through this one: `on` \
-                (the default), `off`, or a limit in bytes a second for all of them together.
+                Whether this host relays connections between hosts that can't reach each other directly: \
+                `on` (the default), `off`, or a total bandwidth limit in bytes per second.
                 """,
             read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.relay(text) }),
         NodeConfigurationKey(
             name: "bootstrap", field: \.bootstrap, example: "dht.example.com:6881",
             explanation: """
-                With `discover: internet`: the DHT nodes that are asked first. Without this line these are \
-                the usual public ones.
+                With `discover: internet`, the DHT nodes to contact first. Defaults to the well-known public \
+                nodes.
                 """,
             read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.seed(text) }),
         NodeConfigurationKey(
             name: "zone", field: \.zone, example: "eu-west-1a",
             explanation: """
-                Where this host stands: a building, a provider's zone. Callers prefer instances of their own zone to those \
-                of others. Without this line it is the zone that `mesh hosts label HOST zone=eu-west-1a` sets.
+                This host's location, such as a building or an availability zone. Callers prefer instances \
+                in their own zone. Defaults to the zone set with `mesh hosts label HOST zone=eu-west-1a`.
                 """,
             read: { (text) throws(ConfigurationError) in try Zone(parsing: text).name }),
     ]
@@ -200,14 +203,14 @@ extension ConfigurationGrammar {
         let word = text.lowercased()
         if ["on", "yes", "true"].contains(word) { return "on" }
         if ["off", "no", "false"].contains(word) { return "off" }
-        let fix = "write on, off, or a number of bytes a second, such as 10MB"
+        let fix = "write on, off, or a number of bytes per second, such as 10MB"
         let rate = word.hasSuffix("/s") ? String(text.dropLast(2)) : text
         guard let bytes = bytes(rate) else {
-            throw ConfigurationError("\"\(text)\" is neither on, off nor an amount", fix: fix)
+            throw ConfigurationError("\"\(text)\" is not on, off or a rate", fix: fix)
         }
         guard bytes >= Double(Limits.relayRateMinimum), bytes < Double(1 << 50) else {
             throw ConfigurationError(
-                "\"\(text)\" is too low a rate for calls", fix: "write 64KB at least, or off")
+                "the relay rate \"\(text)\" is out of range", fix: "use at least 64KB, or off")
         }
         return rate
     }
@@ -221,7 +224,7 @@ extension ConfigurationGrammar {
             throw ConfigurationError("\"\(host)\" is not a host name or address", fix: fix)
         }
         guard !isAddress || !NetworkLiteral.isUnspecified(host) else {
-            throw ConfigurationError("\"\(text)\" is an address that nobody can dial", fix: fix)
+            throw ConfigurationError("\"\(text)\" is not a connectable address", fix: fix)
         }
         return text
     }

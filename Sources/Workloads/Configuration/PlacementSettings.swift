@@ -100,18 +100,20 @@ extension ConfigurationGrammar {
     ) throws(ConfigurationError) {
         let fix = "write {memory: 512MiB, processors: 0.5}"
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
-        guard parts.count == 2 else { throw ConfigurationError("\"\(text)\" reserves nothing", fix: fix) }
+        guard parts.count == 2 else {
+            throw ConfigurationError("\"\(text)\" is not a valid resource reservation", fix: fix)
+        }
         switch parts[0].lowercased() {
         case "memory":
             guard let bytes = bytes(parts[1]), bytes <= 0x1p60 else {
-                throw ConfigurationError("\"\(parts[1])\" is no amount of memory", fix: fix)
+                throw ConfigurationError("\"\(parts[1])\" is not a valid memory size", fix: fix)
             }
             reserve.memory = UInt64(bytes)
         case "processors", "cpus", "cpu":
             let isMilli = parts[1].hasSuffix("m")
             guard let count = Double(isMilli ? String(parts[1].dropLast()) : parts[1]),
                 (0...100_000).contains(count)
-            else { throw ConfigurationError("\"\(parts[1])\" is no number of processors", fix: fix) }
+            else { throw ConfigurationError("\"\(parts[1])\" is not a valid number of CPUs", fix: fix) }
             reserve.processors = UInt64((isMilli ? count : count * 1_000).rounded())
         default: throw ConfigurationError("\"\(parts[0])\" can't be reserved", fix: fix)
         }
@@ -119,7 +121,7 @@ extension ConfigurationGrammar {
 
     /// `disk=ssd`, `disk!=ssd`; a name alone is a host's, and `!a` every other one.
     package static func condition(_ text: String) throws(ConfigurationError) -> PlacementSettings.Condition {
-        let fix = "write a host's name, !NAME for every other one, or LABEL=VALUE"
+        let fix = "use a host name, !NAME to exclude a host, or LABEL=VALUE"
         var text = text
         var isWanted = true
         if text.hasPrefix("!") {
@@ -140,7 +142,7 @@ extension ConfigurationGrammar {
                 && text.utf8.allSatisfy { NetworkLiteral.isAlphanumeric($0) || "-_./".utf8.contains($0) }
         }
         guard isPlain(label), isPlain(text) else {
-            throw ConfigurationError("\"\(text)\" says no host", fix: fix)
+            throw ConfigurationError("\"\(text)\" is not a valid host constraint", fix: fix)
         }
         return PlacementSettings.Condition(label: label, value: text, isWanted: isWanted)
     }

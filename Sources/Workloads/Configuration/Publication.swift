@@ -91,7 +91,7 @@ extension Publication {
         }
         let (address, ports) = try Publication.split(place)
         guard let last = ports.last, ports.count <= 2 else {
-            throw ConfigurationError("\"\(text)\" is no port to publish", fix: Publication.form)
+            throw ConfigurationError("\"\(text)\" is not a valid port mapping", fix: Publication.form)
         }
         self.init(
             address: address, port: ServicePort(try ConfigurationGrammar.port(ports[0]), flowProtocol),
@@ -99,7 +99,8 @@ extension Publication {
         for option in parts.dropFirst() { try take(option) }
         guard flowProtocol == .tcp || header == .none && !expectsHeader else {
             throw ConfigurationError(
-                "\"\(text)\" wants the PROXY protocol over UDP", fix: "leave proxy out, or publish a TCP port"
+                "\"\(text)\" uses the PROXY protocol over UDP",
+                fix: "remove proxy, or publish a TCP port"
             )
         }
     }
@@ -167,7 +168,7 @@ extension Publication {
         case ("own-host", 2): isOnOwnHost = try Publication.flag(parts[1], of: parts[0])
         default:
             throw ConfigurationError(
-                "\"\(option)\" isn't known of a published port",
+                "unknown publish option \"\(option)\"",
                 fix: "use from=192.0.2.0/24, proxy=v1, proxy=v2, accept-proxy or own-host")
         }
     }
@@ -177,7 +178,7 @@ extension Publication {
         case "v1", "1": return .v1
         case "v2", "2": return .v2
         case "none": return .none
-        default: throw ConfigurationError("proxy \"\(text)\" isn't known", fix: "use v1, v2 or none")
+        default: throw ConfigurationError("unknown proxy value \"\(text)\"", fix: "use v1, v2 or none")
         }
     }
 
@@ -185,7 +186,7 @@ extension Publication {
         switch text.lowercased() {
         case "true", "yes", "on": return true
         case "false", "no", "off": return false
-        default: throw ConfigurationError("\(option) is \"\(text)\"", fix: "use true or false")
+        default: throw ConfigurationError("invalid \(option) value \"\(text)\"", fix: "use true or false")
         }
     }
 

@@ -36,7 +36,8 @@ extension ConfigurationGrammar {
         let most = Limits.recordBoundMaximum
         guard let bytes = bytes(parts[0]), bytes >= Double(least), bytes <= Double(most) else {
             throw ConfigurationError(
-                "\"\(parts[0])\" is no amount of records", fix: "write \(least >> 20)MiB to \(most >> 40)TiB")
+                "\"\(parts[0])\" is not a valid size for records",
+                fix: "write \(least >> 20)MiB to \(most >> 40)TiB")
         }
         var bound = RecordBound(bytes: UInt64(bytes))
         for option in parts.dropFirst() {
@@ -44,8 +45,8 @@ extension ConfigurationGrammar {
                 (1...Limits.recordDaysMaximum).contains(days)
             else {
                 throw ConfigurationError(
-                    "\"\(option)\" isn't known of records",
-                    fix: "write days=30, 1 to \(Limits.recordDaysMaximum)")
+                    "invalid records-kept option \"\(option)\"",
+                    fix: "use days=N, with N from 1 to \(Limits.recordDaysMaximum)")
             }
             bound.days = days
         }

@@ -23,7 +23,7 @@ package struct TelemetryEndpoint: Hashable, Sendable, CustomStringConvertible {
         let fix = "write http://HOST:PORT, such as http://127.0.0.1:4318, or none"
         let scheme = "http://"
         guard text.hasPrefix(scheme) else {
-            throw ConfigurationError("otlp \"\(text)\" is not a collector's address", fix: fix)
+            throw ConfigurationError("otlp \"\(text)\" is not a valid collector URL", fix: fix)
         }
         let rest = text.dropFirst(scheme.utf8.count)
         let authority = String(rest.prefix { $0 != "/" })
@@ -31,7 +31,7 @@ package struct TelemetryEndpoint: Hashable, Sendable, CustomStringConvertible {
         while base.hasSuffix("/") { base.removeLast() }
         let isVisible = base.utf8.allSatisfy { (0x21...0x7E).contains($0) && !"?#\"\\".utf8.contains($0) }
         guard isVisible, text.utf8.count <= Limits.telemetryEndpointBytesMaximum else {
-            throw ConfigurationError("otlp \"\(text)\" is not a collector's address", fix: fix)
+            throw ConfigurationError("otlp \"\(text)\" is not a valid collector URL", fix: fix)
         }
         let isBare = authority.hasSuffix("]") || !authority.utf8.contains(UInt8(ascii: ":"))
         let (host, port) = try ConfigurationGrammar.hostAndPort(

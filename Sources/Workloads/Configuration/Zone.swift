@@ -33,9 +33,9 @@ package struct Zone: Hashable, Comparable, Sendable, CustomStringConvertible {
     package init(parsing text: String) throws(ConfigurationError) {
         guard let zone = Zone(text) else {
             throw ConfigurationError(
-                "\"\(text)\" can't be a zone",
+                "\"\(text)\" is not a valid zone name",
                 fix: "write letters and digits with - _ . between them, such as eu-west-1a, "
-                    + "\(Limits.zoneBytesMaximum) at most")
+                    + "up to \(Limits.zoneBytesMaximum) characters")
         }
         self = zone
     }

@@ -16,16 +16,18 @@ package struct ImageName: Hashable, Sendable {
         for scheme in ["docker://", "docker-daemon:"] where text.hasPrefix(scheme) {
             text = String(text.dropFirst(scheme.count))
         }
-        func refusal(_ what: String, _ fix: String = "write it as nginx:1.27 or registry.example/shop/web:2")
+        func refusal(
+            _ what: String, _ fix: String = "use a name such as nginx:1.27 or registry.example/shop/web:2"
+        )
             -> ConfigurationError
-        { ConfigurationError("\"\(written)\" is no image's name: \(what)", fix: fix) }
+        { ConfigurationError("\"\(written)\" is not a valid image name: \(what)", fix: fix) }
         guard !text.isEmpty else { throw refusal("it is empty") }
-        guard !text.includes("://") else { throw refusal("it is the address of a page") }
+        guard !text.includes("://") else { throw refusal("it is a URL") }
         var digest: String?
         if let at = text.firstIndex(of: "@") {
             let value = String(text[text.index(after: at)...])
             guard ImageName.isDigest(value) else {
-                throw refusal("\(value) is no digest", "write @sha256: and 64 digits behind it")
+                throw refusal("invalid digest \(value)", "write @sha256: followed by 64 hex digits")
             }
             digest = value
             text = String(text[..<at])
@@ -34,7 +36,7 @@ package struct ImageName: Hashable, Sendable {
         let lastPart = text.lastIndex(of: "/").map { text.index(after: $0) } ?? text.startIndex
         if let colon = text[lastPart...].firstIndex(of: ":") {
             let value = String(text[text.index(after: colon)...])
-            guard ImageName.isTag(value) else { throw refusal("\"\(value)\" can't be its tag") }
+            guard ImageName.isTag(value) else { throw refusal("invalid tag \"\(value)\"") }
             tag = value
             text = String(text[..<colon])
         }
@@ -42,7 +44,7 @@ package struct ImageName: Hashable, Sendable {
         var registry = ImageName.usualRegistry
         if parts.count > 1, ImageName.isRegistry(parts[0]) {
             registry = parts.removeFirst().lowercased()
-            guard ImageName.isHost(registry) else { throw refusal("\(registry) can't be a registry") }
+            guard ImageName.isHost(registry) else { throw refusal("invalid registry \(registry)") }
             if registry == "index.docker.io" { registry = ImageName.usualRegistry }
         }
         if registry == ImageName.usualRegistry, parts.count == 1 { parts.insert("library", at: 0) }
@@ -51,14 +53,14 @@ package struct ImageName: Hashable, Sendable {
             guard lowered == written || parts.contains(where: { !ImageName.isPart($0.lowercased()) }) else {
                 throw refusal("it has capital letters", "write \(lowered)")
             }
-            throw refusal("between slashes stand a-z, 0-9 and single . _ - alone")
+            throw refusal("path components may contain only a-z, 0-9 and single . _ -")
         }
         self.registry = registry
         repository = parts.joined(separator: "/")
         self.digest = digest
         self.tag = tag ?? (digest == nil ? "latest" : nil)
         guard full.utf8.count <= Limits.imageNameBytesMaximum else {
-            throw refusal("whole, it has more than \(Limits.imageNameBytesMaximum) bytes")
+            throw refusal("the full name is longer than \(Limits.imageNameBytesMaximum) bytes")
         }
     }
 

@@ -25,7 +25,7 @@ package struct ImageUser: Hashable, Sendable {
         guard let userID = known.flatMap({ UInt32($0[2]) }) ?? number else {
             throw ConfigurationError(
                 "the image has no user \(wanted)",
-                fix: "use one of its /etc/passwd, or a number such as 1000:1000")
+                fix: "use a user from its /etc/passwd, or a number such as 1000:1000")
         }
         self.userID = userID
         home = known.map { $0[5] } ?? ""
@@ -35,7 +35,7 @@ package struct ImageUser: Hashable, Sendable {
             let named = lines.first { $0[0] == parts[1] }.flatMap { UInt32($0[2]) }
             guard let id = named ?? UInt32(parts[1]) else {
                 throw ConfigurationError(
-                    "the image has no group \(parts[1])", fix: "use one of its /etc/group, or a number")
+                    "the image has no group \(parts[1])", fix: "use a group from its /etc/group, or a number")
             }
             groupID = id
             // An explicit group means no supplementary groups.

@@ -38,7 +38,7 @@ package struct TarHeader {
         static let prefix: Range<Int> = 345..<500
     }
 
-    private static let damaged = TarRefusal(reason: "the stream is no tar archive, or is damaged")
+    private static let damaged = TarRefusal(reason: "the stream is not a tar archive, or is damaged")
 
     private var block: [UInt8]
     package var name: [UInt8]

@@ -27,9 +27,10 @@ package struct MeshRange: Hashable, Sendable, CustomStringConvertible {
             number >> 24 == 10 || number >> 20 == 0xAC1 || number == MeshRange.original.first
         else {
             throw ConfigurationError(
-                "\"\(text)\" is no range for the mesh's addresses",
+                "\"\(text)\" is not a valid mesh address range",
                 fix:
-                    "write a /15 of 10.0.0.0/8 or 172.16.0.0/12, such as \(MeshRange.usual), or \(MeshRange.original)"
+                    "write a /15 within 10.0.0.0/8 or 172.16.0.0/12, such as \(MeshRange.usual), or "
+                    + "\(MeshRange.original)"
             )
         }
         first = number

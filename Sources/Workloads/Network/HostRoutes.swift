@@ -34,9 +34,10 @@ package struct HostRoutes: Sendable {
             \.spelling)
         guard !closed.isEmpty else { return nil }
         return ConfigurationError(
-            "egress to \(closed.joined(separator: ", ")) has no way out: this host has IPv6 but no IPv4 default route, "
+            "egress to \(closed.joined(separator: ", ")) has no route: this host has IPv6 but no IPv4 "
+                + "default route, "
                 + "and only IPv4 leaves the mesh",
-            fix: "give the host an IPv4 route, for example by 464XLAT (clatd), or use a host that has IPv4")
+            fix: "give the host an IPv4 route, for example with 464XLAT (clatd), or use a host that has IPv4")
     }
 
     private func hasRoute(to destination: WorkloadConfiguration.Egress.Destination) -> Bool {

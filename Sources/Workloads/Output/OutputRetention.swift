@@ -31,18 +31,18 @@ extension ConfigurationGrammar {
         switch parts[0] {
         case "none", "no", "off", "false":
             guard parts.count == 1 else {
-                throw ConfigurationError("\"\(text)\" keeps files of no log", fix: fix)
+                throw ConfigurationError("\"\(text)\" disables the log, so it can't have options", fix: fix)
             }
             return nil
         case "file", "yes", "on", "true", "json-file", "local": break
         default:
             guard let bytes = bytes(parts[0]) else {
-                throw ConfigurationError("\"\(text)\" is no size of a log", fix: fix)
+                throw ConfigurationError("\"\(text)\" is not a valid log size", fix: fix)
             }
             guard bytes >= Double(Limits.outputBytesMinimum), bytes <= Double(Limits.outputBytesMaximum)
             else {
                 throw ConfigurationError(
-                    "a log's file can't have \(parts[0])",
+                    "the log file size \(parts[0]) is out of range",
                     fix:
                         "write \(Limits.outputBytesMinimum >> 10)KiB to \(Limits.outputBytesMaximum >> 40)TiB"
                 )
@@ -55,7 +55,7 @@ extension ConfigurationGrammar {
                 (1...Limits.outputFilesMaximum).contains(count)
             else {
                 throw ConfigurationError(
-                    "\"\(option)\" isn't known of a log",
+                    "invalid log option \"\(option)\"",
                     fix: "write keep=3: the number of files, 1 to \(Limits.outputFilesMaximum)")
             }
             keeping.files = count

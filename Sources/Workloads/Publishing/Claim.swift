@@ -84,8 +84,9 @@ extension WorkloadSpec {
                 })
             else { return nil }
             return ConfigurationError(
-                "\(workload): port \(line.port.port) leads to the program of \(site.names[0])\(site.path) without the site's guard",
-                fix: "take the port out, or publish it at 127.0.0.1 alone")
+                "\(workload): port \(line.port.port) exposes the program behind "
+                    + "\(site.names[0])\(site.path) without the site's access control",
+                fix: "remove the port, or publish it only on 127.0.0.1")
         }
     }
 }

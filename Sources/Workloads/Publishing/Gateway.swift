@@ -36,14 +36,14 @@ extension WorkloadConfiguration {
             let error: ConfigurationError
             if callee == workload {
                 error = ConfigurationError(
-                    "publish leads to \(callee), which is this workload",
+                    "publish forwards to \(callee), which is this workload",
                     fix: "write \(line.port.port):\(line.target)")
             } else if !calls.contains(where: {
                 $0.target == callee && ($0.port ?? line.target) == line.target
             }) {
                 error = ConfigurationError(
-                    "publish leads to \(callee):\(line.target), which calls doesn't name",
-                    fix: "add it to calls, or give --call \(callee):\(line.target)")
+                    "publish forwards to \(callee):\(line.target), which calls doesn't list",
+                    fix: "add it to calls, or pass --call \(callee):\(line.target)")
             } else {
                 return nil
             }

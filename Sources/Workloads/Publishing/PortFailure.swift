@@ -26,14 +26,15 @@ extension Publication {
         switch failure {
         case .taken:
             return
-                "another program has it (`ss -lnp sport = :\(number)` says which); end that, or publish another port, "
+                "another program is using it (see `ss -lnp sport = :\(number)`); stop that program, or "
+                + "publish another port, "
                 + "such as \(other):\(target)"
         case .privileged:
             return
                 "only root may open ports below 1024: publish \(other):\(target), or allow it with "
                 + "`sudo sysctl net.ipv4.ip_unprivileged_port_start=\(number)`"
         case .noAddress:
-            return "this host has no address \(address?.description ?? ""); `ip addr` lists those it has"
+            return "this host has no address \(address?.description ?? ""); `ip addr` lists its addresses"
         case .other: return ""
         }
     }

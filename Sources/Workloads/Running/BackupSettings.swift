@@ -35,7 +35,7 @@ package struct BackupSettings: Hashable, Sendable {
             String.init)
         guard parts.count == 2 else {
             guard text.lowercased() == "none" else {
-                throw ConfigurationError("backup takes several keys", fix: fix)
+                throw ConfigurationError("backup must be a mapping", fix: fix)
             }
             settings = nil
             return
@@ -48,7 +48,7 @@ package struct BackupSettings: Hashable, Sendable {
         case "before": own.before = parts[1]
         case "trial":
             guard ["service", "files"].contains(parts[1]) else {
-                throw ConfigurationError("trial \"\(parts[1])\" isn't known", fix: "write service or files")
+                throw ConfigurationError("unknown trial value \"\(parts[1])\"", fix: "use service or files")
             }
             own.startsOnTrial = parts[1] == "service"
         case "keep":
@@ -58,7 +58,7 @@ package struct BackupSettings: Hashable, Sendable {
             }
             own.keep = count
         case let name where ["AWS_", "B2_"].contains(where: name.hasPrefix): own.variables[name] = parts[1]
-        default: throw ConfigurationError("backup has no \(parts[0])", fix: fix)
+        default: throw ConfigurationError("backup has no key \(parts[0])", fix: fix)
         }
         settings = own
     }
@@ -68,14 +68,14 @@ package struct BackupSettings: Hashable, Sendable {
         let isHost = text.hasPrefix("host:") && WorkloadName.isLabel(String(text.dropFirst(5)))
         guard isHost || ["/", "s3:", "b2:", "rest:"].contains(where: text.hasPrefix) else {
             throw ConfigurationError(
-                "\"\(text)\" is no place for backups",
-                fix: "write a directory's whole path, host:NAME, or s3:…, b2:… or rest:… as restic does")
+                "\"\(text)\" is not a valid backup destination",
+                fix: "use an absolute path, host:NAME, or a restic repository (s3:…, b2:… or rest:…)")
         }
         return text
     }
 
     var contradiction: ConfigurationError? {
-        repository.isEmpty ? ConfigurationError("backup doesn't say where to", fix: BackupSettings.fix) : nil
+        repository.isEmpty ? ConfigurationError("backup has no destination", fix: BackupSettings.fix) : nil
     }
 
     private var pairs: [(name: String, text: String)] {

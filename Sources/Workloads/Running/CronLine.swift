@@ -46,9 +46,9 @@ extension CronLine {
         if text.hasPrefix("@") {
             guard let line = CronLine.named[text.lowercased()] else {
                 throw ConfigurationError(
-                    "\(text) names no time",
+                    "unsupported schedule \(text)",
                     fix: text.lowercased() == "@reboot"
-                        ? "leave the schedule out, and write restart: never: it then runs once after each start of the host"
+                        ? "remove schedule and set restart: never, to run once after each boot"
                         : "write @hourly, @daily, @weekly, @monthly, @yearly or @every 10m")
             }
             self = try CronLine(parsing: line)
@@ -59,8 +59,9 @@ extension CronLine {
         if fields.count == 6, fields[0] == "0" { fields.removeFirst() }
         guard fields.count == 5 else {
             throw ConfigurationError(
-                "the schedule \"\(text)\" has \(fields.count) field\(fields.count == 1 ? "" : "s"), and not five",
-                fix: fields.count == 6 ? "leave out the seconds, or write @every 10s" : CronLine.fix)
+                "the schedule \"\(text)\" has \(fields.count) field\(fields.count == 1 ? "" : "s") "
+                    + "instead of five",
+                fix: fields.count == 6 ? "remove the seconds field, or write @every 10s" : CronLine.fix)
         }
         minutes = try CronField.minute.bits(fields[0])
         hours = try CronField.hour.bits(fields[1])
@@ -73,7 +74,7 @@ extension CronLine {
         // Leap days may be eight years apart.
         guard (0..<366 * 9).contains(where: { includes(day: $0) }) else {
             throw ConfigurationError(
-                "the schedule \"\(text)\" names a day that never comes", fix: "write a day that the month has"
+                "the schedule \"\(text)\" never matches a date", fix: "use a day that exists in that month"
             )
         }
     }
@@ -113,7 +114,8 @@ private struct CronField: Sendable {
                 guard let number = Int(parts[1]), number > 0 else { throw refusal(String(item)) }
                 guard number <= range.upperBound else {
                     throw ConfigurationError(
-                        "\(item) is no \(what), since there are only \(range.upperBound + 1 - range.lowerBound)",
+                        "the step in \(item) is too large: the \(what) field has only "
+                            + "\(range.upperBound + 1 - range.lowerBound) values",
                         fix: what == "minute" ? "write @every \(number)m" : "write a smaller step")
                 }
                 step = number
@@ -139,7 +141,7 @@ private struct CronField: Sendable {
         if range.upperBound == 7, last == 0, first > 0 { last = 7 }
         guard first <= last else {
             throw ConfigurationError(
-                "\(text) goes backwards",
+                "the range \(text) is reversed",
                 fix: "write \(ends[0])-\(range.upperBound),\(range.lowerBound)-\(ends[1])")
         }
         return first...last
@@ -153,7 +155,7 @@ private struct CronField: Sendable {
 
     private func refusal(_ text: String) -> ConfigurationError {
         ConfigurationError(
-            "\"\(text)\" is no \(what)",
+            "\"\(text)\" is not a valid \(what)",
             fix: "write * or \(range.lowerBound) to \(range.upperBound)"
                 + (names.isEmpty ? "" : ", or a name such as \(names[1].prefix(3))")
                 + "; lists, 1-5 and */5 work, too")

@@ -19,7 +19,7 @@ package struct DataSettings: Hashable, Sendable {
         package static func entry(_ text: String) throws(ConfigurationError) -> String {
             guard !text.isEmpty else {
                 throw ConfigurationError(
-                    "an entry is empty", fix: "name a mount by its target, such as /cache")
+                    "an entry is empty", fix: "specify a mount's target path, such as /cache")
             }
             var entry: Substring = text[...]
             while entry.count > 1, entry.hasSuffix("/") { entry.removeLast() }

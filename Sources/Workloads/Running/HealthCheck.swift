@@ -75,7 +75,7 @@ extension ConfigurationGrammar {
             }
             if let scheme = missingScheme(text) {
                 throw ConfigurationError(
-                    "\"\(text)\" is no command, and no URL without \(scheme)://",
+                    "\"\(text)\" is neither a command nor a URL: \(scheme):// is missing",
                     fix: "write \(scheme)://\(text)")
             }
             return HealthCheck(test: .command(["/bin/sh", "-c", text]))
@@ -84,25 +84,27 @@ extension ConfigurationGrammar {
         guard !scheme.contains(" ") else { return HealthCheck(test: .command(["/bin/sh", "-c", text])) }
         guard scheme == "http" || scheme == "tcp" else {
             throw ConfigurationError(
-                "a check can't speak \(scheme)",
+                "health checks don't support \(scheme)",
                 fix: scheme == "https" ? "write test: [curl, -fsk, \"\(text)\"]" : testFix)
         }
         let rest = text[end.upper...]
         let place = rest.prefix { $0 != "/" && $0 != "?" }
         var path = String(rest.dropFirst(place.count))
         guard scheme == "http" || path.isEmpty || path == "/" else {
-            throw ConfigurationError("\"\(text)\" has a path, which only http has", fix: testFix)
+            throw ConfigurationError("\"\(text)\" has a path, which requires http", fix: testFix)
         }
         if !path.hasPrefix("/") { path = "/" + path }
         guard path.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else {
-            throw ConfigurationError("\"\(text)\" has letters that no URL has", fix: "write them as %20")
+            throw ConfigurationError(
+                "\"\(text)\" contains characters that are invalid in a URL",
+                fix: "percent-encode them, as in %20")
         }
         let colon = place.last == "]" ? nil : place.lastIndex(of: ":")
         let host = String(place[..<(colon ?? place.endIndex)]).lowercased()
         guard ["", "localhost", "127.0.0.1", "[::1]", "0.0.0.0", "[::]"].contains(host) else {
             throw ConfigurationError(
-                "a check asks the workload itself, and not \(host)",
-                fix: "write localhost in place of it, or test: [curl, -fs, \"\(text)\"]")
+                "a health check can connect only to its own workload, not to \(host)",
+                fix: "use localhost instead, or test: [curl, -fs, \"\(text)\"]")
         }
         guard let colon else {
             guard scheme == "http" else { throw ConfigurationError("\"\(text)\" has no port", fix: testFix) }
@@ -133,13 +135,13 @@ extension ConfigurationGrammar {
             return HealthCheck(test: .command(words))
         default:
             throw ConfigurationError(
-                "the check [\(words.joined(separator: ", "))] runs nothing", fix: testFix)
+                "the check [\(words.joined(separator: ", "))] has no command", fix: testFix)
         }
     }
 
     /// `1m30s`, `500ms`, `1.5h`, as docker has them; a number alone counts seconds.
     package static func duration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Duration {
-        let fix = "write 30s, 1m30s or 500ms, of a day at most"
+        let fix = "write 30s, 1m30s or 500ms, up to one day"
         let units: [(String, Double)] = [
             ("ms", 1), ("us", 0.001), ("s", 1_000), ("m", 60_000), ("h", 3_600_000),
         ]
@@ -149,13 +151,13 @@ extension ConfigurationGrammar {
             milliseconds = seconds * 1_000
             rest = ""
         } else if rest.isEmpty {
-            throw ConfigurationError("\"\(text)\" is not a length of time", fix: fix)
+            throw ConfigurationError("\"\(text)\" is not a valid duration", fix: fix)
         }
         while !rest.isEmpty {
             let digits = rest.prefix { $0.isASCII && $0.isNumber || $0 == "." }
             rest = rest.dropFirst(digits.count)
             guard let count = Double(digits), let unit = units.first(where: { rest.hasPrefix($0.0) }) else {
-                throw ConfigurationError("\"\(text)\" is not a length of time", fix: fix)
+                throw ConfigurationError("\"\(text)\" is not a valid duration", fix: fix)
             }
             rest = rest.dropFirst(unit.0.count)
             milliseconds += count * unit.1
@@ -205,14 +207,15 @@ extension HealthCheck {
     /// The error in these settings; nil if they are consistent.
     package var contradiction: ConfigurationError? {
         if interval < Limits.healthIntervalMinimum || startInterval < Limits.healthIntervalMinimum {
-            return ConfigurationError("health is checked without a pause", fix: "write interval: 1s, or more")
+            return ConfigurationError(
+                "the health check interval is too short", fix: "write interval: 1s, or more")
         }
         if timeout.milliseconds == 0 {
-            return ConfigurationError("a check has no time to answer", fix: "write timeout: 5s, or more")
+            return ConfigurationError("the health check timeout is 0", fix: "write timeout: 5s, or more")
         }
         guard (1...Limits.healthRetriesMaximum).contains(retries) else {
             return ConfigurationError(
-                "retries: \(retries) is not possible", fix: "write 1 to \(Limits.healthRetriesMaximum)")
+                "retries: \(retries) is out of range", fix: "write 1 to \(Limits.healthRetriesMaximum)")
         }
         return nil
     }

@@ -38,7 +38,7 @@ extension InstanceBudget {
         let isShare = text.hasSuffix("%")
         guard let number = UInt64(isShare ? text.dropLast().filter { $0 != " " } : text),
             number <= (isShare ? 100 : Limits.instancesMaximum)
-        else { throw ConfigurationError("\"\(text)\" is no number of instances", fix: fix) }
+        else { throw ConfigurationError("\"\(text)\" is not a valid number of instances", fix: fix) }
         return isShare ? .share(number) : .number(number)
     }
 
@@ -65,10 +65,10 @@ extension InstanceBudget {
         case (_, "group"):
             guard (1...253).contains(parts[1].utf8.count) else {
                 throw ConfigurationError(
-                    "\"\(parts[1])\" can't be a group's name", fix: "write a shorter one")
+                    "\"\(parts[1])\" is not a valid group name", fix: "use 1 to 253 bytes")
             }
             own.group = parts[1]
-        default: throw ConfigurationError("available has no \(parts[0])", fix: fix)
+        default: throw ConfigurationError("available has no key \(parts[0])", fix: fix)
         }
         budget = own
     }

@@ -34,7 +34,7 @@ extension Limits {
 // MARK: - Text
 
 extension InstanceRange {
-    private static let fix = "write {least: 2, most: 10, processor: 70%}"
+    private static let fix = "write {min: 2, max: 10, cpu: 70%}"
 
     /// Parses one value of the key: `least=2`, `most=10`, `processor=70%`, `memory=512MiB`, `up=1m`, `down=never`.
     package mutating func read(_ name: String, _ text: String) throws(ConfigurationError) {
@@ -49,13 +49,13 @@ extension InstanceRange {
         case "memory": memory = try InstanceRange.amount(text, ConfigurationGrammar.bytes)
         case "up": upAfter = try InstanceRange.duration(text)
         case "down": downAfter = try InstanceRange.duration(text)
-        default: throw ConfigurationError("instances has no \(name)", fix: InstanceRange.fix)
+        default: throw ConfigurationError("instances has no key \(name)", fix: InstanceRange.fix)
         }
     }
 
     private static func count(_ text: String) throws(ConfigurationError) -> UInt64 {
         guard case .number(let count) = try ConfigurationGrammar.instances(text), count > 0 else {
-            throw ConfigurationError("\(text) is no number of instances", fix: fix)
+            throw ConfigurationError("\(text) is not a valid number of instances", fix: fix)
         }
         return count
     }
@@ -66,14 +66,16 @@ extension InstanceRange {
         if text.hasSuffix("%") {
             let digits = text.dropLast().filter { $0 != " " }
             guard let share = UInt64(digits), (1...Limits.rangeShareMaximum).contains(share) else {
-                throw ConfigurationError("\"\(text)\" is no share of what is reserved", fix: "write 70%")
+                throw ConfigurationError(
+                    "\"\(text)\" is not a valid percentage of the reservation", fix: "use a value such as 70%"
+                )
             }
             return .share(share)
         }
         guard let number = number(text), number >= 1, number <= 0x1p60 else {
             throw ConfigurationError(
-                "\"\(text)\" is nothing that an instance can use",
-                fix: "write 70% of what it reserves, or an amount")
+                "\"\(text)\" is not a valid scaling target",
+                fix: "use a percentage of the reservation, such as 70%, or an amount")
         }
         return .each(UInt64(number.rounded()))
     }
@@ -82,7 +84,7 @@ extension InstanceRange {
         if text.lowercased() == "never" { return nil }
         let duration = try ConfigurationGrammar.duration(text)
         guard duration <= Limits.scaleDurationMaximum else {
-            throw ConfigurationError("\(text) is too long to wait", fix: "write 1h at most, or never")
+            throw ConfigurationError("the scaling delay \(text) is too long", fix: "use at most 1h, or never")
         }
         return duration
     }
@@ -120,22 +122,22 @@ extension PlacementSettings {
         if range.most < range.least {
             return ConfigurationError(
                 range.most == 0
-                    ? "instances says no most"
-                    : "instances: \(range.least) at least is more than \(range.most)",
-                fix: "write {least: 2, most: 10, processor: 70%}")
+                    ? "instances has no max"
+                    : "instances: min \(range.least) is greater than max \(range.most)",
+                fix: "write {min: 2, max: 10, cpu: 70%}")
         }
         if range.processor == nil, range.memory == nil {
             return ConfigurationError(
-                "instances names no target to scale by", fix: "add processor: 70%, or memory: 70%")
+                "instances has no scaling target", fix: "add cpu: 70% or memory: 70%")
         }
         if case .share? = range.processor, reserve.processors == 0 {
             return ConfigurationError(
-                "the instances' number goes by a share of the processors that each reserves, which are none",
+                "scaling by CPU percentage requires a CPU reservation",
                 fix: "add reserves: {processors: 0.5}")
         }
         if case .share? = range.memory, reserve.memory == 0 {
             return ConfigurationError(
-                "the instances' number goes by a share of the memory that each reserves, which is none",
+                "scaling by memory percentage requires a memory reservation",
                 fix: "add reserves: {memory: 512MiB}")
         }
         if isExclusive {

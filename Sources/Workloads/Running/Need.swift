@@ -64,7 +64,7 @@ extension ConfigurationGrammar {
         let parts = name.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         guard parts.count <= 2 else {
             throw ConfigurationError(
-                "\"\(name)\" is not a workload's name", fix: "write NAME or NAMESPACE/NAME")
+                "\"\(name)\" is not a valid workload name", fix: "write NAME or NAMESPACE/NAME")
         }
         let workload = try workload(
             namespace: parts.count == 2 ? parts[0] : namespace, name: parts[parts.count - 1])
@@ -76,7 +76,7 @@ extension ConfigurationGrammar {
         ]
         guard let condition = conditions[word] else {
             throw ConfigurationError(
-                "\"\(word)\" isn't a condition that a workload can wait for",
+                "unknown dependency condition \"\(word)\"",
                 fix: "write \(parts[parts.count - 1]):started, :healthy or :completed")
         }
         return Need(workload: workload, condition: condition)
@@ -90,7 +90,7 @@ extension ConfigurationGrammar {
         case "no", "never", "none", "false": return .never
         case let word:
             throw ConfigurationError(
-                "restart: \(text) isn't known",
+                "unknown restart policy \(text)",
                 fix: word.hasPrefix("on-failure:")
                     ? "write on-failure; it retries indefinitely with growing delays"
                     : "write always, on-failure or no")

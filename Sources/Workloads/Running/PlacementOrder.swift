@@ -327,15 +327,18 @@ package enum PlacementOrderError: Error, Equatable, Sendable, CustomStringConver
 
     package var description: String {
         switch self {
-        case .malformed: "it is damaged, or of a later version; install the same mesh on all hosts"
-        case .otherDomain: "it is of another trust domain; apply it here again"
+        case .malformed: "the order is damaged or from a newer release; install the same release on all hosts"
+        case .otherDomain: "the order is from another trust domain; apply it here again"
         case .notSigned:
-            "no operator's key of this domain has signed it; apply it where there is one (mesh trust operator-key)"
-        case .outOfTime: "its key wasn't certified at that time; renew it by mesh trust operator-key"
+            "the order isn't signed by an operator key of this domain; apply it on a host that has such a "
+                + "key (mesh trust operator-key)"
+        case .outOfTime:
+            "the order's key wasn't certified at signing time; renew it with mesh trust operator-key"
         case .notPermitted:
-            "its key may not place that name; make one for more by mesh trust operator-key --for"
+            "the order's key may not deploy this workload; create a broader key with mesh trust "
+                + "operator-key --for"
         case .revoked:
-            "its key was revoked, with the host on which it lay or by itself; apply it on another host"
+            "the order's key was revoked, directly or with its host; apply it on another host"
         }
     }
 }

@@ -57,14 +57,16 @@ extension ConfigurationGrammar {
     package static func limit(_ text: String, into limits: inout ResourceLimits) throws(ConfigurationError) {
         let fix = "write {memory: 512MiB, processors: 0.5, processes: 100}"
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
-        guard parts.count == 2 else { throw ConfigurationError("\"\(text)\" limits nothing", fix: fix) }
+        guard parts.count == 2 else {
+            throw ConfigurationError("\"\(text)\" is not a valid resource limit", fix: fix)
+        }
         let isNone = ["none", "-1", "unlimited"].contains(parts[1].lowercased())
         switch parts[0].lowercased() {
         case "memory": limits.memory = isNone ? 0 : try memoryLimit(parts[1])
         case "processors", "cpus", "cpu": limits.processors = isNone ? 0 : try processorLimit(parts[1])
         case "processes", "pids":
             guard let count = isNone ? 0 : UInt64(parts[1]), count <= Limits.processLimitMaximum else {
-                throw ConfigurationError("\"\(parts[1])\" is no number of processes", fix: fix)
+                throw ConfigurationError("\"\(parts[1])\" is not a valid number of processes", fix: fix)
             }
             limits.processes = count
         default: throw ConfigurationError("\"\(parts[0])\" can't be limited", fix: fix)
@@ -73,13 +75,14 @@ extension ConfigurationGrammar {
 
     private static func memoryLimit(_ text: String) throws(ConfigurationError) -> UInt64 {
         guard let bytes = bytes(text), bytes <= 0x1p60 else {
-            throw ConfigurationError("\"\(text)\" is no amount of memory", fix: "write it as 512MiB")
+            throw ConfigurationError(
+                "\"\(text)\" is not a valid memory size", fix: "use a size such as 512MiB")
         }
         guard bytes == 0 || bytes >= Double(Limits.memoryLimitMinimum) else {
             throw ConfigurationError(
-                "no program can run in \"\(text)\" of memory",
+                "the memory limit \"\(text)\" is too low",
                 fix:
-                    "allow \(ResourceLimits.size(Limits.memoryLimitMinimum)) at least, or write 0 for no limit"
+                    "use at least \(ResourceLimits.size(Limits.memoryLimitMinimum)), or 0 for no limit"
             )
         }
         return UInt64(bytes)
@@ -89,13 +92,14 @@ extension ConfigurationGrammar {
         let isMilli = text.hasSuffix("m")
         guard let count = Double(isMilli ? String(text.dropLast()) : text), (0...100_000).contains(count)
         else {
-            throw ConfigurationError("\"\(text)\" is no number of processors", fix: "write it as 0.5")
+            throw ConfigurationError(
+                "\"\(text)\" is not a valid number of CPUs", fix: "use a number such as 0.5")
         }
         let thousandths = UInt64((isMilli ? count : count * 1_000).rounded())
         guard count == 0 || thousandths >= Limits.processorLimitMinimum else {
             throw ConfigurationError(
-                "\"\(text)\" is too little of a processor",
-                fix: "allow 0.01 at least, or write 0 for no limit")
+                "the CPU limit \"\(text)\" is too low",
+                fix: "use at least 0.01, or 0 for no limit")
         }
         return thousandths
     }

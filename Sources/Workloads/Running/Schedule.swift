@@ -127,13 +127,13 @@ extension Schedule {
         case "overlap" where key == "schedule":
             guard let overlap = Overlap(rawValue: parts[1].lowercased()) else {
                 throw ConfigurationError(
-                    "overlap: \(parts[1]) isn't known", fix: "write forbid, allow or replace")
+                    "unknown overlap value \(parts[1])", fix: "use forbid, allow or replace")
             }
             self.overlap = overlap
         case "late": lateness = try ConfigurationGrammar.duration(parts[1])
         default:
             throw ConfigurationError(
-                "\(key) has no \(parts[0])",
+                "\(key) has no key \(parts[0])",
                 fix:
                     "write {at: \"0 3 * * *\", zone: Europe/Berlin\(key == "schedule" ? ", overlap: forbid" : "")}"
             )
@@ -151,7 +151,8 @@ extension Schedule {
             let duration = try ConfigurationGrammar.duration(
                 String(text.dropFirst(every.count).drop { $0 == " " }))
             guard duration >= .seconds(1) else {
-                throw ConfigurationError("\(text) leaves no pause", fix: "write @every 1s, or more")
+                throw ConfigurationError(
+                    "the interval of \(text) is too short", fix: "write @every 1s, or more")
             }
             times = .every(duration)
         } else {
@@ -181,7 +182,7 @@ extension ConfigurationGrammar {
         }
         guard isName, parts.count <= 3 else {
             throw ConfigurationError(
-                "\"\(text)\" can't be a time zone", fix: "write a name such as Europe/Berlin, or UTC")
+                "\"\(text)\" is not a valid time zone", fix: "write a name such as Europe/Berlin, or UTC")
         }
         return text
     }

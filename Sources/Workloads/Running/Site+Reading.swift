@@ -60,8 +60,8 @@ extension Site {
         }
         guard !["true", "false", "yes", "no", "on", "off"].contains(text.lowercased()) else {
             throw ConfigurationError(
-                "\"\(text)\" is no name of a site",
-                fix: "write its name, such as app.example.com, or none for no site")
+                "\"\(text)\" is not a valid site name",
+                fix: "use a name such as app.example.com, or none for no site")
         }
         let host = rest.prefix { $0 != "/" }
         var name = host.lowercased()
@@ -71,16 +71,17 @@ extension Site {
             throw ConfigurationError(
                 "the site \"\(text)\" has a port in its name",
                 fix:
-                    "write {name: \(parts[0]), port: \(parts[1])} for the program's port, or https: for the hosts'"
+                    "write {name: \(parts[0]), port: \(parts[1])} for the program's port, or https: for "
+                    + "the host port"
             )
         }
         guard
             name == "*" || NetworkLiteral.isHostName(name.hasPrefix("*.") ? String(name.dropFirst(2)) : name)
         else {
             throw ConfigurationError(
-                "\"\(text)\" is no name of a site",
+                "\"\(text)\" is not a valid site name",
                 fix: name.allSatisfy(\.isASCII)
-                    ? "write one such as app.example.com, and several as a list"
+                    ? "use a name such as app.example.com, or a list of names"
                     : "write it in Punycode, xn--…")
         }
         names.append(name)
@@ -94,7 +95,7 @@ extension Site {
             !parts.contains(".")
         else {
             throw ConfigurationError(
-                "\"\(text)\" is no path of a site", fix: "write one such as /api, which includes all below it"
+                "\"\(text)\" is not a valid site path", fix: "use a path prefix such as /api"
             )
         }
         return parts.map { "/" + $0 }.joined()
@@ -125,15 +126,15 @@ extension Site {
             guard parts.count == 2, Site.isPlain(parts[0], "@.-_+"), parts[1].utf8.count <= 72 else {
                 throw ConfigurationError(
                     "a site's password isn't USER:PASSWORD",
-                    fix: "write ann:secret, with 72 bytes at most behind the colon")
+                    fix: "write ann:secret, with at most 72 bytes after the colon")
             }
             passwords.append(text)
         case "login":
             login = text.contains(":") ? text : text + ":4180"
             _ = try checked(
-                loginCall(in: "default") != nil, "name the workload of oauth2-proxy, such as auth:4180")
-        case "allow": allowed.append(try checked(isMail, "write a mail address"))
-        case "email": email = try checked(isMail, "write a mail address")
+                loginCall(in: "default") != nil, "specify the oauth2-proxy workload, such as auth:4180")
+        case "allow": allowed.append(try checked(isMail, "use an email address"))
+        case "email": email = try checked(isMail, "use an email address")
         case "authority":
             authority = try checked(
                 ["own", "none"].contains(text)
@@ -143,7 +144,7 @@ extension Site {
             // These two would run a program of the host, or wait for a terminal.
             dns = try checked(
                 Site.isPlain(text, "-") && !["exec", "manual"].contains(text),
-                "name a provider that lego dnshelp lists, other than exec and manual")
+                "use a provider that lego dnshelp lists, other than exec and manual")
         case "resolver":
             resolver = try checked(Site.isPlain(text, "-.:[]"), "write ADDRESS:PORT of a name server")
         case "certificate", "key", "trust":
@@ -162,7 +163,8 @@ extension Site {
             || ["_FILE", "_PATH", "_DIR", "_LOCATION", "_CERTIFICATES", "_CONFIG"].contains(
                 where: key.hasSuffix)
         guard !isLocal else {
-            throw ConfigurationError("\(key) would name files of the hosts", fix: "give the value itself")
+            throw ConfigurationError(
+                "\(key) would refer to files on the hosts", fix: "set the value directly")
         }
         return key
     }
@@ -173,24 +175,24 @@ extension Site {
             return ConfigurationError("a site has no name", fix: "write {name: app.example.com}")
         }
         if (files["certificate"] == nil) != (files["key"] == nil) {
-            return ConfigurationError("a site has only one of certificate and key", fix: "name both files")
+            return ConfigurationError("a site has only one of certificate and key", fix: "specify both files")
         }
         if files["certificate"] != nil, !authority.isEmpty || !dns.isEmpty {
             return ConfigurationError(
                 "a site with its own certificate needs no authority or dns", fix: "keep one of them")
         }
         if httpPort == httpsPort {
-            return ConfigurationError("http and https are one port", fix: "change one of them")
+            return ConfigurationError("http and https use the same port", fix: "change one of them")
         }
         if login.isEmpty, !allowed.isEmpty {
-            return ConfigurationError("allow needs a login", fix: "add login: WORKLOAD")
+            return ConfigurationError("allow requires login", fix: "add login: WORKLOAD")
         }
         if !login.isEmpty, !passwords.isEmpty {
             return ConfigurationError("a site has both a password and a login", fix: "keep one of them")
         }
         if dns.isEmpty, let key = variables.keys.min() ?? (resolver.isEmpty ? nil : "resolver") {
             return ConfigurationError(
-                "\(key) is for a DNS provider, and the site has none", fix: "add dns: PROVIDER")
+                "\(key) requires a DNS provider", fix: "add dns: PROVIDER")
         }
         if names.contains("*"), !isPlainHTTP, !plainNames.contains("*") {
             return ConfigurationError(
@@ -199,7 +201,7 @@ extension Site {
         for name in names where name.hasPrefix("*.") && dns.isEmpty {
             guard case .acme = issuer(of: name) else { continue }
             return ConfigurationError(
-                "an authority gives a certificate for \(name) only by DNS",
+                "a certificate for \(name) requires a DNS challenge",
                 fix: "add dns: PROVIDER (docs/guides/https.md)")
         }
         return nil

@@ -161,9 +161,10 @@ extension ConfigurationKey {
     static let site = ConfigurationKey.list(
         "site", \.placement.sites, form: .sites, .ofKeeping, example: "app.example.com",
         """
-        Names by which browsers reach the program on every host, by HTTPS with certificates that mesh obtains and renews: \
-        `app.example.com`, `example.com/api`, or `{name: [example.com, www.example.com], port: 8080}`. \
-        [https.md](../guides/https.md) has the keys for certificates and access.
+        The names at which every host serves the program over HTTPS, with certificates that mesh obtains and \
+        renews: `app.example.com`, `example.com/api`, or \
+        `{name: [example.com, www.example.com], port: 8080}`. [https.md](../guides/https.md) lists the keys \
+        for certificates and access.
         """,
         none: "none", value: { $0.value },
         read: { (text, _) throws(ConfigurationError) in try Site(parsing: text) })

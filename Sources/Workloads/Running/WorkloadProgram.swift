@@ -114,7 +114,7 @@ extension WorkloadProgram.Need {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
         guard parts.count == 1 || parts.count == 2 && ["started", "completed"].contains(parts[1]) else {
             throw ConfigurationError(
-                "\"\(text)\" is no program that can be first", fix: "write NAME, or NAME:completed")
+                "\"\(text)\" is not a valid program dependency", fix: "write NAME, or NAME:completed")
         }
         self.init(
             name: try ConfigurationGrammar.programName(parts[0]), isCompleted: parts.last == "completed")
@@ -158,7 +158,7 @@ extension ConfigurationGrammar {
     /// `worker: python3 worker.py`, as a line of a Procfile. A command with shell syntax runs in a shell.
     static func program(_ text: String) throws(ConfigurationError) -> WorkloadProgram {
         guard let colon = text.firstIndex(of: ":") else {
-            throw ConfigurationError("\"\(text)\" names no program", fix: "write NAME: COMMAND")
+            throw ConfigurationError("\"\(text)\" has no program name", fix: "write NAME: COMMAND")
         }
         let command = words(ofCommand: String(text[text.index(after: colon)...]))
         guard !command.isEmpty else {
@@ -176,8 +176,8 @@ extension ConfigurationGrammar {
             }
         guard isLabel, !["all", "any"].contains(text) else {
             throw ConfigurationError(
-                "\"\(text)\" can't be a program's name",
-                fix: "write 1 to 63 of a-z, 0-9 and -, but neither all nor any")
+                "\"\(text)\" is not a valid program name",
+                fix: "use 1 to 63 characters from a-z, 0-9 and -; all and any are reserved")
         }
         return text
     }
