@@ -49,7 +49,7 @@ package enum Sidecar {
             driver.sockets = NamespaceThread(launcher: launcherSocket, range: driver.range) { event in
                 loop.execute { bound.value.handle(event) }
             }
-            driver.begin()
+            driver.start()
         }
     }
 

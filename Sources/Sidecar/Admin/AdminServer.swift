@@ -12,31 +12,31 @@ import Workloads
 /// Owns the admin socket, and routes its requests.
 final class AdminServer {
     private let driver: Driver
-    private var adminSocket: AdminSocket?
+    private var socket: AdminSocket?
     private lazy var pings = PingHandler(driver)
     private lazy var drills = DrillHandler(driver)
     private lazy var replacement = ReplaceHandler(driver)
 
     init(_ driver: Driver) { self.driver = driver }
 
-    func openAdmin() {
+    func open() {
         let path = driver.instanceDirectory + "/" + MeshPaths.adminSocketName
         do {
             try AdminSocket.open(
                 path: path, on: driver.loop, answer: { [unowned self] in respond(to: $0, $1) }
             )
-            .assumeIsolated().whenSuccess { self.adminSocket = $0 }
+            .assumeIsolated().whenSuccess { self.socket = $0 }
         } catch {
             driver.logger.error("\(error)")
         }
     }
 
-    func closeAdmin() { adminSocket?.close() }
+    func close() { socket?.close() }
 
     /// Closes and forgets the socket, whose path now belongs to the next sidecar.
     func releaseSocket() {
-        adminSocket?.close()
-        adminSocket = nil
+        socket?.close()
+        socket = nil
     }
 
     private func respond(to request: AdminRequest, _ answer: @escaping (AdminResponse) -> Void) {
@@ -45,27 +45,27 @@ final class AdminServer {
         case .live: answer(.text(200, "live"))
         case .ready:
             answer(
-                driver.stage == .ready && !driver.drainer.isDraining && driver.identity.isCertified
+                driver.stage == .ready && !driver.drainer.isDraining && driver.identity.hasValidCertificate
                     ? .text(200, "ready") : .text(503, "not ready")
             )
         case .metrics:
             answer(
                 AdminResponse(
                     status: 200, contentType: MetricsText.contentType,
-                    body: Array(MetricsHandler(driver: driver).metricsText().utf8)))
-        case .flows: answer(flowsAnswer())
-        case .configuration: answer(configurationAnswer())
-        case .status: answer(StatusHandler(driver: driver).statusAnswer())
-        case .identity: answer(IdentityHandler(driver: driver).identityAnswer())
-        case .certificates: answer(IdentityHandler(driver: driver).certificatesAnswer())
-        case .describeReplacement: replacement.describeReplacement(answer)
+                    body: Array(MetricsHandler(driver: driver).render().utf8)))
+        case .flows: answer(flowsResponse())
+        case .configuration: answer(configurationResponse())
+        case .status: answer(StatusHandler(driver: driver).response())
+        case .identity: answer(IdentityHandler(driver: driver).response())
+        case .certificates: answer(IdentityHandler(driver: driver).certificatesResponse())
+        case .describeReplacement: replacement.describe(answer)
         case .reload: answer(reload(request.body))
-        case .renew: answer(IdentityHandler(driver: driver).renewAnswer())
+        case .renew: answer(IdentityHandler(driver: driver).renew())
         case .shutdown: answer(shutDown())
         case .ping: pings.ping(request.body, answer)
         case .pingLarge: pings.pingLarge(request.body, answer)
-        case .drill: drills.startDrill(request.body, answer)
-        case .readiness: answer(takeReadiness(request.body))
+        case .drill: drills.start(request.body, answer)
+        case .readiness: answer(setReadiness(request.body))
         case .replace: answer(replacement.replace(request.body))
         case .cut: answer(cutCalls(request.body))
         }
@@ -73,7 +73,7 @@ final class AdminServer {
 
     // MARK: Flows and configuration
 
-    private func flowsAnswer() -> AdminResponse {
+    private func flowsResponse() -> AdminResponse {
         let now = Now.current()
         let outside = driver.ports.portProxy?.look() ?? []
         let live = driver.core.liveFlows(at: now) + outside.compactMap { driver.core.record(of: $0, at: now) }
@@ -84,7 +84,7 @@ final class AdminServer {
         }
     }
 
-    private func configurationAnswer() -> AdminResponse {
+    private func configurationResponse() -> AdminResponse {
         var configuration = driver.core.configuration
         configuration.serves = driver.core.serves
         return .json { json in
@@ -95,7 +95,7 @@ final class AdminServer {
 
     // MARK: Changes
 
-    /// Takes over a configuration's canonical form, or says why not and changes nothing.
+    /// Applies a configuration in canonical form, or returns an error and changes nothing.
     private func reload(_ body: [UInt8]) -> AdminResponse {
         let new: WorkloadConfiguration
         do {
@@ -110,14 +110,14 @@ final class AdminServer {
         guard fixed.isEmpty else {
             return .text(409, "\(fixed.joined(separator: ", ")): only a new start can change this")
         }
-        if let problem = driver.ports.publishingProblem(new) { return .text(409, problem) }
+        if let problem = driver.ports.reloadError(new) { return .text(409, problem) }
         let changed = old.liveKeysChanged(in: new)
         if !changed.isEmpty {
             driver.feed(.configuration(new))
             driver.channels.adapt()
-            driver.tap.tellOfHiddenEgress()
-            if new.records == .required { driver.recorder.records.begin() }
-            driver.recorder.exportSpans(for: driver.core.configuration)
+            driver.tap.warnIfEgressOverlapsMesh()
+            if new.records == .required { driver.recorder.writer.begin() }
+            driver.recorder.configureSpans(for: driver.core.configuration)
             RecordSweeper.note(new.rights, in: driver.paths)
             driver.files.saveConfiguration(new)
             driver.logger.info("configuration reloaded: \(changed.joined(separator: ", "))")
@@ -125,7 +125,7 @@ final class AdminServer {
         return .json { $0.member("changed", strings: changed) }
     }
 
-    /// Ends the open connections of one line of `calls`. New ones are made as before.
+    /// Cuts the open connections of one `calls` entry. New connections are still allowed.
     private func cutCalls(_ body: [UInt8]) -> AdminResponse {
         let text = String(decoding: body, as: UTF8.self)
         guard let call = driver.core.configuration.calls.first(where: { $0.spelling == text }) else {
@@ -135,8 +135,8 @@ final class AdminServer {
         return .text(200, "cut")
     }
 
-    /// Takes the runner's decision on whether callers may find the program.
-    private func takeReadiness(_ body: [UInt8]) -> AdminResponse {
+    /// Applies the runner's decision on whether callers may discover the program.
+    private func setReadiness(_ body: [UInt8]) -> AdminResponse {
         let word = String(decoding: body, as: UTF8.self)
         guard ["ready", "unready"].contains(word) else {
             return .text(400, "the body is neither \"ready\" nor \"unready\"")
@@ -145,7 +145,8 @@ final class AdminServer {
         return .text(200, word)
     }
 
-    /// The launcher passes the signal on to the workload, and ends the sidecar once that has ended.
+    /// Sends SIGTERM to the launcher, which forwards it to the workload and stops the sidecar after the
+    /// workload exits.
     private func shutDown() -> AdminResponse {
         let launcher = getppid()
         guard launcher > 1, kill(launcher, SIGTERM) == 0 else {

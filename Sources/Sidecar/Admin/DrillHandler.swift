@@ -7,13 +7,13 @@ import Transport
 /// `POST /drill`: measures how long cuts currently take on this sidecar.
 final class DrillHandler {
     private let driver: Driver
-    /// At most one at a time.
+    /// The running drill, if any.
     private var drill: DrillRun?
 
     init(_ driver: Driver) { self.driver = driver }
 
     /// `POST /drill`. The body is the number of samples, or nothing.
-    func startDrill(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
+    func start(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
         let text = String(decoding: body, as: UTF8.self)
         guard let samples = text.isEmpty ? 100 : Int(text), (1...Limits.drillSamplesMaximum).contains(samples)
         else {
@@ -26,7 +26,7 @@ final class DrillHandler {
         do {
             drill = try DrillRun(samples: samples, on: driver.socketEvents) { [unowned self] outcome in
                 drill = nil
-                answer(drillAnswer(outcome, epochBefore: epoch))
+                answer(response(outcome, epochBefore: epoch))
             }
             driver.logger.info("drill: \(samples) cuts of canary flows")
             drill?.start()
@@ -35,7 +35,7 @@ final class DrillHandler {
         }
     }
 
-    private func drillAnswer(_ outcome: DrillRun.Outcome, epochBefore: UInt64) -> AdminResponse {
+    private func response(_ outcome: DrillRun.Outcome, epochBefore: UInt64) -> AdminResponse {
         switch outcome {
         case .failure(let failure):
             driver.logger.error("drill: \(failure)")

@@ -10,7 +10,7 @@ import Workloads
 struct IdentityHandler {
     let driver: Driver
 
-    func identityAnswer() -> AdminResponse {
+    func response() -> AdminResponse {
         guard let source = driver.identity.credentials else {
             return .text(503, "there is no certificate yet")
         }
@@ -42,7 +42,7 @@ struct IdentityHandler {
         }
     }
 
-    /// Leaf, issuer, root.
+    /// Returns the leaf, issuer and root certificates, in that order.
     static func chain(of credential: Credential) -> [Certificate] {
         let issuer = credential.chain.prefix(1)
         let root = credential.bundle.roots.filter { $0.signingKey.keyID == issuer.first?.issuerKeyID }
@@ -97,7 +97,7 @@ struct IdentityHandler {
     }
 
     /// `POST /renew`: begins a renewal. The client then sees a new serial in `/identity`.
-    func renewAnswer() -> AdminResponse {
+    func renew() -> AdminResponse {
         guard let serial = driver.identity.credentials?.current.certificate.serial else {
             return .text(503, "there is no certificate yet")
         }
@@ -108,8 +108,9 @@ struct IdentityHandler {
         }
     }
 
-    /// Public halves only: who this workload and its peers are, as `mesh policy test` judges them.
-    func certificatesAnswer() -> AdminResponse {
+    /// Returns the certificates of this workload and its peers, for `mesh policy test`. No private keys are
+    /// included.
+    func certificatesResponse() -> AdminResponse {
         .json { json in
             json.member("leaf", hex: driver.identity.credentials?.current.certificate.encoded)
             json.member("peers", array: driver.sessions.links.values.compactMap { $0.peer?.certificate }) {

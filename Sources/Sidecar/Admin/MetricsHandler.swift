@@ -11,7 +11,7 @@ import Workloads
 struct MetricsHandler {
     let driver: Driver
 
-    func metricsText() -> String {
+    func render() -> String {
         let totals = driver.recorder.metrics.totals(with: driver.core.liveFlows(at: Now.current()))
         var text = MetricsText()
         Self.writeTransport(totals, to: &text)
@@ -35,7 +35,7 @@ struct MetricsHandler {
                         [
                             ("direction", key.direction.rawValue), ("peer", key.peer),
                             ("src_version", key.sourceVersion), ("dst_version", key.destinationVersion),
-                            // UDP exchanges are flows too, and no TCP connections.
+                            // The label separates UDP associations from TCP connections.
                             ("protocol", key.flowProtocol.description),
                         ], value(totals))
                 }
@@ -48,7 +48,7 @@ struct MetricsHandler {
         family("tcp_write_bytes_total", .counter, "Payload bytes that went to the peer.") { $0.sent }
     }
 
-    /// As istio names them: bytes are received with a request and sent with a response, whoever reports.
+    /// Uses Istio's metric names: requests count as received and responses as sent, on both sides.
     private static func writeIstio(_ series: Series, to text: inout MetricsText) {
         func family(_ name: String, _ help: String, _ value: (Bool, FlowMetrics.Totals) -> UInt64) {
             text.family(name, .counter, help) { family in
@@ -83,7 +83,7 @@ struct MetricsHandler {
     }
 
     private func writeMesh(to text: inout MetricsText) {
-        let own = driver.recorder.records.counts
+        let own = driver.recorder.writer.counts
         text.single("mesh_ready", .gauge, "1 once the workload may run.", driver.stage == .ready ? 1 : 0)
         text.single(
             "mesh_handshakes_total", .counter, "Handshakes with peers that succeeded.",
@@ -141,7 +141,7 @@ struct MetricsHandler {
             family in
             family.sample([("queue", "records")], own.dropped)
             family.sample([("queue", "disk")], own.failed)
-            family.sample([("queue", "names")], driver.dns.names.refusedCount)
+            family.sample([("queue", "names")], driver.dns.server.refusedCount)
             if let spans = driver.recorder.spans {
                 family.sample([("queue", "spans")], spans.queue.droppedCount)
             }
@@ -242,20 +242,20 @@ struct MetricsHandler {
     private func writeInstances(to text: inout MetricsText) {
         let all = driver.core.status.calls.flatMap { call in call.instances.map { (call.target, $0) } }
         guard !all.isEmpty else { return }
-        let told = all.prefix(Limits.instanceSeriesMaximum)
+        let exported = all.prefix(Limits.instanceSeriesMaximum)
         func family(
             _ name: String, _ kind: MetricKind, _ help: String,
             _ value: (MeshStatus.CalleeInstance) -> UInt64
         ) {
             text.family(name, kind, help) { family in
-                for (callee, known) in told { family.sample(Self.labels(callee, known), value(known)) }
+                for (callee, known) in exported { family.sample(Self.labels(callee, known), value(known)) }
             }
         }
         text.family(
             "mesh_callee_instance_latency_seconds", .gauge,
             "How long an instance of a callee takes to accept and to answer, as this caller sees it."
         ) { family in
-            for (callee, known) in told {
+            for (callee, known) in exported {
                 guard let latency = known.latency else { continue }
                 family.sample(Self.labels(callee, known), seconds: latency.seconds)
             }
@@ -279,7 +279,7 @@ struct MetricsHandler {
         text.single(
             "mesh_callee_instances_untold", .gauge,
             "Instances of callees beyond \(Limits.instanceSeriesMaximum), of which these metrics say nothing.",
-            all.count - told.count)
+            all.count - exported.count)
     }
 
     private static func labels(
@@ -308,10 +308,10 @@ struct MetricsHandler {
                 $0.sample([], seconds: left)
             }
         }
-        driver.cuts.cutLatencies.write(to: &text)
+        driver.cuts.latencies.write(to: &text)
     }
 
-    /// When the certificates of the chain end, and whether their renewal is overdue.
+    /// Writes the expiry of each certificate in the chain, and whether its renewal is overdue.
     private func writeIdentity(to text: inout MetricsText) {
         guard let credential = driver.identity.credentials?.current else { return }
         let now = Now.current().wall

@@ -7,8 +7,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// `POST /ping`: the sidecar's view of another workload, and the round-trip time to it. `POST /ping/large`: whether
-/// full-size packets arrive.
+/// `POST /ping`: the sidecar's view of another workload, and the round-trip time to it. `POST /ping/large`:
+/// whether full-size packets arrive.
 final class PingHandler {
     private static let pingTimeout = TimeAmount.seconds(4)
     private static let pongTimeout = TimeAmount.seconds(2)
@@ -42,7 +42,7 @@ final class PingHandler {
         ping(link, isLarge: true) { roundTrip in answer(.json { $0.member("answered", roundTrip != nil) }) }
     }
 
-    /// Refuses a body that is no name.
+    /// Parses a workload name, or responds with status 400 and returns nil.
     private static func name(in body: [UInt8], _ answer: (AdminResponse) -> Void) -> WorkloadName? {
         let text = String(decoding: body, as: UTF8.self)
         let parts = text.split(separator: "/").map(String.init)
@@ -69,13 +69,13 @@ final class PingHandler {
     private func measure(_ name: WorkloadName, _ answer: @escaping (AdminResponse) -> Void) {
         let view = driver.core.view(of: name, at: Now.current())
         guard let id = view?.session?.link, let link = driver.sessions.links[id] else {
-            return answer(pingAnswer(name, roundTrip: nil))
+            return answer(response(name, roundTrip: nil))
         }
         // The other instances aren't awaited: their results appear in later answers.
         for other in view?.instances ?? [] where other.link != id {
             driver.sessions.links[other.link]?.ping { _ in }
         }
-        ping(link, isLarge: false) { [unowned self] in answer(pingAnswer(name, roundTrip: $0)) }
+        ping(link, isLarge: false) { [unowned self] in answer(response(name, roundTrip: $0)) }
     }
 
     /// - Parameter answered: is called once; with nil if no answer has come in time.
@@ -93,7 +93,7 @@ final class PingHandler {
         driver.loop.scheduleTask(in: isLarge ? Self.pingTimeout : Self.pongTimeout) { bound.value(nil) }
     }
 
-    private func pingAnswer(_ name: WorkloadName, roundTrip: MonotonicTime.Duration?) -> AdminResponse {
+    private func response(_ name: WorkloadName, roundTrip: MonotonicTime.Duration?) -> AdminResponse {
         let view = driver.core.view(of: name, at: Now.current())
         let link = view?.session.flatMap { driver.sessions.links[$0.link] }
         return .json { json in

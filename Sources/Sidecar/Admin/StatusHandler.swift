@@ -13,7 +13,7 @@ import Workloads
 struct StatusHandler {
     let driver: Driver
 
-    func statusAnswer() -> AdminResponse {
+    func response() -> AdminResponse {
         let status = driver.core.status
         let credential = driver.identity.credentials?.current
         return .json { json in
@@ -39,7 +39,7 @@ struct StatusHandler {
                     $0.member("fix", stateTrouble.fix)
                 }
             }
-            driver.ports.writePortProxy(to: &json)
+            driver.ports.writeStatus(to: &json)
             writeChannelPeers(to: &json)
             json.member("refusals", array: driver.core.refusals.sorted) { writer, refusal in
                 writer.object {
@@ -60,11 +60,11 @@ struct StatusHandler {
         json.member("incarnation", driver.launch.incarnation)
         json.member("version", driver.core.configuration.statedVersion)
         json.member("datapath", driver.network?.datapath.rawValue)
-        json.member("ready", driver.stage == .ready && driver.identity.isCertified)
+        json.member("ready", driver.stage == .ready && driver.identity.hasValidCertificate)
         json.member("address", driver.core.ownAddress?.description)
         json.member("launcher_pid", getppid())
         // Without a program this process does the work.
-        if let process = driver.isGateway ? getpid() : driver.program.workloadProcess {
+        if let process = driver.isGateway ? getpid() : driver.program.processID {
             json.member("workload_pid", process)
         }
         json.member("sidecar_pid", getpid())

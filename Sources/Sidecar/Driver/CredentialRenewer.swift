@@ -12,38 +12,38 @@ import Workloads
 final class CredentialRenewer {
     private let driver: Driver
     private(set) var credentials: CredentialSource?
-    private var isAskingIssuer = false
+    private var isRequestInFlight = false
     private lazy var issuer = IssuerClient(path: driver.paths.issuerSocket, eventLoop: driver.loop)
-    /// The first certificate waits for the namespaces. With it peers come, and until then the sidecar can neither see
-    /// which ports are open nor deliver a flow.
-    private var earlyCredential: Credential?
+    /// The first certificate, held until the namespaces exist. Adopting it admits peers, and without the
+    /// namespaces the sidecar can neither detect open ports nor deliver a flow.
+    private var pendingCredential: Credential?
 
     init(_ driver: Driver) { self.driver = driver }
 
     /// Whether a runner started this launch; the runner gives each of its launches a number.
-    var isKept: Bool { getenv(MeshPaths.instanceNumberName) != nil }
+    var isManaged: Bool { getenv(MeshPaths.instanceNumberName) != nil }
 
-    var isCertified: Bool {
+    var hasValidCertificate: Bool {
         guard let credential = credentials?.current else { return false }
         return Now.current().wall < credential.validUntil
     }
 
-    /// Makes new keys each time, so that keys stolen from an old process or certificate don't last. One request at a time: an
-    /// issuer that comes back would answer all that waited.
+    /// Requests a certificate for new keys, which limits the lifetime of stolen keys. Only one request is in
+    /// flight at a time, because a recovering issuer would respond to every queued request.
     ///
     /// - Parameter joins: run beside other instances of the name, whatever their configuration.
     func requestCredential(joins: Bool = false) {
-        guard !isAskingIssuer else { return }
-        isAskingIssuer = true
-        if driver.stage == .ready, !driver.node.isNodeConnected { driver.launcher.tellLauncher(.needsNode) }
+        guard !isRequestInFlight else { return }
+        isRequestInFlight = true
+        if driver.stage == .ready, !driver.node.isConnected { driver.launcher.send(.needsNode) }
         let staticKey = X25519KeyPair(secret: .random())
         let signingKey = SigningKeyPair(seed: .random())
         let timeout = driver.stage == .starting ? Limits.firstCertificateTimeout : Limits.certificateTimeout
         issuer.request(
-            request(staticKey, signingKey, joins: joins || driver.launch.joins), signedBy: signingKey,
+            makeRequest(staticKey, signingKey, joins: joins || driver.launch.joins), signedBy: signingKey,
             timeout: .nanoseconds(Int64(timeout.nanoseconds))
         ) { [unowned self] result in
-            isAskingIssuer = false
+            isRequestInFlight = false
             switch result {
             case .success(let issued):
                 adopt(
@@ -52,14 +52,15 @@ final class CredentialRenewer {
                         bundle: issued.bundle, staticKey: staticKey, signingKey: signingKey,
                         policyHead: issued.policyHead, discoveryKey: issued.discoveryKey))
             case .failure(.refused) where !joins && (credentials != nil || driver.launch.incarnation > 1):
-                // An instance that had a certificate is no newcomer, whatever has started beside it since.
+                // An instance that already had a certificate keeps its name, even if other instances have
+                // started since.
                 requestCredential(joins: true)
-            case .failure(let failure): notRenewed("\(failure)")
+            case .failure(let failure): handleFailure("\(failure)")
             }
         }
     }
 
-    private func request(
+    private func makeRequest(
         _ staticKey: X25519KeyPair, _ signingKey: SigningKeyPair, joins: Bool
     ) -> IssuerRequest {
         let configuration = driver.core.configuration
@@ -72,19 +73,19 @@ final class CredentialRenewer {
             serves: configuration.isServer,
             executableDigest: driver.launch.executableDigest,
             interpreter: driver.launch.interpreter, replicaSlot: driver.replica.slotNumber)
-        request.isKept = isKept
+        request.isKept = isManaged
         request.isDraining = driver.drainer.isDraining
         return request
     }
 
-    /// An unusable credential is never adopted, at the start or later: the last good one stays.
+    /// Validates and installs a credential. If it is invalid, the current credential stays in use.
     private func adopt(_ credential: Credential) {
-        if let problem = problem(of: credential) {
-            return notRenewed(
+        if let problem = validationError(of: credential) {
+            return handleFailure(
                 "the certificate that this host's issuer gave can't be used: \(problem); see mesh trust show")
         }
         guard driver.network != nil || driver.isGateway else {
-            earlyCredential = credential
+            pendingCredential = credential
             return
         }
         if let credentials {
@@ -94,28 +95,28 @@ final class CredentialRenewer {
         } else {
             credentials = CredentialSource(credential)
         }
-        takeConnections()
-        driver.recorder.records.renew(credential)
-        if driver.core.configuration.records == .required { driver.recorder.records.begin() }
+        acceptPeers()
+        driver.recorder.writer.renew(credential)
+        if driver.core.configuration.records == .required { driver.recorder.writer.begin() }
         driver.feed(.credential(credential))
         driver.dns.flushPendingQueries()
-        driver.becomeReady()
+        driver.becomeReadyIfPossible()
     }
 
-    private func takeConnections() {
+    private func acceptPeers() {
         guard let credentials else { return }
         do { try driver.sessions.acceptPeers(using: credentials) } catch { driver.fail("\(error)") }
     }
 
-    private func notRenewed(_ why: String) {
+    private func handleFailure(_ why: String) {
         if driver.stage == .starting { return driver.fail(why) }
         driver.counters.renewalFailures += 1
         driver.feed(.renewalFailed(why))
     }
 
-    /// Why peers with this clock, or with a later trust bundle, would reject the certificate. That is better reported here than
-    /// by each peer.
-    private func problem(of credential: Credential) -> String? {
+    /// Returns why peers with the same clock or a newer trust bundle would reject the certificate, so that
+    /// the error is reported here instead of by every peer.
+    private func validationError(of credential: Credential) -> String? {
         guard let issuer = credential.chain.first else { return "it comes without its issuer's" }
         if let current = credentials?.current.bundle {
             guard credential.bundle.id == current.id else { return "it is of another trust domain" }
@@ -131,13 +132,15 @@ final class CredentialRenewer {
         } catch { return "\(error)" }
     }
 
-    func adoptPendingCredential() { if let credential = earlyCredential.take() { adopt(credential) } }
+    func adoptPendingCredential() { if let credential = pendingCredential.take() { adopt(credential) } }
 
     func reportDraining(then done: @escaping () -> Void) {
         let key = SigningKeyPair(seed: .random())
-        // The request only tells the issuer that this instance drains. Its current certificate stays in use.
+        // The request only tells the issuer that this instance drains. Its current certificate stays in
+        // use.
         issuer.request(
-            request(X25519KeyPair(secret: .random()), key, joins: true), signedBy: key, timeout: .seconds(1)
+            makeRequest(X25519KeyPair(secret: .random()), key, joins: true), signedBy: key,
+            timeout: .seconds(1)
         ) { _ in done() }
     }
 }

@@ -12,19 +12,19 @@ import Workloads
 /// Owns the UDP listeners, and creates and expires UDP associations in both directions.
 final class DatagramRouter: DatagramOwner {
     private let driver: Driver
-    private var datagramListeners: [Endpoint: DatagramListener] = [:]
-    private lazy var callerPorts = CallerPorts { [unowned self] in datagramListeners[$0] != nil }
+    private var listeners: [Endpoint: DatagramListener] = [:]
+    private lazy var callerPorts = CallerPorts { [unowned self] in listeners[$0] != nil }
     /// The flows that are UDP associations.
     private var associations: Set<FlowHandle> = []
     private var isSweepScheduled = false
     private var associationsClearedAt = MonotonicTime(nanoseconds: 0)
-    /// Sockets for ICMP port unreachable; made at their first use.
+    /// Sockets for ICMP port unreachable, created on first use.
     private var errorSockets: [SocketKind: Int32] = [:]
-    private var stackDatagrams: [Endpoint: DatagramListener] = [:]
+    private var stackListeners: [Endpoint: DatagramListener] = [:]
 
     init(_ driver: Driver) { self.driver = driver }
 
-    private func stackListener(at endpoint: Endpoint) -> DatagramListener {
+    private func makeStackListener(at endpoint: Endpoint) -> DatagramListener {
         DatagramListener(
             endpoint, owner: self,
             answers: { [unowned self] in
@@ -35,14 +35,14 @@ final class DatagramRouter: DatagramOwner {
     /// Routes a datagram that the workload sent to a VIP through its TAP device.
     func receive(_ datagram: [UInt8], from source: Endpoint, to destination: Endpoint, on stack: StackClient)
     {
-        let listener = stackDatagrams[destination]
+        let listener = stackListeners[destination]
         if let association = callerPorts.framed(from: destination, to: source, orAnyPort: listener == nil) {
             return association.answer(ByteBuffer(bytes: datagram), fromPort: source.port)
         }
         if let listener { return listener.received(ByteBuffer(bytes: datagram), from: source) }
         let dial = RefusedDial(source: source, destination: destination, .udp)
         driver.dials.hold(dial) { [unowned self, weak stack] in
-            if let listener = stackDatagrams[destination] {
+            if let listener = stackListeners[destination] {
                 return listener.received(ByteBuffer(bytes: datagram), from: source)
             }
             driver.feed(.dialRefused(dial))
@@ -51,49 +51,49 @@ final class DatagramRouter: DatagramOwner {
     }
 
     func openStackListener(at endpoint: Endpoint) {
-        let listener = stackDatagrams[endpoint] ?? stackListener(at: endpoint)
+        let listener = stackListeners[endpoint] ?? makeStackListener(at: endpoint)
         listener.isServed = true
-        stackDatagrams[endpoint] = listener
+        stackListeners[endpoint] = listener
     }
 
-    func closeStackListener(at endpoint: Endpoint) { stackDatagrams.removeValue(forKey: endpoint)?.close() }
+    func closeStackListener(at endpoint: Endpoint) { stackListeners.removeValue(forKey: endpoint)?.close() }
 
-    func closeListener(at endpoint: Endpoint) { datagramListeners.removeValue(forKey: endpoint)?.close() }
+    func closeListener(at endpoint: Endpoint) { listeners.removeValue(forKey: endpoint)?.close() }
 
     // MARK: Outbound
 
-    func listenForDatagrams(_ endpoint: Endpoint) throws(SystemError) {
-        if let known = datagramListeners[endpoint] {
+    func listen(_ endpoint: Endpoint) throws(SystemError) {
+        if let known = listeners[endpoint] {
             known.isServed = true
             return
         }
         let listener = DatagramListener(endpoint, owner: self)
         for association in callerPorts.associations(from: endpoint) { association.narrow() }
         try listener.open(driver.sockets, on: driver.loop)
-        datagramListeners[endpoint] = listener
+        listeners[endpoint] = listener
     }
 
     func listener(forGuestsAt endpoint: Endpoint) -> DatagramListener? {
-        if let known = stackDatagrams[endpoint] ?? datagramListeners[endpoint] { return known }
+        if let known = stackListeners[endpoint] ?? listeners[endpoint] { return known }
         if driver.network?.datapath == .slirp {
-            let listener = stackListener(at: endpoint)
+            let listener = makeStackListener(at: endpoint)
             listener.isServed = false
-            stackDatagrams[endpoint] = listener
+            stackListeners[endpoint] = listener
             return listener
         }
         do {
-            try listenForDatagrams(endpoint)
+            try listen(endpoint)
         } catch {
             driver.logger.warning("an answer from \(endpoint), which wasn't asked, is lost: \(error)")
         }
-        datagramListeners[endpoint]?.isServed = false
-        return datagramListeners[endpoint]
+        listeners[endpoint]?.isServed = false
+        return listeners[endpoint]
     }
 
     func guestsLeft(_ listener: DatagramListener) {
         let endpoint = listener.endpoint
-        if stackDatagrams[endpoint] === listener { stackDatagrams[endpoint] = nil }
-        if datagramListeners[endpoint] === listener { datagramListeners[endpoint] = nil }
+        if stackListeners[endpoint] === listener { stackListeners[endpoint] = nil }
+        if listeners[endpoint] === listener { listeners[endpoint] = nil }
         listener.close()
     }
 
@@ -104,10 +104,10 @@ final class DatagramRouter: DatagramOwner {
             driver.counters.refusedConnections += 1
             return nil
         }
-        let made = make(driver.router.nextFlow())
+        let made = make(driver.router.nextHandle())
         driver.router.insert(made, as: made.handle)
         associations.insert(made.handle)
-        sweepLater()
+        scheduleSweep()
         return made
     }
 
@@ -116,7 +116,7 @@ final class DatagramRouter: DatagramOwner {
     }
 
     func sendPortUnreachable(source: Endpoint, destination: Endpoint) {
-        // There the workload's datagrams come through its TAP, and not through M.
+        // On `slirp` the workload's datagrams arrive through its TAP device, not through M.
         if driver.network?.datapath == .slirp {
             driver.tap.stack?.refuse(datagramFrom: source, to: destination)
             return
@@ -139,7 +139,7 @@ final class DatagramRouter: DatagramOwner {
 
     // MARK: Inbound
 
-    func deliverDatagrams(
+    func deliver(
         _ id: FlowHandle, _ linkID: LinkID, _ stream: StreamID, _ routes: WorkloadRoutes,
         _ permit: FlowPermit
     ) {
@@ -159,21 +159,23 @@ final class DatagramRouter: DatagramOwner {
         }
         driver.router.insert(association, as: id)
         associations.insert(id)
-        sweepLater()
+        scheduleSweep()
         driver.feed(.delivered(id))
         association.join(link, stream)
         link.attach(stream, permit: permit, end: association)
     }
 
-    /// On `slirp` a socket in W can't have the address by which the program dials the caller, nor a port that the program has
-    /// itself. Where that matters the datagrams go through the TAP, unless the program listens on 127.0.0.1 alone.
+    /// On `slirp` a socket in W can't have the address by which the program dials the caller, nor a port that
+    /// the program has itself. If that matters, the datagrams go through the TAP, unless the program listens
+    /// on 127.0.0.1 alone.
     private func openAsFrames(_ association: InboundAssociation, _ routes: WorkloadRoutes) -> Bool {
         guard driver.network?.datapath == .slirp, let stack = driver.tap.stack, let caller = routes.caller,
             let destination = routes.first.first?.destination,
             driver.core.isCallee(at: caller.address)
-                || driver.program.takesDatagram(from: caller, to: Endpoint(destination.address, caller.port)),
+                || driver.program.acceptsDatagram(
+                    from: caller, to: Endpoint(destination.address, caller.port)),
             !callerPorts.isTaken(from: caller, to: destination),
-            driver.program.takesDatagram(from: caller, to: destination)
+            driver.program.acceptsDatagram(from: caller, to: destination)
         else { return false }
         association.open(from: caller, to: destination) { [weak stack] data, port in
             stack?.wake()
@@ -182,16 +184,16 @@ final class DatagramRouter: DatagramOwner {
         return true
     }
 
-    // MARK: The end
+    // MARK: Teardown
 
     func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { driver.router.flowEnded(flow, reason) }
 
     func finish(_ socket: ClosingSocket, of flow: FlowHandle) { driver.router.finish(socket, of: flow) }
 
-    func forgetAssociation(_ id: FlowHandle) { associations.remove(id) }
+    func removeAssociation(_ id: FlowHandle) { associations.remove(id) }
 
     /// Sweeps all associations every few seconds, instead of keeping a timer for each.
-    private func sweepLater() {
+    private func scheduleSweep() {
         guard !isSweepScheduled else { return }
         isSweepScheduled = true
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
@@ -201,13 +203,13 @@ final class DatagramRouter: DatagramOwner {
     private func sweep() {
         isSweepScheduled = false
         let now = MonotonicTime.current()
-        for listener in datagramListeners.values { listener.sweep(at: now) }
+        for listener in listeners.values { listener.sweep(at: now) }
         driver.ports.sweepListeners(at: now)
-        endAssociations(idleFor: Limits.associationIdle, at: now)
-        if !associations.isEmpty { sweepLater() }
+        expireAssociations(idleFor: Limits.associationIdle, at: now)
+        if !associations.isEmpty { scheduleSweep() }
     }
 
-    private func endAssociations(idleFor time: MonotonicTime.Duration, at now: MonotonicTime) {
+    private func expireAssociations(idleFor time: MonotonicTime.Duration, at now: MonotonicTime) {
         for id in associations {
             guard let association = driver.router.flows[id] as? any Association,
                 now - association.lastUse >= time
@@ -223,7 +225,7 @@ final class DatagramRouter: DatagramOwner {
         let now = MonotonicTime.current()
         if associations.count >= Limits.associationsMaximum, now - associationsClearedAt >= .seconds(1) {
             associationsClearedAt = now
-            endAssociations(idleFor: Limits.associationIdleLeast, at: now)
+            expireAssociations(idleFor: Limits.associationIdleLeast, at: now)
         }
         return associations.count < Limits.associationsMaximum
     }

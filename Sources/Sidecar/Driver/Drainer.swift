@@ -1,8 +1,9 @@
-// After the program's exit: delivers the bytes that its sockets had accepted, and frees everything that a successor needs.
+// After the program's exit: delivers the bytes that its sockets had accepted, and frees everything that a
+// successor needs.
 //
 // Theory of operation
 //
-//   finish ──▶ stop listening ──▶ measure the backlog ──┬── done, or given up ──▶ stop
+//   start ───▶ stop listening ──▶ measure the backlog ──┬── done, or given up ──▶ stop
 //                                        ▲              │
 //                                        └──── wait ────┘  with bytes left: release the state and the name, tell the launcher
 //
@@ -31,7 +32,7 @@ private struct DrainState {
     var losses: [CloseReason] = []
     /// The bytes in the exited program's own sockets, and when they were counted.
     var closingBytes: (count: Int, at: MonotonicTime)?
-    /// Until then a leader may hand over; nil before the state was told to leave.
+    /// The deadline for a leadership transfer, or nil until the replica starts leaving.
     var leadsUntil: MonotonicTime?
     var handover = Handover.notStarted
     var reportedAt = MonotonicTime(nanoseconds: 0)
@@ -41,7 +42,8 @@ final class Drainer {
     /// A shorter drain ends before a successor could start.
     private static let handoverDelay = MonotonicTime.Duration.milliseconds(50)
     private static let leaderTimeout = MonotonicTime.Duration.milliseconds(300)
-    /// Counting the program's closed sockets walks the kernel's table of all connections, which takes milliseconds.
+    /// Counting the program's closed sockets walks the kernel's table of all connections, which takes
+    /// milliseconds.
     private static let closingBytesInterval = MonotonicTime.Duration.milliseconds(500)
 
     private let driver: Driver
@@ -52,31 +54,30 @@ final class Drainer {
 
     var isDraining: Bool { drain != nil }
 
-    /// The program has exited, or the launcher is gone.
-    func startDrain() {
+    /// Starts draining after the program or the launcher has exited.
+    func start() {
         guard driver.stage != .stopping, drain == nil else { return }
         guard driver.stage == .ready else {
             driver.markStopping()
-            return driver.stopped()
+            return driver.flushAndExit()
         }
         drain = DrainState(
             schedule: DrainSchedule(
-                launcherWaits: driver.launcher.launcherSpeech >= LaunchProtocolLevel.draining, at: .current())
-        )
+                launcherWaits: driver.launcher.protocolLevel >= LaunchProtocolLevel.draining, at: .current()))
         // A program may have connected, written and exited before this process saw any of it.
         driver.socketEvents.catchUp()
         driver.sessions.stopListening()
         driver.feed(.programExited)
         driver.router.failPendingDeliveries()
         // A gateway's ports belong to its launcher, and the next gateway may be using them.
-        if !driver.isGateway { driver.ports.closePublishedPorts() }
+        if !driver.isGateway { driver.ports.closeAll() }
         measure()
     }
 
     private func measure() {
         guard let stack = driver.tap.stack else { return decide(DrainBacklog()) }
         stack.settle(atMost: .seconds(1)) { [self] backlog in
-            // A stack that doesn't answer may hold anything.
+            // An unresponsive stack may still hold data.
             decide(backlog ?? DrainBacklog(connections: 1, bytes: 1))
         }
     }
@@ -87,14 +88,14 @@ final class Drainer {
         if drain?.leadsUntil == nil {
             // The stack has handed over the program's last connections to the state by now.
             drain?.leadsUntil = now + Self.leaderTimeout
-            driver.replica.leaveState()
+            driver.replica.leave()
         }
         var backlog: DrainBacklog = stackBacklog
         backlog += flowBacklog()
         backlog += driver.ports.portProxy?.finishDelivered() ?? DrainBacklog()
         backlog += linkBacklog(countsConnections: backlog.connections == 0)
         if backlog.connections > 0 { backlog.bytes += closingBytes(at: now) }
-        let isLeading: Bool = driver.replica.leadsState && now < drain?.leadsUntil ?? now
+        let isLeading: Bool = driver.replica.isLeader && now < drain?.leadsUntil ?? now
         backlog.needsGrace = backlog.needsGrace || isLeading
         drain?.backlog = backlog
         guard let step = drain?.schedule.step(backlog, at: now) else { return }
@@ -103,8 +104,8 @@ final class Drainer {
             if backlog.bytes > 0, !isLeading { releaseForSuccessor(at: now) }
             report(backlog, at: now)
             driver.socketEvents.later(after: pause) { [self] in measure() }
-        case .done: endDrain(notice: nil, resets: backlog.connections > 0)
-        case .giveUp(let cause): endDrain(notice: cause.message(backlog), resets: true)
+        case .done: finish(notice: nil, resets: backlog.connections > 0)
+        case .giveUp(let cause): finish(notice: cause.message(backlog), resets: true)
         }
     }
 
@@ -157,14 +158,15 @@ final class Drainer {
 
     // MARK: The successor
 
-    /// Releases the state's directory and the workload's name, which the next instance may need with another config.
+    /// Releases the state's directory and the workload's name, which the next instance may need with another
+    /// config.
     private func releaseForSuccessor(at now: MonotonicTime) {
         guard let state = drain, state.handover == .notStarted,
-            driver.launcher.launcherSpeech >= LaunchProtocolLevel.draining,
+            driver.launcher.protocolLevel >= LaunchProtocolLevel.draining,
             now - state.schedule.startedAt >= Self.handoverDelay
         else { return }
         drain?.handover = .started
-        driver.replica.closeState()
+        driver.replica.close()
         driver.identity.reportDraining { [unowned self] in drain?.handover = .done }
     }
 
@@ -173,13 +175,13 @@ final class Drainer {
             return
         }
         drain?.reportedAt = now
-        driver.launcher.tellLauncher(.draining(bytes: UInt64(backlog.bytes)))
+        driver.launcher.send(.draining(bytes: UInt64(backlog.bytes)))
     }
 
     // MARK: Losses
 
     /// Notes a connection that was reset by mesh while the program's bytes were still on their way.
-    func noteLoss(_ record: FlowRecord) {
+    func recordLoss(_ record: FlowRecord) {
         guard driver.stage != .stopping, drain?.backlog.bytes ?? 0 > 0, record.port.protocol == .tcp,
             record.event == .close || record.event == .refused && record.direction == .outbound,
             let reason = record.reason, reason != .finished, reason != .workloadReset
@@ -187,26 +189,27 @@ final class Drainer {
         drain?.losses.append(reason)
     }
 
-    /// A peer that ends its session in order has received everything that its program could still read.
-    func noteLoss(of link: LinkID, _ reason: CloseReason) {
+    /// Records a session that closed with unconfirmed bytes. After a clean shutdown, the peer has everything
+    /// that its program could still read.
+    func recordLoss(of link: LinkID, _ reason: CloseReason) {
         guard drain?.unconfirmedLinks.remove(link) != nil, reason != .shutdown, drain?.losses.isEmpty == true
         else { return }
         drain?.losses.append(reason)
     }
 
-    // MARK: The end
+    // MARK: Shutdown
 
     /// - Parameter resets: whether connections are left, which are reset and recorded.
-    private func endDrain(notice: String?, resets: Bool) {
+    private func finish(notice: String?, resets: Bool) {
         let losses: [CloseReason] = drain?.losses ?? []
         if !losses.isEmpty {
             let reasons: String = Set(losses.map(\.name)).sorted().joined(separator: ", ")
-            tell(
+            report(
                 undelivered:
                     "\(losses.count) connection\(losses.count == 1 ? " was" : "s were") reset before the "
                     + "program's last bytes were delivered (\(reasons)); see mesh flows --ended")
         }
-        if let notice { tell(undelivered: notice) }
+        if let notice { report(undelivered: notice) }
         driver.markStopping()
         guard resets else { return stopAfterReports() }
         driver.ports.portProxy?.resetAll()
@@ -215,13 +218,15 @@ final class Drainer {
     }
 
     /// The port proxy's last reports are queued on the event loop, and have to reach the records.
-    private func stopAfterReports() { driver.loop.assumeIsolated().execute { [self] in driver.stopAtOnce() } }
+    private func stopAfterReports() {
+        driver.loop.assumeIsolated().execute { [self] in driver.stopImmediately() }
+    }
 
-    private func tell(undelivered text: String) {
+    private func report(undelivered text: String) {
         driver.logger.warning("\(text)")
         // An earlier launcher prints only refusals, and only on a terminal.
-        driver.launcher.tellLauncher(
-            driver.launcher.launcherSpeech >= LaunchProtocolLevel.draining
+        driver.launcher.send(
+            driver.launcher.protocolLevel >= LaunchProtocolLevel.draining
                 ? .undelivered(text) : .refused(text))
     }
 }

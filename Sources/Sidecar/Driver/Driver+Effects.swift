@@ -13,23 +13,23 @@ extension Driver {
     func perform(_ effect: SidecarCore.Effect) {
         switch effect {
         case .register(let announcements, let certificates, let tombstone):
-            node.topics.register(
+            node.client.register(
                 announcements: announcements, certificates: certificates, tombstone: tombstone)
-        case .withdraw(let tombstone): node.topics.withdraw(tombstone: tombstone)
-        case .subscribe(let topic): node.topics.subscribe(topic)
-        case .unsubscribe(let topic): node.topics.unsubscribe(topic)
+        case .withdraw(let tombstone): node.client.withdraw(tombstone: tombstone)
+        case .subscribe(let topic): node.client.subscribe(topic)
+        case .unsubscribe(let topic): node.client.unsubscribe(topic)
         case .renewCredential: identity.requestCredential()
-        case .persistAddresses(let bytes): files.persist(bytes)
-        case .readPolicy(let bytes, let head): files.read(policy: bytes, as: head)
-        case .persistPolicy(let bytes): files.keep(policy: bytes)
-        case .tellNode(let message): node.topics.tell(message)
+        case .persistAddresses(let bytes): files.saveAddresses(bytes)
+        case .readPolicy(let bytes, let head): files.parse(policy: bytes, as: head)
+        case .persistPolicy(let bytes): files.save(policy: bytes)
+        case .tellNode(let message): node.client.tell(message)
         case .answer(let query, let answer): dns.reply(query, answer)
         case .lookUp(let host): dns.lookUp(host)
         case .listen(let address, let port): dials.listen(address, port)
         case .unlisten(let address, let port): dials.unlisten(address, port)
         case .dial(let link, let target): sessions.dial(link, target)
-        case .askForCall(let link, let target): sessions.askForCall(link, target)
-        case .callBack(let number, let places): sessions.connect(to: places, number, .calledBack)
+        case .askForCall(let link, let target): sessions.requestCallback(link, target)
+        case .callBack(let number, let endpoints): sessions.connect(to: endpoints, number, .calledBack)
         case .closeLink(let link, let reason): sessions.closeLink(link, reason)
         case .send(let link, let frame): sessions.send(frame, on: link)
         case .openStream(let flow, let link, let open, let permit):
@@ -43,12 +43,12 @@ extension Driver {
             router.deliver(flow, to: port, by: router.routes(to: port, of: client), permit)
         case .cut(let flow, let reason):
             router.cut(flow, reason)
-            cuts.note(cut: reason)
+            cuts.observe(cut: reason)
         case .allowEgress(let endpoint, let until): tap.allowEgress(endpoint, until)
         case .revokeEgress(let endpoint): tap.revokeEgress(endpoint)
         case .allowEgressRange(let range, let until): tap.allowEgress(range, until)
         case .revokeEgressRange(let range): tap.revokeEgress(range)
-        case .openPortProxy(let rules): ports.openPortProxy(rules)
+        case .openPortProxy(let rules): ports.apply(rules)
         case .findPorts: program.findPorts()
         case .probe(let port): program.probe(port)
         case .sayWhenSeen(let link): feed(.portsSeen(link))
@@ -57,13 +57,13 @@ extension Driver {
         case .replicaDown(let peer): replica.state?.send(.replicaDown(peer))
         case .replicated(let message, let peer): replica.state?.send(.received(message, from: peer))
         case .record(let record):
-            cuts.note(record)
-            if drainer.isDraining { drainer.noteLoss(record) }
+            cuts.observe(record)
+            if drainer.isDraining { drainer.recordLoss(record) }
             recorder.append(record)
-            // Sent before the workload has its answer: its exit may be the next event that the launcher sees.
-            if let failure = record.refusalMessage { launcher.tellLauncher(.refused(failure)) }
+            // Report the refusal before the workload sees it, because the workload may exit immediately.
+            if let failure = record.refusalMessage { launcher.send(.refused(failure)) }
         case .log(let level, let text): logger.log(level: Logger.Level(level), "\(text)")
-        case .stopped: stopped()
+        case .stopped: flushAndExit()
         }
     }
 }

@@ -1,21 +1,21 @@
-// The driver: it owns the sidecar's core, feeds it what happens and carries out what it decides.
+// The driver owns the sidecar's core, feeds it inputs, and performs its effects.
 //
 // Theory of operation
 //
 //       launcher ─▶┐                         ┌▶ name service, listeners, deliveries
-//        issuer ──▶│   feed ─▶ SidecarCore ─▶   │▶ links to peers
+//        issuer ──▶│ feed ─▶ SidecarCore ─▶  │▶ links to peers
 //          node ──▶│        (the core)       │▶ node, issuer
 //      workload ──▶│                         │▶ records, addresses, log
-//         peers ──▶┘                         └▶ the end
+//         peers ──▶┘                         └▶ exit
 //
 //   All of it runs on one event loop, the process's main thread. An effect may cause an input while the
 //   effects before it are still being carried out; such inputs wait until all of them are done, so that
-//   the core sees one thing after the other and effects keep their order.
+//   the core sees one input at a time and effects keep their order.
 //
 //   Each part owns its state, and reaches the core and the other parts through the driver. The driver and its
 //   parts live until the process exits, so their references to each other are strong.
 //
-//   A flow's bytes don't come by here: FlowSocket and PeerLink pass them to each other.
+//   A flow's bytes bypass the driver: FlowSocket and PeerLink pass them to each other.
 
 import Glibc
 import Identity
@@ -39,20 +39,20 @@ final class Driver {
     let startedAt = Now.current()
 
     var core: SidecarCore
-    /// Inputs that came while another was being handled.
+    /// Inputs that arrived while another input was being handled.
     private var inputs: [SidecarCore.Input] = []
     private var effects: [SidecarCore.Effect] = []
     private var isHandling = false
-    /// The stream whose opening the core is deciding on.
+    /// The inbound stream that the core is currently authorizing.
     private(set) var opening: (flow: FlowHandle, link: LinkID, stream: StreamID, lendsSocket: Bool)?
     private var timer: Scheduled<Void>?
     private var timerDeadline: MonotonicTime?
 
     // MARK: Parts
 
-    /// The thread's stock of sockets; set before anything can ask for it.
+    /// Supplies sockets from the workload's namespaces. Set before `start()`.
     var sockets: NamespaceThread!
-    /// The workload's sockets on this event loop; set as `sockets` is.
+    /// Polls the workload's sockets on this event loop. Set before `start()`.
     var socketEvents: SocketEvents!
     /// Nil without `lan: discover`.
     private var discovery: DiscoveryRelay?
@@ -76,7 +76,7 @@ final class Driver {
     private(set) lazy var files = RecoveryFiles(self)
     private(set) lazy var admin = AdminServer(self)
 
-    // MARK: Life
+    // MARK: Life cycle
 
     private(set) var stage = Stage.starting
     private(set) var network: SidecarNetwork?
@@ -86,8 +86,8 @@ final class Driver {
 
     enum Stage { case starting, ready, stopping }
 
-    /// Whether this sidecar has started to end, with its program or for its successor.
-    var isEnding: Bool { drainer.isDraining || stage == .stopping }
+    /// Whether this sidecar is shutting down, because its program exited or it is being replaced.
+    var isShuttingDown: Bool { drainer.isDraining || stage == .stopping }
 
     init(launch: SidecarStart, configuration: WorkloadConfiguration, loop: any EventLoop, logger: Logger) {
         self.launch = launch
@@ -139,7 +139,7 @@ final class Driver {
         inputs.removeAll(keepingCapacity: inputs.capacity <= 64)
         isHandling = false
         armTimer()
-        calleeWait.checkCallees()
+        calleeWait.recheck()
     }
 
     private func handle(_ input: SidecarCore.Input) {
@@ -151,7 +151,7 @@ final class Driver {
         case .frame(_, .reset): isReset = true
         default: break
         }
-        // The moment at which this input ends permissions: a deadline's own time, else now.
+        // Cut latency is measured from when a deadline was due, or else from now.
         var since = now.monotonic
         if case .deadline = input, let due = core.nextDeadline { since = min(due, now.monotonic) }
         cuts.startInput(at: since, isReset: isReset)
@@ -160,7 +160,7 @@ final class Driver {
         if mayChangePolicy(input) {
             let before = core.signedPolicy?.head
             core.handle(input, at: now, effects: &effects)
-            if let head = core.signedPolicy?.head, head != before { cuts.beginChange(head) }
+            if let head = core.signedPolicy?.head, head != before { cuts.startPolicyChange(head) }
         } else {
             core.handle(input, at: now, effects: &effects)
         }
@@ -170,7 +170,7 @@ final class Driver {
         opening = nil
     }
 
-    /// Whether the input may bring another policy.
+    /// Whether the input may change the signed policy.
     private func mayChangePolicy(_ input: SidecarCore.Input) -> Bool {
         switch input {
         case .policy, .policyRead, .nodePolicy, .credential, .frame(_, .policy): true
@@ -178,7 +178,8 @@ final class Driver {
         }
     }
 
-    /// A timer that is due earlier than needed stays: it finds nothing to do and sets itself again.
+    /// Schedules the core's next deadline. An earlier timer is left running, because it re-arms when it
+    /// fires.
     private func armTimer() {
         guard let deadline = core.nextDeadline else { return }
         if let timerDeadline, timerDeadline <= deadline { return }
@@ -200,12 +201,13 @@ final class Driver {
     // MARK: Startup
 
     /// Starts everything that doesn't need the namespaces, which the launcher builds meanwhile.
-    func begin() {
+    func start() {
         recorder.watchPressure { [self] in feed(.recordsPressed($0)) }
-        recorder.exportSpans(for: core.configuration)
+        recorder.configureSpans(for: core.configuration)
         do {
-            try replica.takeStateSlot()
-            // First, since the issuer then works beside this process.
+            try replica.acquireSlot()
+            // Request the certificate early, so that the issuer works in parallel with the rest of the
+            // startup.
             identity.requestCredential()
             try sockets.start(hasNetwork: !isGateway)
             Confinement.stayOnHost()
@@ -213,56 +215,56 @@ final class Driver {
         } catch {
             return fail("\(error)")
         }
-        files.readPolicy()
+        files.restorePolicy()
         sessions.reportEndpoints()
-        node.topics.start()
+        node.client.start()
     }
 
     func handle(_ event: NamespaceEvent) {
         switch event {
         case .message(.start, _): logger.warning("a second start message from mesh-launch, ignored")
-        case .message(.network(let network), let device): open(network, tap: device)
-        case .message(.published, let socket): ports.published(socket)
+        case .message(.network(let network), let device): attachNetwork(network, tap: device)
+        case .message(.published, let socket): ports.addLauncherSocket(socket)
         case .message(.speaks(let version), _):
             launcher.setProtocolLevel(version)
             if version >= LaunchProtocolLevel.keeping { dials.meshListeners.beginKeeping() }
         case .message(.kept(let name), let socket): dials.meshListeners.take(name, socket)
         case .message(.dials, _): dials.enableKernelHolding()
-        case .message(.leave, _): sessions.leave { [self] in launcher.tellLauncher(.left) }
+        case .message(.leave, _): sessions.leave { [self] in launcher.send(.left) }
         case .message(.port(let line, let failure), let socket):
-            ports.portCame(line, socket, failure: failure)
+            ports.handlePortResponse(line, socket, failure: failure)
         case .message(.packets, _), .message(.unknown, _): break
         case .message(.workload(let process), _):
             program.handleStart(of: process)
             ports.portProxy?.programRuns(timeout: MonotonicTime.current() + Limits.startTimeout)
-        case .message(.finish, _): drainer.startDrain()
+        case .message(.finish, _): drainer.start()
         case .launcherEnded:
             isOrphan = stage != .stopping
-            drainer.startDrain()
+            drainer.start()
             drainer.interrupt()
         case .message(.stopDraining, _): drainer.interrupt()
         case .message(.rewriteFiles, _): rewriteFiles()
         case .clockStepped: feed(.clockStepped)
         case .seesRefusedDials: feed(.seesRefusedDials)
-        case .dialsRefused(let batch): dials.refused(batch)
-        case .dialsHeld(let batch): dials.held(batch)
-        case .packetsHeld(let packets): dials.judge(packets)
+        case .dialsRefused(let batch): dials.handleRefused(batch)
+        case .dialsHeld(let batch): dials.handleHeld(batch)
+        case .packetsHeld(let packets): dials.filter(packets)
         case .failed(let why): fail(why)
         }
     }
 
-    private func open(_ network: SidecarNetwork, tap device: Int32?) {
+    private func attachNetwork(_ network: SidecarNetwork, tap device: Int32?) {
         self.network = network
         tap.attach(device)
         do {
             for case let range? in [range, core.ranges.alias] where network.datapath == .veth {
-                try dns.names.open(dials.meshListeners, at: range.nameService)
+                try dns.server.open(dials.meshListeners, at: range.nameService)
             }
         } catch {
             return fail("the name service can't be opened: \(error)")
         }
-        // A program that runs already may have taken such an address.
-        do { try dns.names.openLoopback(core.configuration, sockets: sockets) } catch {
+        // This isn't fatal, because a running program may already have bound the address.
+        do { try dns.server.openLoopback(core.configuration, sockets: sockets) } catch {
             logger.warning("\(error)")
         }
         if network.hasIPv6 { feed(.hasIPv6) }
@@ -272,21 +274,22 @@ final class Driver {
         identity.adoptPendingCredential()
     }
 
-    /// The workload may run once names resolve, its configured listeners are there, peers can be reached and
-    /// reach us, and its state, where it has one, can be opened.
-    func becomeReady() {
+    /// Reports readiness to the launcher once names resolve, the configured listeners are open, sessions with
+    /// peers are possible, and the state, if any, has loaded.
+    func becomeReadyIfPossible() {
         guard stage == .starting, network != nil || isGateway, identity.credentials != nil,
-            !replica.isStateAwaited,
-            !calleeWait.isMeetingCallees()
+            !replica.isLoading,
+            !calleeWait.waitIfNeeded()
         else { return }
         stage = .ready
         idleMemory.worked()
         tap.startStack()
         startDiscovery()
-        // `mesh forward` asks as soon as it hears of it, and a program shouldn't wait for this.
-        if isGateway { admin.openAdmin() }
-        launcher.tellLauncher(.ready)
-        if !isGateway { admin.openAdmin() }
+        // `mesh forward` queries a gateway as soon as it is ready, whereas a program shouldn't wait for the
+        // admin socket.
+        if isGateway { admin.open() }
+        launcher.send(.ready)
+        if !isGateway { admin.open() }
         logger.info(
             "\(workload) ready \(network.map { "on \($0.datapath.rawValue)" } ?? "without a program")")
         if SecretMemory.pages.unlocked > 0 {
@@ -301,7 +304,7 @@ final class Driver {
         }
     }
 
-    /// Fills a new instance directory. Local peers find no socket there, and connect by TCP instead.
+    /// Repopulates a recreated instance directory. Local peers find no socket there, and fall back to TCP.
     private func rewriteFiles() {
         guard stage == .ready else { return }
         if !launch.logsToStandardError {
@@ -314,52 +317,52 @@ final class Driver {
         }
         logger.warning("\(instanceDirectory) was removed, and is made again")
         files.saveConfiguration(core.configuration)
-        if let addresses = core.savedAddresses { files.persist(addresses) }
-        if let policy = core.signedPolicy { files.keep(policy: policy.encoded) }
-        admin.closeAdmin()
-        admin.openAdmin()
+        if let addresses = core.savedAddresses { files.saveAddresses(addresses) }
+        if let policy = core.signedPolicy { files.save(policy: policy.encoded) }
+        admin.close()
+        admin.open()
     }
 
-    // MARK: The end
+    // MARK: Shutdown
 
-    /// The sidecar can't serve its workload.
+    /// Logs an error. During startup, also fails the launch and exits.
     func fail(_ why: String) {
         logger.error("\(why)")
         guard stage == .starting else { return }
-        launcher.tellLauncher(.failed(why))
+        launcher.send(.failed(why))
         exit(1)
     }
 
     func markStopping() { stage = .stopping }
 
     /// Resets the flows that are left, and closes sessions and records.
-    func stopAtOnce() {
+    func stopImmediately() {
         stage = .stopping
         sessions.stopListening()
         let bound = NIOLoopBound(self, eventLoop: loop)
-        loop.scheduleTask(in: .milliseconds(1500)) { bound.value.end() }
+        loop.scheduleTask(in: .milliseconds(1500)) { bound.value.terminate() }
         feed(.stop)
     }
 
-    /// The core has stopped. This turn's output leaves in the tasks that are queued already, and the last spans in a moment.
-    func stopped() {
+    /// Exits after the queued tasks have written their output and the last spans have been exported.
+    func flushAndExit() {
         let bound = NIOLoopBound(self, eventLoop: loop)
         loop.execute {
             bound.value.loop.execute {
-                guard let spans = bound.value.recorder.spans else { return bound.value.endAfterSpans() }
-                spans.drain(atMost: .milliseconds(500)) { bound.value.endAfterSpans() }
+                guard let spans = bound.value.recorder.spans else { return bound.value.terminateAfterSpans() }
+                spans.drain(atMost: .milliseconds(500)) { bound.value.terminateAfterSpans() }
             }
         }
     }
 
-    private func endAfterSpans() { end() }
+    private func terminateAfterSpans() { terminate() }
 
-    private func end() -> Never {
-        replica.closeState()
-        if !recorder.records.close(atMost: .milliseconds(500)) {
+    private func terminate() -> Never {
+        replica.close()
+        if !recorder.writer.close(atMost: .milliseconds(500)) {
             logger.error("the disk is too slow, records are lost")
         }
-        admin.closeAdmin()
+        admin.close()
         tap.stack?.stop()
         if isOrphan { _ = try? removeTree(instanceDirectory) }
         exit(0)

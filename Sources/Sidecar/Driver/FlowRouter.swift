@@ -40,7 +40,7 @@ final class FlowRouter: FlowOwner {
     /// Whether peers were told that this sidecar borrows connections.
     private(set) var isBorrowing = true
     private var deliveries: [FlowHandle: Delivery] = [:]
-    /// Flows that an instance of their callee was asked for, and hasn't taken yet.
+    /// Flows that were offered to an instance of their callee, and aren't accepted yet.
     private var offers: [FlowHandle: Offer] = [:]
     private var lastFlow: UInt64 = 0
     private var portsSeenUp: Set<ServicePort> = []
@@ -48,7 +48,8 @@ final class FlowRouter: FlowOwner {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Each flow has a descriptor; sockets in stock, links and files need some too.
+    /// The flow limit. Each flow needs a descriptor, and some are reserved for pooled sockets, links and
+    /// files.
     var flowsMaximum: Int {
         min(Limits.flowsMaximum, max(64, driver.counters.descriptorsMaximum - 256))
     }
@@ -58,7 +59,7 @@ final class FlowRouter: FlowOwner {
         flows.count + borrowedCount < driver.counters.descriptorsMaximum - 256
     }
 
-    func nextFlow() -> FlowHandle {
+    func nextHandle() -> FlowHandle {
         lastFlow += 1
         return FlowHandle(number: lastFlow)
     }
@@ -77,8 +78,8 @@ final class FlowRouter: FlowOwner {
 
     // MARK: Outbound
 
-    /// The workload has connected to a peer's address, by a socket that is ours from now on.
-    func dialled(_ socket: Int32, local: Endpoint, remote: Endpoint, stack: StackConnection? = nil) {
+    /// Takes ownership of a connection from the workload to a peer's VIP.
+    func acceptOutbound(_ socket: Int32, local: Endpoint, remote: Endpoint, stack: StackConnection? = nil) {
         if stack == nil { Socket.resetOnClose(socket) }
         guard driver.stage != .stopping, flows.count + closingCount < flowsMaximum else {
             driver.counters.refusedConnections += 1
@@ -86,7 +87,7 @@ final class FlowRouter: FlowOwner {
             close(socket)
             return
         }
-        let flow = FlowSocket(socket, handle: nextFlow(), owner: self, events: driver.socketEvents)
+        let flow = FlowSocket(socket, handle: nextHandle(), owner: self, events: driver.socketEvents)
         flow.stack = stack
         if let stack { stackFlows[stack.id] = flow }
         flows[flow.handle] = flow
@@ -110,7 +111,8 @@ final class FlowRouter: FlowOwner {
         join(flow, link, stream, permit, lendsSocket: open.lendsSocket)
     }
 
-    /// A callee's sidecar on this host, of the same user, can have the workload's connection itself.
+    /// Whether the flow's socket can be passed to the callee's sidecar, which must have the same host and
+    /// user.
     private func mayLend(_ flow: any WorkloadFlow, over link: PeerLink?) -> Bool {
         link?.lendsSockets == true && (flow as? FlowSocket)?.isUntouched == true
     }
@@ -136,11 +138,11 @@ final class FlowRouter: FlowOwner {
         }
         if port.areChannels { return driver.channels.hear(id, on: opening.link, opening.stream, permit) }
         if port.protocol == .udp {
-            return driver.datagrams.deliverDatagrams(id, opening.link, opening.stream, routes, permit)
+            return driver.datagrams.deliver(id, opening.link, opening.stream, routes, permit)
         }
         let connector = WorkloadConnector(
             routes: routes, loop: driver.loop, sockets: driver.sockets,
-            retryDeadline: portsSeenUp.contains(port) ? .now() : driver.program.startTimeout
+            retryDeadline: portsSeenUp.contains(port) ? .now() : driver.program.startupDeadline
         ) { [unowned self] outcome in
             switch outcome {
             case .connected(let socket):
@@ -157,8 +159,9 @@ final class FlowRouter: FlowOwner {
         connector.start()
     }
 
-    /// The last quarter of the descriptors is for flows that need only one.
-    private func tellWhetherBorrowing() {
+    /// Notifies peers when borrowing stops or resumes. The last quarter of the descriptors is reserved for
+    /// flows that need only one.
+    private func updateBorrowing() {
         let share = (flows.count + borrowedCount) * 4 / max(1, driver.counters.descriptorsMaximum - 256)
         guard isBorrowing ? share >= 3 : share < 2 else { return }
         isBorrowing.toggle()
@@ -175,7 +178,8 @@ final class FlowRouter: FlowOwner {
         ) { [unowned self] in driver.core.ipv6Twin(of: $0) }
     }
 
-    /// For a client that came by a gateway: the program sees it as one of its own published ports.
+    /// Returns the routes for a gateway's client, which the program sees like a client of its own published
+    /// ports.
     func routes(to port: ServicePort, of client: Endpoint) -> WorkloadRoutes {
         let place = driver.core.place(of: port)
         let ways = ClientSources(
@@ -188,7 +192,7 @@ final class FlowRouter: FlowOwner {
         return routes
     }
 
-    /// The workload took the connection.
+    /// Attaches a connection that the workload has accepted to its stream.
     private func adopt(_ socket: Int32, _ id: FlowHandle) {
         guard let delivery = deliveries.removeValue(forKey: id) else { return Socket.abort(socket) }
         guard let link = driver.sessions.links[delivery.link] else { return Socket.abort(socket) }
@@ -208,31 +212,31 @@ final class FlowRouter: FlowOwner {
             socket, handle: id, permit: delivery.permit, owner: self, events: driver.socketEvents)
         flows[id] = flow
         borrowedCount += 1
-        tellWhetherBorrowing()
+        updateBorrowing()
         driver.feed(.delivered(id))
         flow.join(link, delivery.stream)
         link.attach(delivery.stream, permit: delivery.permit, end: flow)
     }
 
-    // MARK: The end
+    // MARK: Teardown
 
     func cut(_ id: FlowHandle, _ reason: CloseReason) {
         offers[id] = nil
         deliveries.removeValue(forKey: id)?.connector.cancel()
         remove(id)?.cut(reason)
         driver.channels.cut(id)
-        driver.datagrams.forgetAssociation(id)
-        driver.ports.clientLeft(id, reason)
-        trimLater()
+        driver.datagrams.removeAssociation(id)
+        driver.ports.removeClient(id, reason)
+        scheduleTrim()
     }
 
     func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) {
         guard remove(flow.handle) != nil else { return }
         offers[flow.handle] = nil
-        driver.datagrams.forgetAssociation(flow.handle)
-        driver.ports.clientLeft(flow.handle, reason)
+        driver.datagrams.removeAssociation(flow.handle)
+        driver.ports.removeClient(flow.handle, reason)
         driver.feed(.flowEnded(flow.handle, reason))
-        trimLater()
+        scheduleTrim()
     }
 
     func finish(_ socket: ClosingSocket, of flow: FlowHandle) {
@@ -252,13 +256,12 @@ final class FlowRouter: FlowOwner {
         let flow = flows.removeValue(forKey: id)
         if !stackFlows.isEmpty, let id = (flow as? FlowSocket)?.stack?.id { stackFlows[id] = nil }
         if flow is SplicedFlow { borrowedCount -= 1 }
-        if !isBorrowing { tellWhetherBorrowing() }
+        if !isBorrowing { updateBorrowing() }
         return flow
     }
 
-    /// A second after traffic stops its buffers go back to the kernel; not sooner, since traffic that
-    /// goes on would want them again.
-    private func trimLater() {
+    /// Returns unused buffers to the kernel after a second. The delay lets ongoing traffic reuse them.
+    private func scheduleTrim() {
         guard !isTrimScheduled else { return }
         isTrimScheduled = true
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
@@ -287,7 +290,7 @@ final class FlowRouter: FlowOwner {
         driver.feed(.streamOpened(id, stream))
     }
 
-    /// The instance accepted the offered flow.
+    /// Attaches an offered flow to the stream of the instance that accepted it.
     func joinStream(_ id: FlowHandle) {
         guard let offer = offers.removeValue(forKey: id), let flow = flows[id] else { return }
         offer.link.hand(offer.stream, to: flow)
@@ -295,7 +298,7 @@ final class FlowRouter: FlowOwner {
     }
 }
 
-/// The end of a stream that nobody has taken. The link tells the core what becomes of it.
+/// The placeholder end of an offered stream. The link reports the offer's outcome to the core.
 private final class OfferedEnd: StreamEnd {
     func receive(_ bytes: ByteBuffer) {}
     func receiveDatagram(_ bytes: ByteBuffer) {}

@@ -6,24 +6,24 @@ import Workloads
 
 /// Sends messages to mesh-launch, and tracks the protocol level that it supports.
 final class LauncherLink {
-    /// `LaunchProtocolLevel`; 0 for a launcher that hasn't said it.
-    private(set) var launcherSpeech: UInt64 = 0
+    /// The launcher's `LaunchProtocolLevel`, or 0 if it hasn't reported one.
+    private(set) var protocolLevel: UInt64 = 0
     private let logger: Logger
 
     init(logger: Logger) { self.logger = logger }
 
-    /// The process that made the launcher's socket. Unlike the parent's pid, it stays the launcher's after that has ended. 0 if
-    /// unknown.
-    static var launcherProcessID: Int32 {
+    /// The pid that created the launcher's socket, or 0 if unknown. Unlike the parent pid, it doesn't change
+    /// when the launcher exits.
+    static var processID: Int32 {
         Socket.peer(of: Sidecar.launcherSocket)?.process ?? 0
     }
 
-    func tellLauncher(_ message: SidecarMessage, _ descriptors: [Int32] = []) {
+    func send(_ message: SidecarMessage, _ descriptors: [Int32] = []) {
         let bytes = message.encoded()
         if mesh_send(Sidecar.launcherSocket, bytes, bytes.count, descriptors, descriptors.count) < 0 {
             logger.error("\(SystemError("message to mesh-launch"))")
         }
     }
 
-    func setProtocolLevel(_ version: UInt64) { launcherSpeech = version }
+    func setProtocolLevel(_ version: UInt64) { protocolLevel = version }
 }

@@ -8,8 +8,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// The driver's state while its node is unreachable.
-private struct NodeSearch {
+/// The backoff state while the node is unreachable.
+private struct NodeRetry {
     var absence = NodeAbsence()
     var request: Scheduled<Void>?
 }
@@ -17,19 +17,19 @@ private struct NodeSearch {
 /// The connection to this host's node. While the node is unreachable, the launcher is asked to start one.
 final class NodeLink {
     private let driver: Driver
-    private(set) var isNodeConnected = false
-    private var search = NodeSearch()
-    private(set) lazy var topics = NodeClient(
+    private(set) var isConnected = false
+    private var retry = NodeRetry()
+    private(set) lazy var client = NodeClient(
         path: driver.paths.topicsSocket, instanceDirectory: driver.instanceDirectory,
-        launcherProcessID: LauncherLink.launcherProcessID, eventLoop: driver.loop
-    ) { [unowned self] in handleNodeEvent($0) }
+        launcherProcessID: LauncherLink.processID, eventLoop: driver.loop
+    ) { [unowned self] in handle($0) }
 
     init(_ driver: Driver) { self.driver = driver }
 
-    private func handleNodeEvent(_ event: NodeClient.Event) {
+    private func handle(_ event: NodeClient.Event) {
         switch event {
         case .connected:
-            foundNode()
+            handleConnect()
             driver.feed(.nodeConnected)
         case .announcement(let bytes, let certificates):
             driver.feed(.announcement(bytes, certificates: certificates))
@@ -37,10 +37,10 @@ final class NodeLink {
         case .policy(let message): driver.feed(.nodePolicy(message))
         case .reachable(let endpoints, let relays, let zone):
             driver.sessions.setReachable(at: endpoints, relays: relays, zone: zone)
-        case .detours(let places, let isOpen): driver.feed(.detours(places, isOpen: isOpen))
-        case .callRequested(let sealed, let issuer, let places):
-            driver.feed(.callRequested(sealed, issuerKeyID: issuer, endpoints: places))
-        case .callWaits(let number, let places): driver.sessions.connect(to: places, number, .relayed)
+        case .detours(let endpoints, let isOpen): driver.feed(.detours(endpoints, isOpen: isOpen))
+        case .callRequested(let sealed, let issuer, let endpoints):
+            driver.feed(.callRequested(sealed, issuerKeyID: issuer, endpoints: endpoints))
+        case .callWaits(let number, let endpoints): driver.sessions.connect(to: endpoints, number, .relayed)
         case .trust(let sequence):
             if sequence > driver.identity.credentials?.current.bundle.sequence ?? .max {
                 driver.identity.requestCredential()
@@ -48,33 +48,33 @@ final class NodeLink {
         case .refused(let why): driver.logger.warning("mesh-node: \(why)")
         case .disconnected(let why):
             driver.sessions.handleNodeLoss()
-            missesNode()
+            handleDisconnect()
             driver.logger.info("no mesh-node, trying again: \(why)")
         }
     }
 
-    private func foundNode() {
-        isNodeConnected = true
-        search.request?.cancel()
-        search = NodeSearch()
+    private func handleConnect() {
+        isConnected = true
+        retry.request?.cancel()
+        retry = NodeRetry()
     }
 
     /// Called when the connection is lost or can't be made, and repeatedly until there is a node.
-    private func missesNode() {
-        isNodeConnected = false
-        guard search.request == nil, driver.stage != .stopping else { return }
-        let pause = search.absence.pause(
+    private func handleDisconnect() {
+        isConnected = false
+        guard retry.request == nil, driver.stage != .stopping else { return }
+        let pause = retry.absence.pause(
             isLaunching: driver.stage == .starting, chance: .random(in: 0...UInt64.max))
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
-        search.request = driver.loop.scheduleTask(in: .nanoseconds(Int64(pause.nanoseconds))) {
+        retry.request = driver.loop.scheduleTask(in: .nanoseconds(Int64(pause.nanoseconds))) {
             bound.value.requestNode()
         }
     }
 
     private func requestNode() {
-        search.request = nil
-        guard !isNodeConnected, driver.stage != .stopping else { return }
-        driver.launcher.tellLauncher(.needsNode)
-        missesNode()
+        retry.request = nil
+        guard !isConnected, driver.stage != .stopping else { return }
+        driver.launcher.send(.needsNode)
+        handleDisconnect()
     }
 }

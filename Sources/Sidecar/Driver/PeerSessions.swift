@@ -12,13 +12,13 @@ import Workloads
 /// Dials, accepts and owns the sessions with peers' sidecars.
 final class PeerSessions: PeerLinkDelegate {
     private let driver: Driver
-    private var peerListener: PeerListener?
+    private var listener: PeerListener?
     /// This host's zone, as its node reports it.
     private var zone: Zone?
     private(set) var links: [LinkID: PeerLink] = [:]
     private var acceptedLinkCount: UInt64 = 0
     /// Links that wait for a callee to connect back.
-    private var awaitedCalls: [CallNumber: (link: LinkID, target: DialTarget)] = [:]
+    private var pendingCallbacks: [CallNumber: (link: LinkID, target: DialTarget)] = [:]
     private var handshakes = HandshakeSlots<LinkID>()
     /// Before this time, a failed handshake is counted and not logged.
     private var nextHandshakeWarning = MonotonicTime(nanoseconds: 0)
@@ -36,31 +36,31 @@ final class PeerSessions: PeerLinkDelegate {
     }
 
     func startListening() throws(SystemError) {
-        peerListener = try PeerListener(
+        listener = try PeerListener(
             driver.core.configuration, on: driver.loop,
             local: driver.paths.peersSocket(of: driver.launch.instance),
-            called: { [unowned self] in called($0, $1) },
+            called: { [unowned self] in handleCallback($0, $1) },
             accept: { [unowned self] in accept($0) })
     }
 
-    func stopListening() { peerListener?.close() }
+    func stopListening() { listener?.close() }
 
     /// Records how peers reach this host, and announces any change.
     func setReachable(at endpoints: [Endpoint], relays: [Endpoint], zone: Zone?) {
-        let isElsewhere = peerListener?.isReached(at: endpoints, relays, through: driver.paths.callsSocket)
-        let isOtherZone = zone != self.zone
+        let endpointsChanged = listener?.isReached(at: endpoints, relays, through: driver.paths.callsSocket)
+        let zoneChanged = zone != self.zone
         self.zone = zone
-        if isElsewhere == true || isOtherZone { reportEndpoints() }
+        if endpointsChanged == true || zoneChanged { reportEndpoints() }
     }
 
-    func handleNodeLoss() { peerListener?.nodeLeft() }
+    func handleNodeLoss() { listener?.nodeLeft() }
 
     func acceptPeers(using credentials: CredentialSource) throws(SystemError) {
-        try peerListener?.use(credentials.firstFlightKeys)
+        try listener?.use(credentials.firstFlightKeys)
     }
 
     func closeLink(_ link: LinkID, _ reason: CloseReason) {
-        awaitedCalls = awaitedCalls.filter { $0.value.link != link }
+        pendingCallbacks = pendingCallbacks.filter { $0.value.link != link }
         links.removeValue(forKey: link)?.close(reason)
     }
 
@@ -72,12 +72,12 @@ final class PeerSessions: PeerLinkDelegate {
             on: driver.socketEvents, delegate: self)
     }
 
-    /// To a sidecar of this host and user, whose directory lies beside our own.
+    /// Connects to the Unix socket of a sidecar on the same host and of the same user.
     private func connectLocally(to instance: InstanceID) -> Int32? {
         Socket.connected(to: driver.paths.peersSocket(of: instance), isBlocking: false)
     }
 
-    /// A peer connected to our listening socket, with a right first flight.
+    /// Accepts a direct connection whose first flight is valid.
     private func accept(_ socket: Int32) { accept(socket, .direct) }
 
     private func accept(_ socket: Int32, _ path: LinkPath) {
@@ -96,8 +96,8 @@ final class PeerSessions: PeerLinkDelegate {
 
     func linkBeganHandshake(_ link: PeerLink) { prepareCipher() }
 
-    /// libcrypto takes milliseconds to load, which the first large record would wait for; a sidecar
-    /// without sessions needn't have it in its memory.
+    /// Loads libcrypto in the background, which would otherwise delay the first large record by milliseconds.
+    /// A sidecar without sessions never loads it, to save memory.
     private func prepareCipher() {
         guard !isCipherPrepared else { return }
         isCipherPrepared = true
@@ -118,7 +118,7 @@ final class PeerSessions: PeerLinkDelegate {
     }
 
     func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpen) {
-        driver.feed(.inboundOpen(driver.router.nextFlow(), link.id, stream, open))
+        driver.feed(.inboundOpen(driver.router.nextHandle(), link.id, stream, open))
     }
 
     func link(_ link: PeerLink, received frame: ControlFrame) {
@@ -129,11 +129,11 @@ final class PeerSessions: PeerLinkDelegate {
         if handshakes.leave(link.id) { handshakeFailed(link, reason, detail) }
         guard links.removeValue(forKey: link.id) != nil else { return }
         driver.feed(.linkClosed(link.id, reason, detail: detail))
-        driver.drainer.noteLoss(of: link.id, reason)
+        driver.drainer.recordLoss(of: link.id, reason)
     }
 
-    /// A caller that knew the key didn't become a peer: its version, payload or certificate isn't right, or it
-    /// has gone. One line a second at most, since unauthenticated peers may have recorded a key.
+    /// Counts a caller that knew the key but disconnected, or sent an invalid version, payload or
+    /// certificate. Logs at most once a second, because unauthenticated peers may have recorded a key.
     private func handshakeFailed(_ link: PeerLink, _ reason: CloseReason, _ detail: String) {
         driver.counters.failedHandshakes += 1
         let now = MonotonicTime.current()
@@ -143,29 +143,29 @@ final class PeerSessions: PeerLinkDelegate {
     }
 
     func reportEndpoints() {
-        guard let peerListener else { return }
+        guard let listener else { return }
         driver.feed(
             .listening(
-                peerListener.endpoints, relays: Set(peerListener.relays), callable: peerListener.callable,
+                listener.endpoints, relays: Set(listener.relays), callable: listener.callable,
                 zone: zone))
     }
 
     // MARK: As caller
 
-    func askForCall(_ id: LinkID, _ target: DialTarget) {
+    func requestCallback(_ id: LinkID, _ target: DialTarget) {
         var generator = SystemRandomNumberGenerator()
         let bytes = (0..<16).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
         let ephemeral = X25519KeyPair(secret: .random())
         guard let number = CallNumber(bytes),
             let route = driver.core.callRoute(for: id, number, ephemeral: ephemeral, at: .current())
         else { return }
-        awaitedCalls[number] = (id, target)
-        driver.node.topics.call(route)
+        pendingCallbacks[number] = (id, target)
+        driver.node.client.call(route)
     }
 
-    /// A callee has connected back on request: this side begins the handshake.
-    private func called(_ socket: Int32, _ number: CallNumber) {
-        guard let call = awaitedCalls.removeValue(forKey: number),
+    /// Starts the handshake with a callee that has connected back on request.
+    private func handleCallback(_ socket: Int32, _ number: CallNumber) {
+        guard let call = pendingCallbacks.removeValue(forKey: number),
             let credential = driver.identity.credentials?.current
         else { return Socket.abort(socket) }
         links[call.link] = PeerLink.begin(
@@ -175,7 +175,7 @@ final class PeerSessions: PeerLinkDelegate {
 
     // MARK: As callee
 
-    /// Connects to a caller, or to the relay where it waits, and has it begin the handshake.
+    /// Connects to a caller, directly or at its relay. The caller then starts the handshake.
     func connect(to endpoints: [Endpoint], _ number: CallNumber, _ path: LinkPath) {
         guard let endpoint = endpoints.first, driver.stage == .ready || driver.stage == .starting,
             let credential = driver.identity.credentials?.current
@@ -185,7 +185,7 @@ final class PeerSessions: PeerLinkDelegate {
         DialledSocket.connect(to: endpoint, atMost: timeout, driver.socketEvents) { [self] outcome in
             switch outcome {
             case .success(let socket):
-                // The first bytes of a connection always find room.
+                // The send buffer of a new connection always has room for these bytes.
                 _ = Glibc.send(socket, flight, flight.count, Int32(MSG_NOSIGNAL))
                 accept(socket, path)
             case .failure(let error):
@@ -199,14 +199,14 @@ final class PeerSessions: PeerLinkDelegate {
 
     /// Notifies callers before the program gets its stop signal or a new sidecar.
     ///
-    /// A PING follows the VERDICTS on each session, and every OPEN in flight arrives before its PONG. A peer's session may
-    /// respond before its core has read the VERDICTS of the same packet, so a second PING follows the first.
-    /// The launcher waits for `left` no longer than `Limits.leavingDuration`.
+    /// A PING follows the VERDICTS on each session, and every OPEN in flight arrives before its PONG. A
+    /// peer's session may respond before its core has read the VERDICTS of the same packet, so a second PING
+    /// follows the first. The launcher waits for `left` no longer than `Limits.leavingDuration`.
     func leave(then done: @escaping () -> Void) {
         driver.feed(.leaving)
         let deadline = MonotonicTime.current() + Limits.leavingDuration
         ping(driver.core.callerLinks) { [self] in
-            ping(driver.core.callerLinks) { [self] in awaitYoungFlows(until: deadline, done) }
+            ping(driver.core.callerLinks) { [self] in awaitRecentFlows(until: deadline, done) }
         }
     }
 
@@ -225,12 +225,13 @@ final class PeerSessions: PeerLinkDelegate {
         }
     }
 
-    /// Many programs end at once at their signal, with the requests that they have just been given.
-    private func awaitYoungFlows(until deadline: MonotonicTime, _ done: @escaping () -> Void) {
+    /// Waits for recently opened flows, because many programs exit immediately on their stop signal and drop
+    /// new requests.
+    private func awaitRecentFlows(until deadline: MonotonicTime, _ done: @escaping () -> Void) {
         let now = MonotonicTime.current()
         guard now < deadline, driver.core.hasYoungFlow(at: now) else { return done() }
         driver.loop.assumeIsolated().scheduleTask(in: .milliseconds(5)) { [self] in
-            awaitYoungFlows(until: deadline, done)
+            awaitRecentFlows(until: deadline, done)
         }
     }
 }

@@ -18,16 +18,17 @@ final class RecoveryFiles {
     private var policyPath: String { driver.instanceDirectory + "/" + MeshPaths.policyName }
 
     /// Reads the policy that the previous sidecar saved.
-    func readPolicy() {
+    func restorePolicy() {
         guard driver.launch.incarnation > 1,
             let bytes = FileBytes.read(policyPath, limit: Limits.smallFileBytesMaximum)
         else { return }
         driver.feed(.policy(bytes))
     }
 
-    /// Saves the policy after the current loop turn, so that the disk can't delay a cut. A replacement sidecar that finds no file
-    /// asks the node, and lets nothing pass until it has the policy that its certificate names.
-    func keep(policy bytes: [UInt8]) {
+    /// Saves the policy after the current loop turn, so that the disk can't delay a cut. A replacement
+    /// sidecar that finds no file asks the node, and lets nothing pass until it has the policy that its
+    /// certificate names.
+    func save(policy bytes: [UInt8]) {
         guard bytes == driver.core.signedPolicy?.encoded else { return }
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
         driver.loop.execute { bound.value.write(policy: bytes) }
@@ -43,8 +44,8 @@ final class RecoveryFiles {
         }
     }
 
-    /// Parses the policy on a thread of its own: 100,000 rules take seconds, and flows go on meanwhile.
-    func read(policy bytes: [UInt8], as head: PolicyHead) {
+    /// Parses the policy on a separate thread, because 100,000 rules take seconds and would stall flows.
+    func parse(policy bytes: [UInt8], as head: PolicyHead) {
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
         let loop = driver.loop
         let read: @Sendable () -> Result<ReadPolicy, PolicyError> = {
@@ -61,8 +62,8 @@ final class RecoveryFiles {
         }
     }
 
-    /// Written whole or not at all, before whatever follows.
-    func persist(_ addresses: [UInt8]) {
+    /// Saves the addresses atomically, before the next effect is performed.
+    func saveAddresses(_ addresses: [UInt8]) {
         do {
             try FileBytes.replace(
                 driver.instanceDirectory + "/" + MeshPaths.addressesName, with: addresses, isDurable: false)

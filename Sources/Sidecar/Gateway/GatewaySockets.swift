@@ -6,59 +6,60 @@ import SystemIO
 import Transport
 import Workloads
 
-/// The host sockets that the launcher opens on request. A missing socket is requested until it opens, because another program may
-/// release the port, or the address may be assigned later.
+/// The host sockets that the launcher opens on request. A missing socket is requested until it opens, because
+/// another program may release the port, or the address may be assigned later.
 final class GatewaySockets {
     private let driver: Driver
     private var open: [(line: Publication, descriptor: Int32)] = []
     private var failed: [(line: Publication, code: Int32)] = []
     private var lines: [Publication] = []
     private var retry: Scheduled<Void>?
-    /// How often the launcher was asked since the lines changed.
-    private var rounds = 0
+    /// The number of request rounds since `lines` changed.
+    private var attempts = 0
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// -1 where it isn't open.
+    /// Returns the line's socket, or -1 if it isn't open.
     func socket(of line: Publication) -> Int32 {
         open.first { $0.line.hasSocket(of: line) }?.descriptor ?? -1
     }
 
-    /// No further socket is asked for or taken.
-    func stopAsking() {
+    /// Stops requesting sockets, and rejects late responses.
+    func cancelRequests() {
         retry?.cancel()
         lines = []
     }
 
-    /// The errno of the last attempt; nil where it is open, or hasn't been tried.
+    /// The errno of the last attempt, or nil if the socket is open or hasn't been tried.
     func failure(of line: Publication) -> Int32? { failed.first { $0.line.hasSocket(of: line) }?.code }
 
     /// Asks for the sockets that are missing.
     ///
     /// - Returns: the sockets that no line needs any more, for the caller to close.
-    func keepPorts(of lines: [Publication]) -> [Int32] {
+    func reconcile(with lines: [Publication]) -> [Int32] {
         guard lines != self.lines else { return [] }
         func isUnused(_ line: Publication) -> Bool { !lines.contains(where: line.hasSocket) }
         let unused = open.filter { isUnused($0.line) }.map(\.descriptor)
         open.removeAll { isUnused($0.line) }
         failed.removeAll { isUnused($0.line) }
         self.lines = lines
-        rounds = 0
-        driver.launcher.tellLauncher(.keepPorts(lines))
-        askForPorts()
+        attempts = 0
+        driver.launcher.send(.keepPorts(lines))
+        requestMissing()
         return unused
     }
 
-    private func askForPorts() {
+    private func requestMissing() {
         retry?.cancel()
         let missing = lines.filter { socket(of: $0) < 0 }
         guard !missing.isEmpty, driver.stage != .stopping else { return }
-        for line in missing { driver.launcher.tellLauncher(.openPort(line)) }
-        rounds += 1
-        // Often at first: a port that passes from another launch to this one is refused in between.
-        let pause = TimeAmount.milliseconds(rounds < 100 ? 20 : rounds < 700 ? 100 : 1_000)
+        for line in missing { driver.launcher.send(.openPort(line)) }
+        attempts += 1
+        // Retry quickly at first, because clients are refused while a port moves from another launch to this
+        // one.
+        let pause = TimeAmount.milliseconds(attempts < 100 ? 20 : attempts < 700 ? 100 : 1_000)
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
-        retry = driver.loop.scheduleTask(in: pause) { bound.value.askForPorts() }
+        retry = driver.loop.scheduleTask(in: pause) { bound.value.requestMissing() }
     }
 
     /// - Returns: whether the line has gained a socket.

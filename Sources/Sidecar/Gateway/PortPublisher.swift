@@ -17,15 +17,17 @@ private struct OutsideClient {
     let release: () -> Void
 }
 
-/// Serves the published ports, on sockets opened by the launcher or, for ports added by a reload, by this sidecar.
+/// Serves the published ports, on sockets opened by the launcher or, for ports added by a reload, by this
+/// sidecar.
 ///
-/// An outside client of a port that leads to a callee becomes an ordinary outbound flow: its socket is lent to a callee on this
-/// host, and its bytes travel over the session to other hosts.
+/// An outside client of a port that leads to a callee becomes an ordinary outbound flow: its socket is lent
+/// to a callee on this host, and its bytes travel over the session to other hosts.
 final class PortPublisher {
     private let driver: Driver
     private(set) var portProxy: PortProxy?
     private var publishedSockets: [Int32] = []
-    /// The TCP listeners that were shut down at the program's exit. The port proxy knows its connections' rules by them.
+    /// The TCP listeners that were shut down when the program exited. The port proxy uses them to match open
+    /// connections to rules.
     private var closedPorts: [(line: Publication, socket: Int32)] = []
     let substitutes = SharedSubstituteAddresses()
     /// The UDP sockets of lines that lead to callees.
@@ -36,9 +38,9 @@ final class PortPublisher {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Whether the launcher opens and closes the host's ports on request, so that low ones need no new start. A launcher of 0.2.0
-    /// hands the sites' ports over at the start instead.
-    private var asksForPorts: Bool {
+    /// Whether the launcher opens and closes host ports on request, so that privileged ports need no restart.
+    /// A 0.2.0 launcher passes the sites' ports at startup instead.
+    private var requestsPorts: Bool {
         driver.isGateway || driver.workload == .sites && publishedSockets.isEmpty
     }
 
@@ -46,19 +48,19 @@ final class PortPublisher {
 
     var datagramPortCount: Int { publishedDatagrams.count }
 
-    /// The launcher hands over a socket that it opened for a line of `publish`.
-    func published(_ socket: Int32?) {
+    /// Stores a socket that the launcher opened for a `publish` entry.
+    func addLauncherSocket(_ socket: Int32?) {
         guard let socket else { return }
         publishedSockets.append(socket)
     }
 
-    func openPortProxy(_ rules: PortProxyRules) {
-        // Most workloads publish nothing: no thread and no tables for them.
+    func apply(_ rules: PortProxyRules) {
+        // Most workloads publish nothing, so they don't need the proxy's thread and tables.
         guard portProxy != nil || !rules.entries.isEmpty else { return }
         let lines = rules.entries.map(\.publication)
         // After the program's exit the rules still apply to open connections, but no port is opened.
         let isClosed: Bool = driver.drainer.isDraining && !driver.isGateway
-        let unused = asksForPorts && !isClosed ? gatewaySockets.keepPorts(of: lines) : []
+        let unused = requestsPorts && !isClosed ? gatewaySockets.reconcile(with: lines) : []
         // Without a certificate the rules refuse every client, so clients wait in the kernel's queue.
         guard driver.identity.credentials != nil else { return }
         do {
@@ -68,21 +70,21 @@ final class PortPublisher {
                 guard !isClosed else {
                     return closedPorts.first { $0.line.hasSocket(of: line) }?.socket ?? -1
                 }
-                return asksForPorts ? gatewaySockets.socket(of: line) : publishedSocket(for: line)
+                return requestsPorts ? gatewaySockets.socket(of: line) : publishedSocket(for: line)
             }
-            portProxy.use(rules, takeDatagramSockets(lines, sockets), closing: unused)
+            portProxy.use(rules, adoptDatagramSockets(lines, sockets), closing: unused)
         } catch {
             driver.logger.error("published ports can't be served: \(error)")
         }
     }
 
     /// Frees the host's ports for the program's successor.
-    func closePublishedPorts() {
+    func closeAll() {
         guard let portProxy else { return }
-        gatewaySockets.stopAsking()
+        gatewaySockets.cancelRequests()
         for line in driver.core.portProxyRules.entries.map(\.publication) where line.port.protocol == .tcp {
             let socket: Int32? =
-                asksForPorts ? gatewaySockets.socket(of: line) : publishedSockets.first(where: line.isServed)
+                requestsPorts ? gatewaySockets.socket(of: line) : publishedSockets.first(where: line.isServed)
             if let socket { closedPorts.append((line, socket)) }
         }
         for id in clients.keys.sorted() { (driver.router.flows[id] as? any Association)?.expire() }
@@ -107,24 +109,24 @@ final class PortPublisher {
             report: { reports, arrivals in
                 loop.execute {
                     if !reports.isEmpty { bound.value.driver.feed(.cameToPortProxy(reports)) }
-                    for arrival in arrivals { bound.value.arrived(arrival) }
+                    for arrival in arrivals { bound.value.acceptClient(arrival) }
                 }
             })
-        if driver.program.workloadProcess != nil {
-            // Ports that are published later: what is left of the time in which the program may still be starting.
-            let left = UInt64(max(0, (driver.program.startTimeout - .now()).nanoseconds))
+        if driver.program.processID != nil {
+            // Ports that are published later get the remainder of the program's startup timeout.
+            let left = UInt64(max(0, (driver.program.startupDeadline - .now()).nanoseconds))
             portProxy.programRuns(timeout: MonotonicTime.current() + .init(nanoseconds: left))
         }
         return portProxy
     }
 
-    /// Why a new configuration can't be applied: a port that this host refuses.
-    func publishingProblem(_ configuration: WorkloadConfiguration) -> String? {
+    /// Opens the ports of a new configuration, and returns the reason if it can't be applied.
+    func reloadError(_ configuration: WorkloadConfiguration) -> String? {
         if driver.isGateway, !configuration.isGateway {
             return
                 "publish: a launch without a program needs ports that all name a workload, as in 80:web:8080"
         }
-        guard driver.network != nil, !asksForPorts, !driver.drainer.isDraining else { return nil }
+        guard driver.network != nil, !requestsPorts, !driver.drainer.isDraining else { return nil }
         for publication in configuration.publish where publishedSocket(for: publication) < 0 {
             return
                 "publish \(publication.spelling): port \(publication.port) of this host can't be opened; a port below "
@@ -147,13 +149,14 @@ final class PortPublisher {
         return socket
     }
 
-    func stopTakingClients() {
+    func stopAccepting() {
         portProxy?.stopAccepting()
         for socket in publishedDatagrams.keys { driver.socketEvents.unwatch(socket) }
     }
 
-    /// Writes the published ports, the clients they allow, and the addresses by which the workload sees its clients.
-    func writePortProxy(to json: inout JSONWriter) {
+    /// Writes the published ports, the clients they allow, and the addresses by which the workload sees its
+    /// clients.
+    func writeStatus(to json: inout JSONWriter) {
         let substitutes = substitutes.all
         guard !driver.core.portProxyRules.entries.isEmpty || !substitutes.isEmpty else { return }
         let seen = portProxy?.look() ?? []
@@ -166,7 +169,7 @@ final class PortPublisher {
                 $0.member("to", publication.target)
                 $0.member("from", strings: publication.from.map(\.description))
                 if let callee = publication.callee { $0.member("workload", callee.description) }
-                let listens = !asksForPorts || gatewaySockets.socket(of: publication) >= 0
+                let listens = !requestsPorts || gatewaySockets.socket(of: publication) >= 0
                 $0.member("listens", listens)
                 if let code = gatewaySockets.failure(of: publication) { $0.member("errno", code) }
                 $0.member("open", entry.decision.isAllowed && listens)
@@ -198,22 +201,20 @@ final class PortPublisher {
     }
 
     /// Handles the launcher's response to a request for a port.
-    func portCame(_ line: Publication, _ socket: Int32?, failure: Int32) {
-        if gatewaySockets.store(socket, for: line, failure: failure) {
-            openPortProxy(driver.core.portProxyRules)
-        }
+    func handlePortResponse(_ line: Publication, _ socket: Int32?, failure: Int32) {
+        if gatewaySockets.store(socket, for: line, failure: failure) { apply(driver.core.portProxyRules) }
     }
 
     // MARK: Outside clients
 
-    private func arrived(_ arrival: PortProxyArrival) {
+    private func acceptClient(_ arrival: PortProxyArrival) {
         guard driver.stage != .stopping, driver.router.flows.count < driver.router.flowsMaximum else {
             driver.counters.refusedConnections += 1
             arrival.load.add(-1)
             return Socket.abort(arrival.socket)
         }
         let flow = FlowSocket(
-            arrival.socket, handle: driver.router.nextFlow(), owner: driver.router,
+            arrival.socket, handle: driver.router.nextHandle(), owner: driver.router,
             events: driver.socketEvents)
         flow.preface = arrival.header
         flow.isLendable = arrival.client.port != 0
@@ -223,19 +224,19 @@ final class PortPublisher {
         flow.begin()
     }
 
-    func clientLeft(_ id: FlowHandle, _ reason: CloseReason) {
+    func removeClient(_ id: FlowHandle, _ reason: CloseReason) {
         guard !clients.isEmpty, let client = clients.removeValue(forKey: id) else { return }
         client.release()
         if client.line.isForwarded, reason != .finished, reason != .workloadReset {
-            driver.launcher.tellLauncher(.clientRefused)
+            driver.launcher.send(.clientRefused)
         }
     }
 
-    /// The event loop reads the UDP sockets that lead to callees.
+    /// Moves the UDP sockets that lead to callees onto the event loop.
     ///
-    /// - Parameter sockets: one for each line; -1 where it isn't open.
+    /// - Parameter sockets: one for each line; -1 if it isn't open.
     /// - Returns: the same with -1 for those that were taken.
-    private func takeDatagramSockets(_ lines: [Publication], _ sockets: [Int32]) -> [Int32] {
+    private func adoptDatagramSockets(_ lines: [Publication], _ sockets: [Int32]) -> [Int32] {
         var former = publishedDatagrams
         publishedDatagrams = [:]
         defer { for socket in former.keys { driver.socketEvents.unwatch(socket) } }

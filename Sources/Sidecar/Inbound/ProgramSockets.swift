@@ -12,18 +12,19 @@ import Workloads
 final class ProgramSockets {
     private let driver: Driver
     private lazy var ownPorts = OwnPorts(sockets: driver.sockets, events: driver.socketEvents)
-    /// Asks the kernel where the workload listens; made at its first use.
-    private var diagnosis: Int32?
-    private(set) var workloadProcess: Int32?
-    /// Until then a port that has never been up is one that the workload is about to open.
-    private(set) var startTimeout = NIODeadline.distantFuture
+    /// The sock_diag socket, created on first use.
+    private var cachedDiagSocket: Int32?
+    private(set) var processID: Int32?
+    /// Until this deadline, deliveries to a port that has never been open are retried.
+    private(set) var startupDeadline = NIODeadline.distantFuture
 
     init(_ driver: Driver) { self.driver = driver }
 
     /// Finds the ports on which the program listens. Does nothing before it runs.
     func findPorts() {
-        guard workloadProcess != nil, !driver.drainer.isDraining, driver.core.configuration.servesWhatListens
-        else { return }
+        guard processID != nil, !driver.drainer.isDraining, driver.core.configuration.servesWhatListens else {
+            return
+        }
         do throws(SystemError) {
             let own = driver.core.ownAddress
             let twin = driver.core.ownAddress.flatMap { driver.core.ipv6Twin(of: $0) }
@@ -46,41 +47,41 @@ final class ProgramSockets {
         }
     }
 
-    /// Asks the kernel for listening sockets only. Reading /proc/net/tcp would walk its table of all connections, which takes
-    /// milliseconds on a large host.
+    /// Asks the kernel for listening sockets only. Reading /proc/net/tcp would walk its table of all
+    /// connections, which takes milliseconds on a large host.
     private func listeningSockets(hasDatagrams: Bool) throws(SystemError) -> [mesh_listener] {
-        let socket = try diagnosisSocket()
+        let socket = try diagSocket()
         var found = [mesh_listener](repeating: mesh_listener(), count: Limits.listenersMaximum)
         let count = mesh_listeners(socket, hasDatagrams ? 1 : 0, &found, Int32(found.count))
         guard count >= 0 else { throw SystemError("sock_diag") }
         return found[..<Int(count)].filter {
-            !driver.dns.names.loopbackEndpoints.contains($0.endpoint)
+            !driver.dns.server.loopbackEndpoints.contains($0.endpoint)
                 && !($0.protocol == FlowProtocol.tcp.rawValue && ownPorts.listens(at: $0.endpoint))
         }
     }
 
-    private func diagnosisSocket() throws(SystemError) -> Int32 {
-        if let diagnosis { return diagnosis }
+    private func diagSocket() throws(SystemError) -> Int32 {
+        if let cachedDiagSocket { return cachedDiagSocket }
         let socket = try driver.sockets.take(.diagnosis)
-        diagnosis = socket
+        cachedDiagSocket = socket
         return socket
     }
 
     /// The workload's TCP connections.
     func connections() -> [mesh_connection] {
-        guard let socket = try? diagnosisSocket() else { return [] }
+        guard let socket = try? diagSocket() else { return [] }
         var found = [mesh_connection](repeating: mesh_connection(), count: 4_096)
         let count = Int(mesh_connections(socket, &found, Int32(found.count)))
         return Array(found.prefix(max(0, count)))
     }
 
-    /// Uses only the kernel's table, since a test connection would be the program's first, or take another's place. A port whose
-    /// state can't be seen counts as open: the next caller finds out.
+    /// Reports to the core whether a port is open; an unknown state counts as open. Uses only the kernel's
+    /// table, because a test connection would be the program's first, or displace a real one.
     func probe(_ port: ServicePort) {
         driver.feed(.probed(port, isUp: port.protocol != .tcp || isListening(for: port) != false))
     }
 
-    /// Whether a delivery to this TCP port would find the program; nil where that can't be seen.
+    /// Whether a delivery to this TCP port would reach the program, or nil if unknown.
     private func isListening(for port: ServicePort) -> Bool? {
         guard let listening = try? listeningSockets(hasDatagrams: false),
             listening.count < Limits.listenersMaximum
@@ -92,8 +93,8 @@ final class ProgramSockets {
         }
     }
 
-    func takesDatagram(from source: Endpoint, to destination: Endpoint) -> Bool {
-        guard let socket = try? diagnosisSocket() else { return false }
+    func acceptsDatagram(from source: Endpoint, to destination: Endpoint) -> Bool {
+        guard let socket = try? diagSocket() else { return false }
         var datagram = mesh_connection(
             source: source.address.v4 ?? 0, destination: destination.address.v4 ?? 0,
             source_port: source.port,
@@ -101,8 +102,9 @@ final class ProgramSockets {
         return mesh_takes_datagram(socket, &datagram) != 0
     }
 
-    /// The program reaches a port that it serves as its peers do: also on 127.0.0.1, or where `serves` leads.
-    func callsItself(_ dialled: Endpoint) {
+    /// Lets the program reach its own served port as peers do, even if it listens on 127.0.0.1 or `serves`
+    /// maps the port.
+    func handleSelfDial(_ dialled: Endpoint) {
         let port = ServicePort(dialled.port, .tcp)
         findPorts()
         let isPublished = driver.core.configuration.publish.contains {
@@ -117,14 +119,14 @@ final class ProgramSockets {
     }
 
     func handleStart(of process: Int32) {
-        workloadProcess = process
-        startTimeout = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
+        processID = process
+        startupDeadline = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
         findPorts()
     }
 
     /// The number of bytes left in the exited program's sockets; nil if the kernel can't be queried.
     func closingByteCount() -> Int? {
-        guard let socket = try? diagnosisSocket() else { return nil }
+        guard let socket = try? diagSocket() else { return nil }
         return Int(clamping: mesh_closing_bytes(socket))
     }
 }

@@ -6,15 +6,15 @@ import Workloads
 /// Passes the workload's DNS queries to the core, and to the host's resolver if the core says so.
 final class WorkloadDNS {
     private let driver: Driver
-    private(set) lazy var names = NameService(loop: driver.loop) { [unowned self] query, question in
+    private(set) lazy var server = NameService(loop: driver.loop) { [unowned self] query, question in
         guard driver.identity.credentials != nil else {
-            return earlyQueries.append(.nameQuery(query, question))
+            return pendingQueries.append(.nameQuery(query, question))
         }
         driver.feed(.nameQuery(query, question))
     }
     private lazy var resolver = HostResolver(loop: driver.loop)
-    /// A running program's name queries wait for the first certificate, without which the core knows no callee.
-    private var earlyQueries: [SidecarCore.Input] = []
+    /// Queries held until the first certificate arrives, because the core knows no callees before that.
+    private var pendingQueries: [SidecarCore.Input] = []
 
     init(_ driver: Driver) { self.driver = driver }
 
@@ -27,14 +27,14 @@ final class WorkloadDNS {
     func reply(_ query: QueryID, _ answer: NameAnswer) {
         switch answer {
         case .relay(let name, let type):
-            resolver.records(of: name, type: type) { [unowned self] in names.answer(query, $0) }
+            resolver.records(of: name, type: type) { [unowned self] in server.answer(query, $0) }
         case .reverse(let address, let name, let type, let scopes):
             resolver.records(of: address, name: name, type: type, in: scopes) { [unowned self] in
-                names.answer(query, $0)
+                server.answer(query, $0)
             }
-        default: names.answer(query, answer)
+        default: server.answer(query, answer)
         }
     }
 
-    func flushPendingQueries() { for query in exchange(&earlyQueries, with: []) { driver.feed(query) } }
+    func flushPendingQueries() { for query in exchange(&pendingQueries, with: []) { driver.feed(query) } }
 }

@@ -7,22 +7,23 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Listens at peers' VIPs for the workload's dials. A dial that finds no listener is held while its callee is asked.
+/// Listens at peers' VIPs for the workload's dials. A dial that finds no listener is held while its callee is
+/// asked.
 final class DialInterceptor {
     private let driver: Driver
     private(set) lazy var meshListeners = MeshListeners(sockets: driver.sockets, loop: driver.loop) {
         [unowned self] in
-        driver.launcher.tellLauncher($0, $1)
+        driver.launcher.send($0, $1)
     }
     private lazy var listeners = Listeners(events: driver.socketEvents, sockets: meshListeners) {
         [unowned self] in
-        driver.router.dialled($0, local: $1, remote: $2)
+        driver.router.acceptOutbound($0, local: $1, remote: $2)
     }
     /// The workload's dials that found no listener, held until their callee has been asked.
     private var heldDials: [HeldDialID: () -> Void] = [:]
     private var lastHeldDial: UInt64 = 0
     /// Whether the kernel holds such dials in M.
-    private var holdsDials = false
+    private var kernelHoldsDials = false
 
     init(_ driver: Driver) { self.driver = driver }
 
@@ -30,14 +31,14 @@ final class DialInterceptor {
         // A gateway has no network.
         guard let network = driver.network else { return }
         if Endpoint(address, port.port) == driver.range.state {
-            driver.replica.startState()
-            return driver.replica.listenForState()
+            driver.replica.start()
+            return driver.replica.listen()
         }
-        if network.datapath == .slirp { return driver.tap.listenInStack(address, port) }
+        if network.datapath == .slirp { return driver.tap.listen(address, port) }
         do {
             switch port.protocol {
             case .tcp: try listeners.listen(Endpoint(address, port.port))
-            case .udp: try driver.datagrams.listenForDatagrams(Endpoint(address, port.port))
+            case .udp: try driver.datagrams.listen(Endpoint(address, port.port))
             }
         } catch {
             driver.logger.error("no listener for a peer: \(error)")
@@ -46,14 +47,14 @@ final class DialInterceptor {
 
     func unlisten(_ address: IPAddress, _ port: ServicePort) {
         guard !driver.isGateway else { return }
-        if driver.network?.datapath == .slirp { return driver.tap.unlistenInStack(address, port) }
+        if driver.network?.datapath == .slirp { return driver.tap.unlisten(address, port) }
         switch port.protocol {
         case .tcp: listeners.unlisten(Endpoint(address, port.port))
         case .udp: driver.datagrams.closeListener(at: Endpoint(address, port.port))
         }
     }
 
-    func enableKernelHolding() { holdsDials = true }
+    func enableKernelHolding() { kernelHoldsDials = true }
 
     /// Stops accepting, and leaves the listeners open for the next sidecar.
     func handOverListeners() {
@@ -73,19 +74,20 @@ final class DialInterceptor {
 
     func releaseDial(_ id: HeldDialID) { heldDials.removeValue(forKey: id)?() }
 
-    /// On `veth` the kernel holds such dials, where it can.
-    func held(_ dials: [HeldPacket]) {
+    /// Handles dials that the kernel has queued on `veth`.
+    func handleHeld(_ dials: [HeldPacket]) {
         for packet in dials {
             guard let dial = RefusedDial(sent: packet.bytes) else {
-                driver.launcher.tellLauncher(.goOn(packet.number))
+                driver.launcher.send(.goOn(packet.number))
                 continue
             }
-            hold(dial) { [unowned self] in driver.launcher.tellLauncher(.goOn(packet.number)) }
+            hold(dial) { [unowned self] in driver.launcher.send(.goOn(packet.number)) }
         }
     }
 
-    /// The kernel holds these in W, on both datapaths: pings, multicast, and calls to the own address.
-    func judge(_ packets: [HeldPacket]) {
+    /// Decides on the packets that the kernel queues in W on both datapaths: pings, multicast, and dials to
+    /// the workload's own address.
+    func filter(_ packets: [HeldPacket]) {
         for packet in packets {
             var passes = true
             if let sent = SentPacket(packet.bytes), sent.isICMP {
@@ -95,19 +97,19 @@ final class DialInterceptor {
                 if dial.flowProtocol == .udp {
                     driver.feed(.dialRefused(dial))
                 } else {
-                    driver.program.callsItself(dial.destination)
+                    driver.program.handleSelfDial(dial.destination)
                 }
             }
-            driver.launcher.tellLauncher(.verdict(packet.number, passes: passes))
+            driver.launcher.send(.verdict(packet.number, passes: passes))
         }
     }
 
-    /// Handles dials that the kernel has refused. Where the kernel couldn't hold them the callee is asked all the same, for the
-    /// next try.
-    func refused(_ dials: [RefusedDial]) {
+    /// Handles dials that the kernel has refused. If the kernel can't hold dials, the callee is still asked,
+    /// so that a retry can succeed.
+    func handleRefused(_ dials: [RefusedDial]) {
         for dial in dials {
             driver.feed(.dialRefused(dial))
-            if !holdsDials { hold(dial) {} }
+            if !kernelHoldsDials { hold(dial) {} }
         }
     }
 }

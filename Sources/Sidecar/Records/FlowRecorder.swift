@@ -9,9 +9,9 @@ import Workloads
 
 /// Passes flow records to the record file, the metrics and the span exporter.
 final class FlowRecorder {
-    let records: RecordWriter
+    let writer: RecordWriter
     private(set) var metrics = FlowMetrics()
-    /// Nil where the config names no collector.
+    /// Nil if no collector is configured.
     private(set) var spans: SpanExporter?
     private let workload: WorkloadName
     private let instance: InstanceID
@@ -30,7 +30,7 @@ final class FlowRecorder {
         self.logger = logger
         let handler = NIOLoopBoundBox<((Bool) -> Void)?>.makeEmptyBox(eventLoop: loop)
         onPressure = handler
-        records = RecordWriter(
+        writer = RecordWriter(
             path: paths.recordsFile(configuration.workload, launch.instance),
             fileBytes: configuration.recordBound.fileBytes,
             sweeper: RecordSweeper(
@@ -43,8 +43,8 @@ final class FlowRecorder {
             })
     }
 
-    /// Begins, changes or ends the export of spans, as the configuration says.
-    func exportSpans(for configuration: WorkloadConfiguration) {
+    /// Starts, reconfigures or stops the span exporter.
+    func configureSpans(for configuration: WorkloadConfiguration) {
         let wanted = configuration.telemetry
         guard wanted != spans?.endpoint else { return }
         spans = wanted.map { endpoint in
@@ -59,7 +59,7 @@ final class FlowRecorder {
 
     func append(_ record: FlowRecord) {
         metrics.count(record)
-        records.append(record)
+        writer.append(record)
         spans?.append(record)
     }
 }

@@ -15,63 +15,66 @@ import Workloads
 final class LocalReplica {
     private let driver: Driver
     private var stateSlot: StateSlot?
-    /// How a strong state's group begins.
-    private var stateFounding: GroupFile.Beginning?
-    private(set) var leadsState = false
+    /// How this replica creates or joins a strong state's group.
+    private var bootstrap: GroupFile.Beginning?
+    private(set) var isLeader = false
     private(set) var stateTrouble: GroupTrouble?
     private(set) var state: StateService?
     /// True until the state has read its files, or the launch stops waiting for that.
-    private(set) var isStateAwaited = false
+    private(set) var isLoading = false
 
     init(_ driver: Driver) { self.driver = driver }
 
     /// Whether the state is strong, or this replica is a witness.
-    var isStrong: Bool { stateFounding != nil }
+    var isStrong: Bool { bootstrap != nil }
 
     var hasSlot: Bool { stateSlot != nil }
 
     var slotNumber: UInt32? { stateSlot?.number }
 
-    /// Takes a directory for this replica, before the certificate is asked for, which names its slot.
-    func takeStateSlot() throws(SystemError) {
+    /// Locks a directory for this replica. Must precede the certificate request, which includes the slot
+    /// number.
+    func acquireSlot() throws(SystemError) {
         guard driver.core.configuration.hasState else { return }
         let directory = driver.paths.stateDataDirectory(driver.workload)
         let slot = try StateSlot.take(in: directory)
         stateSlot = slot
         state = StateService(
             directory: slot.directory, sockets: driver.socketEvents,
-            tellLauncher: { [unowned self] in driver.launcher.tellLauncher($0, $1) },
+            tellLauncher: { [unowned self] in driver.launcher.send($0, $1) },
             handler: { [unowned self] in handle($0) })
         state?.start()
         if driver.core.configuration.consistency == .witness {
-            stateFounding = .joins
+            bootstrap = .joins
             return
         }
         guard driver.core.configuration.consistency == .strong else { return }
         do {
-            // With other hosts about, one of them might begin a group of its own. One host alone has the domain's root.
+            // If there are several hosts, only the host with the root key may create the group, so that no
+            // second group appears.
             let mayFound =
                 access(driver.paths.rootKeyFile, F_OK) == 0
                 || access(driver.paths.nodeConfigurationFile, F_OK) != 0
-            stateFounding = try GroupFile.beginning(in: directory, of: slot.name, mayFound: mayFound)
+            bootstrap = try GroupFile.beginning(in: directory, of: slot.name, mayFound: mayFound)
         } catch {
             throw SystemError("the state's group isn't known: \(error.stage)", code: error.code)
         }
-        if stateFounding == .unknown {
+        if bootstrap == .unknown {
             driver.logger.warning(
                 "the state waits for a replica that has it: if there is none yet, say \"mesh state init \(driver.workload)\" on one host"
             )
         }
     }
 
-    /// Called once the listener for `state.mesh` is wanted, possibly before the namespaces exist.
-    func startState() {
+    /// Starts the replica when the core requests the `state.mesh` listener, possibly before the namespaces
+    /// exist.
+    func start() {
         guard let state, state.settings == nil, let stateSlot,
             let domain = driver.identity.credentials?.current.bundle.id,
             let eventual = StateGroup(ReplicaGroup.eventual(of: driver.workload, in: domain)),
             let strong = StateGroup(ReplicaGroup.strong(of: driver.workload, in: domain))
         else { return }
-        let founds: UInt64? = if case .founds(let group) = stateFounding { group } else { nil }
+        let founds: UInt64? = if case .founds(let group) = bootstrap { group } else { nil }
         state.begin(
             StateSettings(
                 workload: driver.workload.description, path: stateSlot.directory.path,
@@ -79,13 +82,13 @@ final class LocalReplica {
                 group: isStrong ? strong : eventual, otherGroup: isStrong ? eventual : strong,
                 configuration: driver.core.configuration.state, address: driver.range.state.description,
                 isStrong: isStrong,
-                founds: founds, isGuest: driver.launch.joins && !driver.identity.isKept,
+                founds: founds, isGuest: driver.launch.joins && !driver.identity.isManaged,
                 isWitness: driver.core.configuration.consistency == .witness))
-        isStateAwaited = true
-        // A long log is read while the workload begins, whose first command waits.
+        isLoading = true
+        // After the timeout the workload starts while the log is still loading, and its first command blocks.
         driver.socketEvents.later(.nanoseconds(Int64(Limits.stateStartTimeout.nanoseconds))) {
             [unowned self] in
-            stateCame()
+            stopWaiting()
         }
     }
 
@@ -93,7 +96,7 @@ final class LocalReplica {
         switch event {
         case .report(let report): handle(report)
         case .listens(let listens): driver.feed(listens ? .stateBegan : .stateEnded)
-        case .ended(let why): stateEnded(why)
+        case .ended(let why): handleExit(why)
         case .lost(let why):
             // The launcher starts the next sidecar.
             driver.fail("the state can't be saved: \(why)")
@@ -107,23 +110,24 @@ final class LocalReplica {
         case .published(let channel, let text): driver.channels.publish((channel, text))
         case .opened:
             stateTrouble = nil
-            stateCame()
+            stopWaiting()
         case .leads(let leads):
-            leadsState = leads
+            isLeader = leads
             // A leader has the group on its disk.
-            if leads, case .founds = stateFounding { confirmGroup() }
+            if leads, case .founds = bootstrap { confirmGroup() }
         case .told(let text):
             driver.logger.notice("\(text)")
-            driver.launcher.tellLauncher(.refused(text))
+            driver.launcher.send(.refused(text))
         case .troubled(let trouble): stateTrouble = trouble
         case .log(let level, let text): driver.logger.log(level: Logger.Level(level), "\(text)")
         case .began, .failed, .role, .startScripts, .endScripts, .working: break
         }
     }
 
-    /// The state's end fails a launch. Once the program runs, only its connections to the state end.
-    private func stateEnded(_ why: String?) {
-        leadsState = false
+    /// Handles the exit of the state process. This fails a launch; a running program only loses its
+    /// connections to the state.
+    private func handleExit(_ why: String?) {
+        isLeader = false
         let text =
             why.map { "the state can't be saved: \($0)" } ?? "the state's process has crashed or was killed"
         guard driver.stage != .starting else { return driver.fail(text) }
@@ -132,27 +136,28 @@ final class LocalReplica {
             kind: .ended, text: text,
             fix: "it is started again from its directory; its clients have to connect again")
         driver.logger.error("\(text); it is started again from its directory")
-        driver.launcher.tellLauncher(.refused("\(text); it is started again from its directory"))
+        driver.launcher.send(.refused("\(text); it is started again from its directory"))
     }
 
-    /// Other replicas may need this one for a moment more, and are told that it ends.
-    func leaveState() {
+    /// Announces that this replica is leaving. It counts as the leader until it reports otherwise, since
+    /// other replicas may still need it.
+    func leave() {
         guard let state else { return }
-        leadsState = true
+        isLeader = true
         state.send(.leave)
     }
 
     /// Waits until the state has written its files, and unlocks its directory.
-    func closeState() {
+    func close() {
         guard let state = state.take() else { return }
         if !state.close(atMost: .seconds(2)) {
             driver.logger.error("the disk is too slow, the next start takes the state's end from its log")
         }
-        // A sidecar that is about to exit has nobody left to tell.
+        // An exiting sidecar needs no further cleanup.
         guard driver.stage != .stopping else { return }
         state.release()
         stateSlot = nil
-        leadsState = false
+        isLeader = false
     }
 
     private func confirmGroup() {
@@ -161,17 +166,17 @@ final class LocalReplica {
         }
     }
 
-    private func stateCame() {
-        guard isStateAwaited else { return }
-        isStateAwaited = false
-        driver.becomeReady()
+    private func stopWaiting() {
+        guard isLoading else { return }
+        isLoading = false
+        driver.becomeReadyIfPossible()
     }
 
-    func listenForState() {
+    func listen() {
         guard let network = driver.network, let state, driver.core.configuration.consistency != .witness
         else { return }
         if network.datapath == .slirp {
-            return driver.tap.listenInStack(driver.range.state.address, MeshRange.statePort)
+            return driver.tap.listen(driver.range.state.address, MeshRange.statePort)
         }
         do {
             let socket = try driver.dials.meshListeners.open(driver.range.state)

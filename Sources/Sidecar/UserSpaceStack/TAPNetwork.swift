@@ -12,7 +12,8 @@ import Workloads
 
 /// Handles the traffic on the workload's TAP device: egress on both datapaths, and mesh traffic on `slirp`.
 final class TAPNetwork: StackClientDelegate {
-    /// A replacement has usually met its callees again within a tenth of this time.
+    /// How long a replacement sidecar retries dials. It usually reconnects to its callees within a tenth of
+    /// this time.
     private static let reconnectionTimeout = MonotonicTime.Duration.seconds(2)
 
     private let driver: Driver
@@ -20,19 +21,20 @@ final class TAPNetwork: StackClientDelegate {
     private var tapDevice: Int32?
     private(set) var stack: StackClient?
     private var stackCounters = StackCounters()
-    /// A process that carried connections is gone.
+    /// Whether a stack process has exited, which orphans its connections.
     private var hasLostStack = false
     /// Endpoints that were allowed before the stack existed.
-    private var earlyAllowances: [(Endpoint, MonotonicTime?)] = []
-    private var earlyRanges: [(EgressRange, MonotonicTime?)] = []
+    private var pendingEndpoints: [(Endpoint, MonotonicTime?)] = []
+    private var pendingRanges: [(EgressRange, MonotonicTime?)] = []
     /// Peers' ports that the workload may dial, on `slirp`.
-    private var stackListeners: Set<StackListener> = []
+    private var listeners: Set<StackListener> = []
 
     init(_ driver: Driver) { self.driver = driver }
 
     private var isSlirp: Bool { driver.network?.datapath == .slirp }
 
-    /// Waits for the workload's first frame. Without a TAP there is no way out, and no stack.
+    /// Prepares the stack, whose process starts on the workload's first frame. Does nothing without a TAP
+    /// device.
     func startStack() {
         guard let tap = tapDevice, stack == nil, let own = driver.core.ownAddress?.v4 else { return }
         let path = driver.instanceDirectory + "/" + MeshPaths.stackLogName
@@ -47,27 +49,28 @@ final class TAPNetwork: StackClientDelegate {
             events: driver.socketEvents, delegate: self)
         stack.start()
         self.stack = stack
-        followHostNameServers()
+        refreshHostNameServers()
         if isSlirp {
             stack.serve(driver.range.nameService)
             driver.feed(.seesRefusedDials)
         }
-        for listener in stackListeners where listener.flowProtocol == .tcp { stack.serve(listener.endpoint) }
-        for (endpoint, until) in earlyAllowances { allowEgress(endpoint, until) }
-        for (range, until) in earlyRanges { allowEgress(range, until) }
-        earlyAllowances = []
-        earlyRanges = []
+        for listener in listeners where listener.flowProtocol == .tcp { stack.serve(listener.endpoint) }
+        for (endpoint, until) in pendingEndpoints { allowEgress(endpoint, until) }
+        for (range, until) in pendingRanges { allowEgress(range, until) }
+        pendingEndpoints = []
+        pendingRanges = []
     }
 
     func allowEgress(_ endpoint: Endpoint, _ until: MonotonicTime?) {
-        guard let stack else { return earlyAllowances.append((endpoint, until)) }
+        guard let stack else { return pendingEndpoints.append((endpoint, until)) }
         if !stack.allow(endpoint, until: until) {
             driver.logger.warning("egress to \(endpoint) can't be allowed")
         }
     }
 
-    /// A reload may add a line that leads into the workload's own range, which only a new start can leave.
-    func tellOfHiddenEgress() {
+    /// Warns if a reload added an egress rule inside the workload's mesh range, which only a restart can
+    /// move.
+    func warnIfEgressOverlapsMesh() {
         var choice = RangeChoice(driver.core.configuration)
         choice.kept = driver.range
         guard choice.ranges.own != driver.range else { return }
@@ -76,17 +79,17 @@ final class TAPNetwork: StackClientDelegate {
     }
 
     func revokeEgress(_ endpoint: Endpoint) {
-        earlyAllowances.removeAll { $0.0 == endpoint }
+        pendingEndpoints.removeAll { $0.0 == endpoint }
         stack?.revoke(endpoint)
     }
 
     func allowEgress(_ range: EgressRange, _ until: MonotonicTime?) {
-        guard let stack else { return earlyRanges.append((range, until)) }
+        guard let stack else { return pendingRanges.append((range, until)) }
         if !stack.allow(range, until: until) { driver.logger.warning("egress to \(range) can't be allowed") }
     }
 
     func revokeEgress(_ range: EgressRange) {
-        earlyRanges.removeAll { $0.0 == range }
+        pendingRanges.removeAll { $0.0 == range }
         stack?.revoke(range)
     }
 
@@ -98,7 +101,7 @@ final class TAPNetwork: StackClientDelegate {
         _ stack: StackClient, asks id: StackQuestionID, from source: Endpoint, to destination: Endpoint
     ) {
         let listener = StackListener(destination, .tcp)
-        if destination == driver.range.nameService || stackListeners.contains(listener) {
+        if destination == driver.range.nameService || listeners.contains(listener) {
             return stack.answer(id, .open)
         }
         stack.answer(id, .wait)
@@ -109,10 +112,10 @@ final class TAPNetwork: StackClientDelegate {
     private func answer(_ id: StackQuestionID, of stack: StackClient, after dial: RefusedDial) {
         driver.dials.hold(dial) { [unowned self, weak stack] in
             guard let stack else { return }
-            if stackListeners.contains(StackListener(dial.destination, .tcp)) {
+            if listeners.contains(StackListener(dial.destination, .tcp)) {
                 return stack.answer(id, .open)
             }
-            // A replacement may see a call before it has a session with the callee, whom it can't ask until then.
+            // A replacement sidecar may see a dial before it has reconnected to the callee, so it retries.
             if driver.launch.incarnation > 1,
                 MonotonicTime.current() - driver.startedAt.monotonic < Self.reconnectionTimeout
             {
@@ -129,7 +132,7 @@ final class TAPNetwork: StackClientDelegate {
         _ stack: StackClient, opened flow: CInt, for id: StackQuestionID, from source: Endpoint,
         to destination: Endpoint
     ) {
-        if destination == driver.range.nameService { return driver.dns.names.serve(flow) }
+        if destination == driver.range.nameService { return driver.dns.server.serve(flow) }
         if destination == driver.range.state {
             if let state = driver.replica.state {
                 state.adopt(flow, from: source.description)
@@ -139,7 +142,7 @@ final class TAPNetwork: StackClientDelegate {
             return
         }
         let connection = StackConnection(id, from: source, to: destination, in: stack)
-        driver.router.dialled(flow, local: destination, remote: source, stack: connection)
+        driver.router.acceptOutbound(flow, local: destination, remote: source, stack: connection)
     }
 
     func stack(_ stack: StackClient, ended id: StackQuestionID, isClean: Bool) {
@@ -152,7 +155,7 @@ final class TAPNetwork: StackClientDelegate {
         _ stack: StackClient, received datagram: [UInt8], from source: Endpoint, to destination: Endpoint
     ) {
         if destination == driver.range.nameService || stack.answersQuestions(at: destination) {
-            return driver.dns.names.received(
+            return driver.dns.server.received(
                 datagram, .frames { [weak stack] in stack?.send($0, from: destination, to: source) })
         }
         driver.datagrams.receive(datagram, from: source, to: destination, on: stack)
@@ -160,18 +163,19 @@ final class TAPNetwork: StackClientDelegate {
 
     // MARK: Listeners
 
-    /// On `slirp` a listener is an entry in the stack. For other endpoints the stack asks before it completes a connection.
-    func listenInStack(_ address: IPAddress, _ port: ServicePort) {
+    /// On `slirp` a listener is an entry in the stack. For other endpoints the stack asks before it completes
+    /// a connection.
+    func listen(_ address: IPAddress, _ port: ServicePort) {
         let endpoint = Endpoint(address, port.port)
-        stackListeners.insert(StackListener(endpoint, port.protocol))
+        listeners.insert(StackListener(endpoint, port.protocol))
         if port.protocol == .tcp { stack?.serve(endpoint) }
         guard port.protocol == .udp else { return }
         driver.datagrams.openStackListener(at: endpoint)
     }
 
-    func unlistenInStack(_ address: IPAddress, _ port: ServicePort) {
+    func unlisten(_ address: IPAddress, _ port: ServicePort) {
         let endpoint = Endpoint(address, port.port)
-        stackListeners.remove(StackListener(endpoint, port.protocol))
+        listeners.remove(StackListener(endpoint, port.protocol))
         if port.protocol == .tcp { stack?.withdraw(endpoint) }
         if port.protocol == .udp { driver.datagrams.closeStackListener(at: endpoint) }
     }
@@ -182,7 +186,7 @@ final class TAPNetwork: StackClientDelegate {
         if case .refused(_, let attempts) = egress.event {
             driver.counters.egressRefusals += UInt64(attempts)
         }
-        if egress.tuple.destination.port == WorkloadResolver.port { followHostNameServers() }
+        if egress.tuple.destination.port == WorkloadResolver.port { refreshHostNameServers() }
         driver.feed(egress.input)
     }
 
@@ -212,11 +216,12 @@ final class TAPNetwork: StackClientDelegate {
         driver.logger.error("the user-space stack ended, the next frame starts it again: \(reason)")
     }
 
-    /// Answers queries at the addresses of the host's current name servers, which are read at most every 20 ms.
+    /// Answers queries at the addresses of the host's current name servers, which are read at most every 20
+    /// ms.
     ///
-    /// A host program sends queries there after the host has replaced /etc/resolv.conf, until init has mounted the workload's own
-    /// file again. Some resolvers cache the file for seconds.
-    private func followHostNameServers() {
+    /// A host program sends queries there after the host has replaced /etc/resolv.conf, until init has
+    /// mounted the workload's own file again. Some resolvers cache the file for seconds.
+    private func refreshHostNameServers() {
         let now = MonotonicTime.current()
         guard driver.core.configuration.image.name.isEmpty, now >= hostNameServersReadAt + .milliseconds(20)
         else {
@@ -230,7 +235,7 @@ final class TAPNetwork: StackClientDelegate {
     }
 }
 
-/// Asks the launcher, which executes what the sidecar's filter doesn't let it.
+/// Starts the stack through the launcher, because the sidecar's seccomp filter forbids exec.
 private final class LauncherStackStarter: StackStarter {
     private let launcher: Int32
     /// The descriptor for the process's log.
