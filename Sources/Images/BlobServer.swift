@@ -15,7 +15,7 @@ import SystemIO
 package enum BlobServer {
     package static func run(_ directory: String) -> Never {
         guard let (listener, _) = Socket.listening(onPort: ImageHost.port) else {
-            StandardError.write("port \(ImageHost.port) can't be served: \(errorText(errno))\n")
+            StandardError.write("cannot listen on port \(ImageHost.port): \(errorText(errno))\n")
             exit(1)
         }
         HTTPServer(listener: listener).serve { answer($0, directory) }

@@ -41,7 +41,7 @@ package struct DomainImages {
     func copy(_ title: String, into layout: String) throws(CommandError) {
         let blobs = layout + "/blobs/sha256"
         guard mkdir(blobs, 0o700) == 0 || errno == EEXIST else {
-            throw CommandError("\(blobs) can't be made: \(errorText(errno))", fix: "check its directory")
+            throw CommandError("cannot create \(blobs): \(errorText(errno))", fix: "check its directory")
         }
         var reasons: [String] = []
         for host in hosts {
@@ -51,12 +51,13 @@ package struct DomainImages {
                 let manifest = try manifest(from: call, blobs)
                 for part in [manifest["config"]] + manifest["layers"].list {
                     guard let digest = part["digest"].text, ImageName.isDigest(digest) else {
-                        throw CommandError("the image \(self.digest) has a part without a digest", fix: "")
+                        throw CommandError(
+                            "the image \(self.digest) has a layer or config without a digest", fix: "")
                     }
                     try call.fetch(String(digest.dropFirst(7)), into: blobs)
                 }
                 try write(manifest, layout)
-                Notices.send("mesh: \(title) comes from \(host)\n")
+                Notices.send("mesh: fetched \(title) from \(host)\n")
                 return
             } catch { reasons.append("\(host): \(error.what)") }
         }
@@ -70,7 +71,7 @@ package struct DomainImages {
         try call.fetch(hash, into: blobs)
         let bytes = try FileContent.read("\(blobs)/\(hash)", atMost: Limits.imageDocumentBytesMaximum)
         guard let manifest = JSON(parsing: bytes) else {
-            throw CommandError("\(digest) is no image", fix: "apply its file again")
+            throw CommandError("\(digest) is not an image", fix: "apply its file again")
         }
         return manifest
     }
@@ -89,7 +90,7 @@ package struct DomainImages {
         for (name, content) in files {
             do { try FileBytes.overwrite("\(layout)/\(name)", with: Array("\(content)".utf8)) } catch {
                 throw CommandError(
-                    "\(layout) can't be written: \(errorText(error.code))", fix: "make room on the disk")
+                    "cannot write \(layout): \(errorText(error.code))", fix: "free disk space")
             }
         }
     }
@@ -128,7 +129,7 @@ package struct HostCall {
         unlink(path)
         guard let listener = Socket.listening(at: path, backlog: 8, isBlocking: false) else {
             let code = errno
-            throw CommandError("\(path) can't be made: \(errorText(code))", fix: "see mesh check")
+            throw CommandError("cannot create \(path): \(errorText(code))", fix: "see mesh check")
         }
         return listener
     }
@@ -142,7 +143,7 @@ package struct HostCall {
         let draft = location + ".part"
         let file = open(draft, O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else {
-            throw CommandError("\(draft) can't be written: \(errorText(errno))", fix: "check its directory")
+            throw CommandError("cannot write \(draft): \(errorText(errno))", fix: "check its directory")
         }
         defer { close(file) }
         // Another pull may be fetching the same blob.
@@ -152,11 +153,11 @@ package struct HostCall {
         guard FileHash.of(file) == hash else {
             unlink(draft)
             throw CommandError(
-                "it has sent something else in the place of \(hash.prefix(12))", fix: "try again")
+                "digest mismatch for blob \(hash.prefix(12))", fix: "try again")
         }
         guard fsync(file) == 0, rename(draft, location) == 0 else {
             throw CommandError(
-                "\(location) can't be written: \(errorText(errno))", fix: "make room on the disk")
+                "cannot write \(location): \(errorText(errno))", fix: "free disk space")
         }
     }
 
@@ -176,14 +177,15 @@ package struct HostCall {
             }
             usleep(250_000)
         } while monotonicMilliseconds() < deadline
-        throw CommandError("it doesn't answer", fix: "see mesh ps --wide")
+        throw CommandError("the host is not responding", fix: "see mesh ps --wide")
     }
 
     private func receive(_ request: BlobRequest, to file: Int32) throws(CommandError) {
         let (connection, head) = try ask(request)
         defer { close(connection) }
         guard let answer = BlobAnswer(parsing: head.lines), [200, 206].contains(answer.status) else {
-            throw CommandError("it hasn't got \(request.hash.prefix(12))", fix: "apply its file again")
+            throw CommandError(
+                "the host does not have blob \(request.hash.prefix(12))", fix: "apply its file again")
         }
         var left = Int(clamping: answer.count)
         var piece = Array(head.rest)
@@ -191,8 +193,8 @@ package struct HostCall {
         while true {
             guard piece.count <= left, FileBytes.write(piece, to: file) else {
                 throw errno == ENOSPC || errno == EDQUOT
-                    ? WriteFailure.full("it")
-                    : CommandError("it can't be saved: \(errorText(errno))", fix: "")
+                    ? WriteFailure.full("the image")
+                    : CommandError("cannot save the image: \(errorText(errno))", fix: "")
             }
             left -= piece.count
             if left == 0 { return }
@@ -201,7 +203,7 @@ package struct HostCall {
                 piece = []
             } else {
                 guard count > 0 else {
-                    throw CommandError("it broke off; the download resumes", fix: "try again")
+                    throw CommandError("the connection was lost", fix: "try again to resume the download")
                 }
                 piece = Array(buffer[..<count])
             }

@@ -44,7 +44,7 @@ package struct ImageDocument {
     private static func json(_ path: String) throws(CommandError) -> JSON {
         guard let value = JSON(parsing: try FileContent.read(path, atMost: Limits.imageDocumentBytesMaximum))
         else {
-            throw CommandError("\(path) is no JSON", fix: "pull the image again")
+            throw CommandError("\(path) is not valid JSON", fix: "pull the image again")
         }
         return value
     }

@@ -39,7 +39,7 @@ extension ImageStore {
     func bring(ordered digest: String, as name: ImageName) throws(CommandError) -> StoredImage {
         if let pinned = image(name, digest: digest) { return pinned }
         let origin: ImageOrigin? = origin(of: digest, named: name)
-        var failure = CommandError("no other host answers", fix: "see mesh hosts")
+        var failure = CommandError("no other host is reachable", fix: "see mesh hosts")
         if origin?.hasOtherImage(for: ImageProcessor.own) != true, let domain = DomainImages(digest, paths) {
             var source = ImageSource(of: name)
             source.domain = domain

@@ -93,8 +93,8 @@ package struct ImageSource {
         }
         guard !isGivenUp else {
             throw CommandError(
-                "\(registry ?? title) has sent nothing of \(title) for \(timeout) s",
-                fix: "try again: the download resumes; --patience SECONDS waits longer")
+                "timed out after \(timeout) s waiting for \(registry ?? title) to send \(title)",
+                fix: "try again to resume the download; --patience SECONDS waits longer")
         }
         return run
     }

@@ -167,8 +167,8 @@ package struct ImageStore {
         guard FileStatus(location) == nil else { return }
         if image.hasOneOwner {
             Notices.send(
-                "mesh: all files of \(image.title) will belong to you, since no ids are set aside for you; programs that "
-                    + "become other users can't run. As root: "
+                "mesh: all files of \(image.title) will belong to you, "
+                    + "because you have no subordinate ids; programs that switch users can't run. As root: "
                     + "usermod --add-subuids 100000-165535 --add-subgids 100000-165535 USER, and pull it again\n"
             )
         }
@@ -204,8 +204,8 @@ package struct ImageStore {
             throw WriteFailure.full(image.title)
         }
         throw CommandError(
-            "\(image.title) can't be unpacked: \(ImageToolErrors.lastOutput(run.errorOutput))",
-            fix: "pull it again, or check whether other images can be")
+            "cannot unpack \(image.title): \(ImageToolErrors.lastOutput(run.errorOutput))",
+            fix: "pull it again, or check whether other images unpack")
     }
 
     /// A few trees that together have all those layers of an image that are here already.
@@ -248,7 +248,7 @@ package struct ImageStore {
         let others = images().filter { $0.digest == image.digest && $0.name != image.name }
         if others.isEmpty, isRunning(image) {
             throw CommandError(
-                "a workload runs \(image.title)", fix: "end that first: mesh status shows it")
+                "\(image.title) is in use by a workload", fix: "stop the workload first; see mesh status")
         }
         guard let name = try? ImageName(parsing: image.name), unlink(paths.imageFile(name)) == 0 else {
             throw WriteFailure.unwritable(image.name)

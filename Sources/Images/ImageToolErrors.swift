@@ -9,26 +9,26 @@ package enum ImageToolErrors {
         let lower = said.lowercased().split(separator: " ")
             .filter { word in source.registry.map { !word.contains($0.lowercased()) } ?? true }
             .filter { !$0.contains("://") }.joined(separator: " ")
-        let registry = source.registry ?? "it"
+        let registry = source.registry ?? "the source"
         func has(_ words: String...) -> Bool { words.contains { lower.contains($0) } }
         if has("no space left", "disk quota exceeded") { return WriteFailure.full(source.title) }
         if has("no image found in manifest list", "no image found in image index") {
             return CommandError(
-                "there is no \(source.title) for this host's processor",
+                "there is no \(source.title) for this host's architecture",
                 fix: "choose another tag, or an image that was built for it")
         }
         if has("toomanyrequests", "too many requests") {
             return CommandError(
-                "\(registry) gives out no more images for now", fix: "wait, or log in: --login USER")
+                "reached the pull rate limit of \(registry)", fix: "wait, or log in: --login USER")
         }
         if has("unauthorized", "authentication required", "denied"), source.login != nil {
             return CommandError(
-                "\(registry) doesn't take that user and password for \(source.title)",
+                "\(registry) rejected the user name and password for \(source.title)",
                 fix: "try again, and check the image's name")
         }
         if has("unauthorized", "authentication required", "denied", "invalid username/password") {
             return CommandError(
-                "\(registry) doesn't give out \(source.title) to just anybody, or it isn't there",
+                "\(registry) denied access to \(source.title): it requires a login or does not exist",
                 fix:
                     "check its name; to log in: mesh image pull --login USER \(source.title), or skopeo login \(registry)"
             )
@@ -38,22 +38,22 @@ package enum ImageToolErrors {
         }
         if has("proxyconnect") {
             return CommandError(
-                "the proxy for \(registry) can't be reached: \(lastOutput(said))",
-                fix: "set HTTPS_PROXY to another one, or to nothing; for update:, mesh apply keeps it")
+                "cannot reach the proxy for \(registry): \(lastOutput(said))",
+                fix: "change or clear HTTPS_PROXY; update: uses the value saved by mesh apply")
         }
         if has("no such host", "server misbehaving", "temporary failure in name resolution") {
             return CommandError(
-                "the registry \(registry) isn't known", fix: "check its name, and this host's DNS")
+                "cannot resolve the registry \(registry)", fix: "check its name, and this host's DNS")
         }
         if has("server gave http response to https client") {
             return CommandError(
-                "\(registry) speaks http, which is for registries of this host alone",
-                fix: "give it a certificate, or put it into /etc/containers/registries.conf as insecure")
+                "\(registry) uses plain HTTP, which is allowed only for registries on this host",
+                fix: "give it a certificate, or mark it as insecure in /etc/containers/registries.conf")
         }
         if has("x509") {
             return CommandError(
-                "the certificate of \(registry) can't be verified: \(lastOutput(said))",
-                fix: "put its authority's into /etc/containers/certs.d/\(registry)/ca.crt")
+                "cannot verify the certificate of \(registry): \(lastOutput(said))",
+                fix: "put its CA certificate in /etc/containers/certs.d/\(registry)/ca.crt")
         }
         if has(
             "connection refused", "i/o timeout", "no route to host", "network is unreachable",
@@ -61,10 +61,10 @@ package enum ImageToolErrors {
             "connection reset", "deadline exceeded")
         {
             return CommandError(
-                "\(registry) can't be reached, or broke off: \(lastOutput(said))",
-                fix: "try again: the download resumes")
+                "the connection to \(registry) failed: \(lastOutput(said))",
+                fix: "try again to resume the download")
         }
-        return CommandError("\(source.title) can't be pulled: \(lastOutput(said))", fix: "check its name")
+        return CommandError("cannot pull \(source.title): \(lastOutput(said))", fix: "check the name")
     }
 
     /// The last message of a log in the form of `time=… level=… msg="…"`, or the last line.

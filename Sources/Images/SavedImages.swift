@@ -27,7 +27,8 @@ package struct SavedImages {
             let title = path == "-" ? "standard input" : path
             images = try find(titled: title)
             guard !images.isEmpty else {
-                throw CommandError("\(title) lists no image", fix: "save one again: docker save NAME >FILE")
+                throw CommandError(
+                    "\(title) contains no images", fix: "save the image again: docker save NAME >FILE")
             }
         } catch {
             unlink(link)
@@ -39,12 +40,12 @@ package struct SavedImages {
 
     private static func link(_ link: String, to path: String) throws(CommandError) {
         guard let real = realpath(path, nil) else {
-            throw CommandError("\(path) can't be read: \(errorText(errno))", fix: "check its name")
+            throw CommandError("cannot read \(path): \(errorText(errno))", fix: "check the name")
         }
         defer { free(real) }
         unlink(link)
         guard symlink(real, link) == 0 else {
-            throw CommandError("\(link) can't be made: \(errorText(errno))", fix: "check its directory")
+            throw CommandError("cannot create \(link): \(errorText(errno))", fix: "check its directory")
         }
     }
 
@@ -68,8 +69,8 @@ package struct SavedImages {
         let names = String(decoding: list.output, as: UTF8.self).split(separator: "\n").map(String.init)
         guard list.hasSucceeded, !names.isEmpty else {
             throw CommandError(
-                "\(title) is no tar file: \(ImageToolErrors.lastOutput(list.errorOutput))",
-                fix: "give what docker save wrote, or a tar file of a file tree")
+                "\(title) is not a tar file: \(ImageToolErrors.lastOutput(list.errorOutput))",
+                fix: "specify the output of docker save, or a tar file of a root file system")
         }
         if let manifest = names.first(where: { ["manifest.json", "./manifest.json"].contains($0) }) {
             let entries = try document(manifest).list
@@ -97,8 +98,8 @@ package struct SavedImages {
             return [Image(source: source("dir:\(link)"), name: nil)]
         }
         throw CommandError(
-            "\(title) is no OCI layout",
-            fix: "if it is a file tree: tar -C \(title) -c . | mesh image import - NAME")
+            "\(title) is not an OCI layout",
+            fix: "if it is a root file system: tar -C \(title) -c . | mesh image import - NAME")
     }
 
     private func document(_ name: String) throws(CommandError) -> JSON {

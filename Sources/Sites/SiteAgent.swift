@@ -55,7 +55,7 @@ package final class SiteAgent {
             let stamps = [orderPaths.flatMap(SiteStore.stamp), SiteStore.stamp(store.directory)]
             if hasEnded || stamps != seen || now >= nextCheckAt {
                 guard let runner = try RunnerClient(paths) else {
-                    throw CommandError("no runner runs", fix: "see mesh ps")
+                    throw CommandError("mesh-runner isn't running", fix: "see mesh ps")
                 }
                 // A full disk keeps orders from being written.
                 if stamps.first != seen.first || now >= plansAt {
@@ -137,7 +137,8 @@ package final class SiteAgent {
         status.problem = server.problem
         status.refused = server.controller.refusals.mapValues {
             CommandError(
-                "Caddy refuses it: \($0)", fix: "correct the site, and apply again; other sites are served")
+                "Caddy rejected the site: \($0)",
+                fix: "correct the site, and apply again; other sites are served")
         }
         status.blocked = server.blocked
         status.signingProblem = server.signingProblem

@@ -98,7 +98,7 @@ package struct SiteReport {
         case .files:
             guard let end = row.end, end - now < SiteReport.warningSeconds else { return .served }
             let why = CommandError(
-                "its certificate \(end < now ? "ended" : "ends") at \(WallClock.rfc3339(end))",
+                "its certificate \(end < now ? "expired" : "expires") at \(WallClock.rfc3339(end))",
                 fix: "replace the files, and apply again")
             return end < now ? .failed(why) : .endangered(why)
         case .acme:
@@ -115,7 +115,7 @@ package struct SiteReport {
                 return isValid && store.attempt(for: order.name)?.isForced != true ? .served : .waiting
             }
             return isValid
-                ? .endangered(CommandError("its certificate isn't renewed: \(why.what)", fix: why.fix))
+                ? .endangered(CommandError("cannot renew its certificate: \(why.what)", fix: why.fix))
                 : .failed(why)
         }
     }

@@ -12,11 +12,13 @@ enum SiteTroubles {
         let names = plan.isWanted ? plan.byName.keys.sorted() : []
         var troubles = names.compactMap { trouble(of: $0, plan, store, at: WallClock.now()) }
         if plan.isWanted, status.problem ?? status.signingProblem != nil {
-            troubles.append(Trouble(.site, on: "", "mesh check there has the reason"))
+            troubles.append(Trouble(.site, on: "", "run mesh check on that host for details"))
         }
         for route in plan.routes where plan.isWanted && status.refused[route.id] != nil {
             troubles.append(
-                Trouble(.site, route.site.names[0], on: "", "Caddy refuses it; mesh site list has the reason")
+                Trouble(
+                    .site, route.site.names[0], on: "",
+                    "Caddy rejected the site; run mesh site list for details")
             )
         }
         StoredAlerts.write(troubles, to: paths.siteTroublesFile, paths)
@@ -36,7 +38,8 @@ enum SiteTroubles {
             guard let order = CertificateOrder(plan.subject(of: name), in: plan) else { return nil }
             guard let held = store[.certificate, order.name] else {
                 return order.failure(in: store).map { _ in
-                    Trouble(.site, name, on: "", "mesh site list has the authority's answer")
+                    Trouble(
+                        .site, name, on: "", "run mesh site list for the certificate authority's response")
                 }
             }
             // Half of the time for its renewal has passed by then, also for a certificate that lasts a few days.
@@ -46,6 +49,6 @@ enum SiteTroubles {
         }
         guard end - now < warning else { return nil }
         return Trouble(
-            .certificate, "site \(name)", on: "", "it ends at \(WallClock.rfc3339(end)); \(advice)")
+            .certificate, "site \(name)", on: "", "it expires at \(WallClock.rfc3339(end)); \(advice)")
     }
 }

@@ -44,11 +44,11 @@ package struct ManagedVolume {
             let near = Spelling.nearest(to: text, among: all.map(\.title))
             throw CommandError(
                 "there is no volume \"\(text)\"",
-                fix: near.map { "did you mean \($0)?" } ?? "mesh volume list shows those that there are")
+                fix: near.map { "did you mean \($0)?" } ?? "see mesh volume list")
         }
         guard found.count == 1 else {
             throw CommandError(
-                "\"\(text)\" means several volumes",
+                "\"\(text)\" matches several volumes",
                 fix: "use one of: \(found.map(\.title).joined(separator: ", "))")
         }
         return volume
@@ -98,7 +98,8 @@ package struct ManagedVolume {
     /// A backup would silently omit the volume.
     package func refuseBrokenLink() throws(CommandError) {
         guard FileStatus(directory) == nil else { return }
-        throw CommandError("\(title) is a link that leads nowhere", fix: "mount the disk behind \(directory)")
+        throw CommandError(
+            "\(title) is a broken symbolic link", fix: "mount the disk that \(directory) points to")
     }
 
     /// A file system mounted there is a separate disk, and must not be replaced or removed with the volume.
@@ -108,6 +109,6 @@ package struct ManagedVolume {
         let place = String(cString: parent) + "/" + name
         guard let mounted = MountTable.points(within: place).first.map({ place + $0 }) else { return }
         throw CommandError(
-            "another disk is mounted at \(mounted), which mesh leaves as it is", fix: "umount it first")
+            "another disk is mounted at \(mounted), and mesh does not modify it", fix: "unmount it first")
     }
 }

@@ -41,7 +41,8 @@ package enum VolumeChecks {
             + homeless.map {
                 .bad(
                     "volumes",
-                    "\($0.workload) has no home, so \($0.volumes.joined(separator: ", ")) is neither copied nor backed up",
+                    "\($0.workload) has no home host, so \($0.volumes.joined(separator: ", ")) is neither "
+                        + "copied nor backed up",
                     fix: "apply its file again")
             }
     }
@@ -77,8 +78,9 @@ package enum VolumeChecks {
         let more = names.count > 1 ? " and \(names.count - 1) more are" : " is"
         return failures + later + [
             .note(
-                "volumes", "\(first)\(more) set aside, and no service has that data",
-                fix: "mesh volume backup reads such a volume, and mesh volume remove frees its room")
+                "volumes", "\(first)\(more) set aside, and no service uses that data",
+                fix: "export such a volume with mesh volume backup, or free its space with mesh volume remove"
+            )
         ]
     }
 
@@ -95,7 +97,8 @@ package enum VolumeChecks {
             host.hostStatus.details.copies(of: group.volumes).map { (host, $0) }
         }
         let ages: [String] = held.map {
-            "on \($0.host.hostStatus.host)\($0.host.isAlive ? "" : ", which doesn't answer"), \($0.record.age) old"
+            "on \($0.host.hostStatus.host)\($0.host.isAlive ? "" : ", which is not responding"), "
+                + "\($0.record.age) old"
                 + ($0.record.trouble.isEmpty ? "" : ", and unusable")
         }
         let text = "\(group.title): " + (ages.isEmpty ? "none yet" : ages.joined(separator: "; "))
@@ -109,12 +112,15 @@ package enum VolumeChecks {
             return .ok("copies", text)
         }
         if usable.count + 1 >= group.copies {
-            return .bad("copies", text, fix: "they aren't renewed; try mesh volume copy \(group.volumes[0])")
+            return .bad(
+                "copies", text,
+                fix: "the copies are not being updated; try mesh volume copy \(group.volumes[0])")
         }
         let isPossible: Bool = hosts.count { $0.isAlive && group.fits($0.hostStatus) } >= group.copies
         return .bad(
             "copies", text,
-            fix: isPossible ? "the next one is on its way" : "they need further hosts that may run it")
+            fix: isPossible
+                ? "the next copy is pending" : "the copies need more hosts that may run the service")
     }
 
     private static func backups(_ group: VolumeGroup, _ record: (String) -> VolumeRecord?, _ paths: MeshPaths)
@@ -126,9 +132,9 @@ package enum VolumeChecks {
             time == 0 ? "never" : Amount.duration(seconds: max(0, WallClock.now() - Int(time))) + " ago"
         }
         let text =
-            "\(group.title): made \(ago(state.time)), restored on trial \(ago(state.trialTime))"
+            "\(group.title): backed up \(ago(state.time)), restore tested \(ago(state.trialTime))"
             + (RestoreCheck.all(of: group, paths).isEmpty
-                ? ", without a start" : ", started from it \(ago(state.startTime))")
+                ? ", startup not tested" : ", startup tested \(ago(state.startTime))")
         // The next backup would find it, which may be a day later. A backup that lost its disk midway has noted another cause.
         if state.hasRepository, settings.repository.hasPrefix("/"),
             group.home.isEmpty || group.home == ImageHost.ownName(paths),
@@ -139,12 +145,14 @@ package enum VolumeChecks {
         }
         if !state.trouble.isEmpty { return .bad("backups", text, fix: state.trouble) }
         if state.time != 0, let lacking = group.volumesWithoutBackup(record).first {
-            return .bad("backups", text, fix: "it lacks \(lacking); the next one is on its way")
+            return .bad("backups", text, fix: "the backup lacks \(lacking); the next backup is pending")
         }
         if settings.host == group.home {
-            return .note("backups", text, fix: "they are on its own home, \(group.home): name another place")
+            return .note(
+                "backups", text,
+                fix: "the backups are on the volume's own host, \(group.home): choose another destination")
         }
         return state.time == 0
-            ? .note("backups", text, fix: "the first one is on its way") : .ok("backups", text)
+            ? .note("backups", text, fix: "the first backup is pending") : .ok("backups", text)
     }
 }

@@ -15,7 +15,7 @@ package enum AlertsFile {
     private static let mailKeys = ["server", "from", "user", "password", "tls"]
     private static let hookKeys = ["token", "user", "password"]
     private static let example =
-        "write ntfy:, slack:, discord: or hook: with an address, or mail: and server:"
+        "set ntfy:, slack:, discord: or hook: to a URL, or set mail: and server:"
 
     /// - Parameter variable: the value of `${NAME}`.
     package static func compile(
@@ -38,7 +38,7 @@ package enum AlertsFile {
             let found = roots.compactMap({ $0["x-mesh"]?["alerts"] ?? $0["alerts"] }).first
         else { return }
         let problem = ConfigurationProblem(
-            line: found.line, "alerts are the whole domain's, not a project's",
+            line: found.line, "alerts apply to the whole domain, not to a project",
             fix: ConfigurationCompiler.alertsAdvice)
         throw ConfigurationFailure(file: file, problems: [problem])
     }
@@ -48,26 +48,27 @@ package enum AlertsFile {
     {
         let root = try YAMLDocument.read(bytes)
         guard case .mapping(let pairs) = root.content else {
-            throw ConfigurationProblem(line: root.line, "the file has no keys", fix: "begin with \"mesh: 1\"")
+            throw ConfigurationProblem(
+                line: root.line, "the file has no keys", fix: "start the file with \"mesh: 1\"")
         }
         let values = try ConfigurationCompiler.uniqueKeys(
-            pairs, known: ["mesh", "alerts"], what: "a file of alerts")
+            pairs, known: ["mesh", "alerts"], what: "an alerts file")
         try ConfigurationCompiler.checkSchema(pairs.first, line: root.line)
         guard let list = values["alerts"], !list.isNull else {
             throw ConfigurationProblem(
-                line: root.line, "alerts names no receiver", fix: "add one, or write alerts: none")
+                line: root.line, "alerts has no receivers", fix: "add a receiver, or write alerts: none")
         }
         var found: [AlertReceiver] = []
         for item in list.text?.lowercased() == "none" ? [] : Reader.items(list) {
             let receiver = try receiver(item, reader)
             guard !found.contains(where: { $0.id == receiver.id }) else {
                 throw ConfigurationProblem(
-                    line: item.line, "this receiver appears more than once", fix: "keep one of them")
+                    line: item.line, "this receiver appears more than once", fix: "remove the duplicate")
             }
             guard found.count < Limits.alertReceiversMaximum else {
                 throw ConfigurationProblem(
                     line: item.line, "there are more than \(Limits.alertReceiversMaximum) receivers",
-                    fix: "take some out")
+                    fix: "remove some receivers")
             }
             found.append(receiver)
         }
@@ -86,7 +87,7 @@ package enum AlertsFile {
             throw ConfigurationProblem(
                 line: item.line,
                 named.isEmpty ? "this receiver has no address" : "this entry has several receivers",
-                fix: named.isEmpty ? example : "begin each one with a dash")
+                fix: named.isEmpty ? example : "start each receiver with a dash")
         }
         var receiver =
             named[0] == .mail
@@ -98,14 +99,14 @@ package enum AlertsFile {
                 guard let isOn = ["true": true, "yes": true, "false": false, "no": false][text.lowercased()]
                 else {
                     throw ConfigurationProblem(
-                        line: value.line, "tls is neither true nor false", fix: "write one of them")
+                        line: value.line, "tls is not a boolean", fix: "use true or false")
                 }
                 text = "\(isOn)"
             }
             receiver.options[key] = text
         }
         guard (receiver.options["user"] == nil) == (receiver.options["password"] == nil) else {
-            throw ConfigurationProblem(line: item.line, "a login needs user and password", fix: "write both")
+            throw ConfigurationProblem(line: item.line, "a login requires user and password", fix: "set both")
         }
         try filter(&receiver, values, reader)
         return receiver
@@ -119,7 +120,7 @@ package enum AlertsFile {
             let kind = try reader.text(item, "only").lowercased()
             guard kinds.contains(kind) else {
                 throw ConfigurationProblem(
-                    line: item.line, "\"\(kind)\" is no kind of alert",
+                    line: item.line, "unknown alert kind \"\(kind)\"",
                     fix: "use \(kinds.joined(separator: ", "))")
             }
             receiver.kinds.append(kind)
@@ -128,7 +129,8 @@ package enum AlertsFile {
             let name = MeshNames.dashed(try reader.text(item, "for"))
             guard (try? IdentityPattern(parsing: name, namespace: "default", trustDomain: nil)) != nil else {
                 throw ConfigurationProblem(
-                    line: item.line, "\"\(name)\" names no workloads", fix: "write shop/web or shop/*")
+                    line: item.line, "\"\(name)\" is not a valid workload pattern",
+                    fix: "write shop/web or shop/*")
             }
             receiver.names.append(name)
         }
@@ -151,7 +153,7 @@ package enum AlertsFile {
     ) throws(ConfigurationProblem) -> AlertReceiver {
         guard let server else {
             throw ConfigurationProblem(
-                line: value.line, "mail needs a server", fix: "add server: smtps://mail.example.com")
+                line: value.line, "mail requires a server", fix: "add server: smtps://mail.example.com")
         }
         let text = try reader.text(server, "server")
         let whole = text.contains("://") ? text : (text.hasSuffix(":465") ? "smtps://" : "smtp://") + text
@@ -160,7 +162,7 @@ package enum AlertsFile {
         for item in Reader.items(value) { receiver.recipients.append(try reader.mailbox(item)) }
         guard !receiver.recipients.isEmpty else {
             throw ConfigurationProblem(
-                line: value.line, "mail names nobody", fix: "write mail: ops@example.com")
+                line: value.line, "mail has no recipients", fix: "write mail: ops@example.com")
         }
         return receiver
     }
@@ -175,14 +177,14 @@ package enum AlertsFile {
         func text(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem) -> String {
             guard var text = value.text, !value.isNull else {
                 throw ConfigurationProblem(
-                    line: value.line, "\(key) holds no text", fix: "write a single value")
+                    line: value.line, "\(key) must be a string", fix: "write a single value")
             }
             if text.hasPrefix("${"), text.hasSuffix("}") {
                 let name = String(text.dropFirst(2).dropLast())
                 guard let found = variable(name) else {
                     throw ConfigurationProblem(
                         line: value.line, "the variable \(name) isn't set",
-                        fix: "export it, or write the value itself")
+                        fix: "export it, or use a literal value")
                 }
                 text = found
             }
@@ -191,7 +193,7 @@ package enum AlertsFile {
                 !text.utf8.contains(where: { $0 < 32 || $0 == 127 })
             else {
                 throw ConfigurationProblem(
-                    line: value.line, "\(key) is empty, has several lines, or more than 2,048 bytes",
+                    line: value.line, "\(key) is empty, has several lines, or exceeds 2,048 bytes",
                     fix: "write one line")
             }
             return text
@@ -208,14 +210,14 @@ package enum AlertsFile {
         {
             guard !text.contains("${") else {
                 throw ConfigurationProblem(
-                    line: line, "\(key) holds a variable", fix: "let ${NAME} stand for all of it")
+                    line: line, "\(key) contains a variable", fix: "use ${NAME} only as the entire value")
             }
             guard schemes.contains(where: { text.lowercased().hasPrefix($0 + "://") }),
                 !text.contains(where: \.isWhitespace),
                 AlertReceiver(.hook, text).endpoint != nil
             else {
                 throw ConfigurationProblem(
-                    line: line, "\(key) is no URL of a server",
+                    line: line, "\(key) is not a valid server URL",
                     fix: "write \(schemes[0])://HOST or \(schemes[1])://HOST:PORT, without spaces")
             }
             return text
@@ -227,8 +229,8 @@ package enum AlertsFile {
                 text.allSatisfy({ $0.isASCII && !" <>,;\"".contains($0) })
             else {
                 throw ConfigurationProblem(
-                    line: value.line, "\"\(text)\" is no mail address",
-                    fix: "write ops@example.com, or a list of such")
+                    line: value.line, "\"\(text)\" is not a valid mail address",
+                    fix: "write ops@example.com, or a list of addresses")
             }
             return text
         }

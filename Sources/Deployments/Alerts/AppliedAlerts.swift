@@ -53,11 +53,11 @@ package struct AppliedAlerts {
             && monotonicMilliseconds() < deadline
         guard stored.status.settingsTime >= settings.time, stored.settings.receivers == receivers else {
             throw CommandError(
-                "mesh-runner doesn't follow the alerts of \(source), or another host has just changed them",
+                "mesh-runner did not load the alerts in \(source), or another host just changed them",
                 fix: "see mesh alerts; after an upgrade, restart mesh-runner")
         }
         outcomes.add(alerts: stored.summary)
-        let behind = stored.status.behind.map { "note: \($0) hasn't got the alerts yet" }
+        let behind = stored.status.behind.map { "note: \($0) has not received the alert settings yet" }
         return behind + stored.findings(hosts, isRunning: true).map { "note: alerts: \($0.text); \($0.fix)" }
             + stored.emptyFilters(runner).map { "warning: alerts: \($0.text); \($0.fix)" }
     }

@@ -54,7 +54,7 @@ package struct AppliedCompose {
             workloads.append(
                 try AppliedWorkload(
                     workload, called: "the service \(workload.service)", source: directory.files[0],
-                    directory: plan.project.directory, way: ", by a file in a volume"))
+                    directory: plan.project.directory, way: " by moving some to a file in a volume"))
         }
         SharedVolumes.complete(&workloads, in: directories)
         if runsCommands, refusals.isEmpty {
@@ -78,8 +78,9 @@ package struct AppliedCompose {
             return ComposeFinding(
                 file: place.file, line: place.line, key: "services.\(workload.service)",
                 fate: .refused(
-                    "\(place.path) isn't there",
-                    fix: isDevice ? "attach that device, or take it out" : "make it, or correct its name"))
+                    "\(place.path) does not exist",
+                    fix: isDevice
+                        ? "attach the device, or remove it from the file" : "create it, or correct the path"))
         }
     }
 
@@ -147,8 +148,9 @@ package struct AppliedCompose {
                 continue
             }
             throw CommandError(
-                "\(spec.source) is a project called \(plan.namespace), too, and \(name) is its workload",
-                fix: "write another name: into one of them, or -p NAME", exitCode: 2)
+                "\(spec.source) already uses the project name \(plan.namespace), "
+                    + "and owns the workload \(name)",
+                fix: "set a different name: in one of the files, or use -p NAME", exitCode: 2)
         }
     }
 
@@ -164,7 +166,8 @@ package struct AppliedCompose {
         let inactive: [WorkloadName] = includesProfiles ? [] : ProjectOutline(self).services.workloads
         let names = Set(workloads.map(\.configuration.workload) + inactive)
         return kept(in: paths).filter { $0.1.source == source && !names.contains($0.0) }.map {
-            "\(source): note: \($0.0) stays, though the file doesn't name it any more; mesh rm \($0.0) ends it"
+            "\(source): note: \($0.0) is no longer in the file but is still deployed; "
+                + "remove it with mesh rm \($0.0)"
         }
     }
 

@@ -87,11 +87,13 @@ package enum AppliedImages {
         return Set(followed).filter { $0.digest == nil }.sorted { $0.full < $1.full }.compactMap { name in
             do { try access.keep(for: name) } catch {
                 return
-                    "warning: the login for updates of \(name.familiar) can't be kept: \(CommandError(error).what)"
+                    "warning: cannot save the login for updates of \(name.familiar): "
+                    + "\(CommandError(error).what)"
             }
             guard TagProbe.ask(for: name, paths) == .refused else { return nil }
             return
-                "warning: updates of \(name.familiar) will fail, since its registry wants a login: mesh image pull --login USER \(name.familiar)"
+                "warning: updates of \(name.familiar) will fail because its registry requires a login: "
+                + "mesh image pull --login USER \(name.familiar)"
         }
     }
 
@@ -104,8 +106,8 @@ package enum AppliedImages {
             workload.compose?.pulling != .never
         else {
             throw CommandError(
-                "\(workload.spec.workload) has update, and its image doesn't come from a registry",
-                fix: "leave update out beside build and pull_policy: never", exitCode: 2)
+                "\(workload.spec.workload) sets update, but its image doesn't come from a registry",
+                fix: "don't combine update with build or pull_policy: never", exitCode: 2)
         }
         guard !isFresh, workload.compose?.pulling != .always,
             let standing = StoredOrders.spec(of: workload.spec.workload, in: paths),

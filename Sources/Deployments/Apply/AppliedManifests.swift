@@ -41,11 +41,12 @@ package struct AppliedManifests {
                 ComposeFinding(
                     file: place.file, line: place.line, key: workload.service,
                     fate: .refused(
-                        "\(place.path) isn't there", fix: "make it, or write type: DirectoryOrCreate"))
+                        "\(place.path) does not exist", fix: "create it, or set type: DirectoryOrCreate"))
             }
             var applied = try AppliedWorkload(
                 workload, called: workload.service, source: workload.file,
-                directory: FilePath.directory(of: workload.file), way: ": mount a ConfigMap in place of env")
+                directory: FilePath.directory(of: workload.file),
+                way: ": mount a ConfigMap instead of using env")
             applied.generatedVolumes = generated[applied.spec.workload.namespace] ?? []
             workloads.append(applied)
         }
@@ -120,14 +121,14 @@ package struct AppliedManifests {
             parent += "/\(part)"
             try? Directory.makeDurably(parent, mode: 0o755)
             guard FileStatus(parent, followsLink: false)?.isDirectory != true else { continue }
-            throw CommandError("\(parent) is no directory", fix: "mesh volume remove it")
+            throw CommandError("\(parent) is not a directory", fix: "remove it with mesh volume remove")
         }
         let draft = "\(location).\(getpid())"
         do {
             try FileBytes.replace(location, with: file.bytes, draft: draft) { fchmod($0, 0o444) == 0 }
         } catch {
             throw CommandError(
-                "\(location) can't be written: \(errorText(error.code))", fix: "check its directory")
+                "cannot write \(location): \(errorText(error.code))", fix: "check its directory")
         }
     }
 

@@ -18,15 +18,15 @@ package struct AppliedNeeds {
         if let circle = Need.circle(among: specs.mapValues(\.needs)) {
             let way = (circle + [circle[0]]).map(\.description).joined(separator: " needs ")
             throw CommandError(
-                "\(way), so that none of them could ever start", fix: "take one of these needs out",
+                "dependency cycle: \(way)", fix: "remove one of these dependencies",
                 exitCode: 2)
         }
         for spec in applied.map(\.spec) {
             for need in spec.needs {
                 guard let other = specs[need.workload] else {
                     notes.append(
-                        "\(spec.source): note: \(spec.workload) waits \(need.wording), which neither these files "
-                            + "nor earlier ones name")
+                        "\(spec.source): note: \(spec.workload) waits \(need.wording), "
+                            + "which is not defined in these files or in any applied earlier")
                     continue
                 }
                 if need.condition == .healthy, !other.isOutline, other.health == nil, other.checks.isEmpty,
@@ -39,12 +39,12 @@ package struct AppliedNeeds {
                         $0.spec.workload == need.workload && $0.compose != nil
                     }
                     throw AppliedNeeds.failure(
-                        spec, need, "it has no health check",
+                        spec, need, "that workload has no health check",
                         "add \(isService ? "healthcheck: to it in" : "health: to") \(other.source)")
                 }
                 if need.condition == .completed, other.restart == .always {
                     throw AppliedNeeds.failure(
-                        spec, need, "it is started again after each end",
+                        spec, need, "that workload is restarted whenever it exits",
                         "add restart: on-failure to \(other.source)")
                 }
             }
@@ -64,6 +64,6 @@ package struct AppliedNeeds {
         -> CommandError
     {
         CommandError(
-            "\(spec.source): \(spec.workload) waits \(need.wording), and \(why)", fix: fix, exitCode: 2)
+            "\(spec.source): \(spec.workload) waits \(need.wording), but \(why)", fix: fix, exitCode: 2)
     }
 }

@@ -64,8 +64,8 @@ package struct AppliedPrograms {
             !text.lines.contains(where: { $0.hasPrefix("workload:") })
         else { return }
         throw FileNote(
-            1, "its lines are those of a Procfile, and its name isn't",
-            fix: "call it Procfile, or Procfile.NAME, if a shell is to run them")
+            1, "the file looks like a Procfile but is not named like one",
+            fix: "rename it to Procfile or Procfile.NAME to run its lines in a shell")
     }
 
     /// The variables of the directory's `.env`.
@@ -125,8 +125,8 @@ package struct AppliedPrograms {
             key.form != .schema
         else {
             throw FileNote(
-                setting.line, "\(setting.key) is no key of mesh's",
-                fix: "use those of docs/reference/config.md")
+                setting.line, "unknown mesh key \(setting.key)",
+                fix: "see docs/reference/config.md for valid keys")
         }
         for value in key.isList ? setting.value.split(separator: " ").map(String.init) : [setting.value] {
             do throws(ConfigurationError) {

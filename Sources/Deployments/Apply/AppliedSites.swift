@@ -80,7 +80,7 @@ package enum AppliedSites {
     private static func refuse(_ workload: AppliedWorkload, _ what: String, fix: String) throws {
         let failure = CommandError("\(workload.spec.workload): \(what)", fix: fix, exitCode: 2)
         guard workload.hasIngress else { throw failure }
-        Notices.send("note: a rule of an Ingress isn't served: \(failure)\n")
+        Notices.send("note: an Ingress rule isn't served: \(failure)\n")
     }
 
     private static func completed(_ given: Site, of workload: AppliedWorkload, _ paths: MeshPaths) throws
@@ -92,7 +92,7 @@ package enum AppliedSites {
         if let user = users.first(where: { user in users.count { $0 == user } > 1 }) {
             throw CommandError(
                 "the user \(user) has several passwords",
-                fix: "keep one; the list of an override file is added to the first file's")
+                fix: "keep only one; an override file's list is appended to the first file's")
         }
         site.passwords = try site.passwords.map { try SitePassword.hashed($0, for: workload.spec.workload) }
         let source = workload.compose?.file ?? workload.spec.source
@@ -100,14 +100,14 @@ package enum AppliedSites {
             let directory = source.lastIndex(of: "/").map { source[...$0] } ?? ""
             let bytes = try FileContent.read(path.hasPrefix("/") ? path : directory + path, atMost: 65_537)
             guard bytes.count <= 65_536 else {
-                throw CommandError("\(path) has more than 64 KiB", fix: "name a PEM file")
+                throw CommandError("\(path) is larger than 64 KiB", fix: "specify a PEM file")
             }
             // Editors add a byte order mark, and Windows other line ends.
             site.contents[key] = String(decoding: bytes.filter { $0 != 13 && $0 < 128 }, as: UTF8.self)
         }
         for key in ["certificate", "trust"]
         where site.contents[key].map({ CertificateFacts(pem: $0) == nil }) == true {
-            throw CommandError("\(site.files[key] ?? key) holds no certificate", fix: "name a PEM file")
+            throw CommandError("\(site.files[key] ?? key) contains no certificate", fix: "specify a PEM file")
         }
         try checkOwnCertificate(of: site, paths)
         return site
@@ -123,7 +123,7 @@ package enum AppliedSites {
         if let name = site.names.first(where: { !facts.covers($0) }) {
             throw CommandError(
                 "\(file) is for \(facts.names.isEmpty ? "no name" : facts.names.prefix(5).joined(separator: ", ")), not for \(name)",
-                fix: "name another file, with the site's own certificate first")
+                fix: "specify a file that starts with the site's certificate")
         }
         let scratch = try ScratchDirectory(paths)
         let wanted = try SiteTool.openSSL([
@@ -134,7 +134,8 @@ package enum AppliedSites {
         ])
         guard found == wanted else {
             throw CommandError(
-                "\(keyFile) isn't the key of \(file)", fix: "name its key, as PEM and without a passphrase")
+                "the key \(keyFile) does not match \(file)",
+                fix: "specify the matching PEM key, without a passphrase")
         }
     }
 
@@ -162,8 +163,9 @@ package enum AppliedSites {
         guard let only = ports.first, ports.count == 1 else {
             throw CommandError(
                 ports.isEmpty
-                    ? "the program's port isn't known"
-                    : "the program has the ports \(ports.sorted().map { "\($0)" }.joined(separator: ", "))",
+                    ? "the program's port is unknown"
+                    : "the program has several ports: "
+                        + "\(ports.sorted().map { "\($0)" }.joined(separator: ", "))",
                 fix: "write site: {name: NAME, port: \(ports.min() ?? 8_080)}")
         }
         return only
@@ -199,7 +201,8 @@ package enum AppliedSites {
                 case .served, .endangered: outcomes.add(workload, "is served at \(addresses)")
                 case .stopped: continue
                 case .waiting:
-                    outcomes.add(workload, "waits for the certificate of \(addresses); see mesh site list")
+                    outcomes.add(
+                        workload, "is waiting for the certificate for \(addresses); see mesh site list")
                 case .failed(let why) where lenient.contains(workload):
                     outcomes.add(workload, "isn't served at \(addresses): \(why)")
                 case .failed(let why):
@@ -212,7 +215,8 @@ package enum AppliedSites {
             ($0.address.v4 ?? 0x7F00_0001) >> 24 == 127
         }) {
             Notices.send(
-                "note: from: \(unseen) lets nobody in, since sites don't see addresses of IPv6 or the loopback\n"
+                "note: from: \(unseen) matches no clients, because sites don't see IPv6 or "
+                    + "loopback addresses\n"
             )
         }
         for (host, why) in report.status?.others.sorted(by: { $0.key < $1.key }) ?? [] {
@@ -241,8 +245,8 @@ enum SitePassword {
         guard !["$2a$", "$2b$", "$2y$", "$apr1$", "$5$", "$6$", "{SHA}"].contains(where: password.hasPrefix)
         else {
             throw CommandError(
-                "the password of \(user) is a hash, but no whole one of bcrypt",
-                fix: "write the password itself, or the line of htpasswd -nB; compose needs $$ for each $")
+                "the password of \(user) looks like a hash but is not a complete bcrypt hash",
+                fix: "use the plain password or the output of htpasswd -nB; compose needs $$ for each $")
         }
         let seed = Array(SHA256.hash(Array("\(workload) \(user)".utf8)).prefix(16))
         guard let library = dlopen("libcrypt.so.1", RTLD_NOW), let salting = dlsym(library, "crypt_gensalt"),
@@ -252,7 +256,7 @@ enum SitePassword {
             hash.hasPrefix("$2b$")
         else {
             throw CommandError(
-                "libcrypt makes no bcrypt hashes here", fix: "write the result of caddy hash-password")
+                "this host's libcrypt does not support bcrypt", fix: "use the output of caddy hash-password")
         }
         return "\(user):\(hash)"
     }

@@ -32,11 +32,11 @@ package enum AppliedTimes {
         let known = FileBytes.names(in: zones + directory)
         let near = Spelling.nearest(to: String(parts[parts.count - 1]), among: known)
         return ConfigurationError(
-            "the time zone \(zone) isn't known here",
+            "unknown time zone \(zone)",
             fix: near.map { "did you mean \(directory.dropFirst())\(directory.isEmpty ? "" : "/")\($0)?" }
                 ?? (known.isEmpty && FileBytes.names(in: zones).isEmpty
-                    ? "install tzdata, or write UTC"
-                    : "write a name such as Europe/Berlin; \(zones) has them all"))
+                    ? "install tzdata, or use UTC"
+                    : "use a name such as Europe/Berlin; see \(zones) for all names"))
     }
 
     /// The outcome that `mesh apply` prints for a scheduled workload; nil for one without a schedule.
@@ -44,6 +44,6 @@ package enum AppliedTimes {
         guard spec.schedule.isSet else { return nil }
         let kept = try runner.list().first { $0.workload == spec.workload }
         return Amount.duration(until: kept?.nextRun).map { "runs next in \($0)" }
-            ?? "is applied, and never runs"
+            ?? "is applied, but has no scheduled run"
     }
 }

@@ -27,7 +27,7 @@ enum ClaimChecks {
                 else { continue }
                 throw CommandError(
                     "\(name): port \(line.port) serves the site \(site.placement.sites.first.map { $0.names[0] + " " } ?? "")of \(site.workload); nothing was changed",
-                    fix: "give it a site in place of the port, or publish another port", exitCode: 2)
+                    fix: "use a site instead of the port, or publish another port", exitCode: 2)
             }
             for site in workload.spec.placement.sites where !site.isClosed {
                 for address in site.names {
@@ -39,7 +39,7 @@ enum ClaimChecks {
                         own?.placement.claims[key] ?? .max >= owner.placement.claims[key] ?? 0
                     else { continue }
                     throw CommandError(
-                        "\(name): \(address)\(site.path) is a site of \(owner.workload) already",
+                        "\(name): the site \(address)\(site.path) is already used by \(owner.workload)",
                         fix: "choose another name or path", exitCode: 2)
                 }
             }

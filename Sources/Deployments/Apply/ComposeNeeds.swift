@@ -86,7 +86,8 @@ package struct ComposeNeeds {
                 }
                 do throws(CommandError) { try store.follow(digest, as: name) } catch {
                     Notices.send(
-                        "mesh: the image by which the domain runs \(name.familiar) can't be had, and another may take its place: \(error.what)\n"
+                        "mesh: cannot fetch the deployed image of \(name.familiar), "
+                            + "so a different version may replace it: \(error.what)\n"
                     )
                 }
             }
@@ -99,7 +100,7 @@ package struct ComposeNeeds {
         if pulling == .never {
             guard store.image(name) == nil else { return }
             throw CommandError(
-                "the image \(name.familiar) isn't here, and pull_policy: never keeps it from being fetched",
+                "the image \(name.familiar) is not on this host, and pull_policy: never prevents pulling it",
                 fix: "mesh image pull \(name.familiar), or mesh image import FILE")
         }
         if isFresh || pulling == .always {
@@ -140,7 +141,7 @@ package struct ComposeNeeds {
         }
         guard fsync(descriptor) == 0, Durable.rename(draft, to: location) else {
             throw CommandError(
-                "\(location) can't be written: \(errorText(errno))", fix: "check its directory")
+                "cannot write \(location): \(errorText(errno))", fix: "check its directory")
         }
     }
 
@@ -149,8 +150,9 @@ package struct ComposeNeeds {
         let run: ToolRun = try UserNamespaceRun.run(["chown", owner, path])
         guard run.hasSucceeded else {
             throw CommandError(
-                "\(file.name) can't belong to \(owner): \(ImageToolErrors.lastOutput(run.errorOutput))",
-                fix: "take uid and gid out, or have subordinate ids set aside (usermod --add-subuids)")
+                "cannot change the owner of \(file.name) to \(owner): "
+                    + "\(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "remove uid and gid, or allocate subordinate ids (usermod --add-subuids)")
         }
     }
 }

@@ -17,7 +17,7 @@ extension ImageStore {
 
     func warnOfStale(_ name: ImageName, _ error: CommandError) {
         Notices.send(
-            "mesh: \(name.familiar) can't be fetched again, and the one that is here is used: \(error.what)\n"
+            "mesh: cannot pull \(name.familiar), using the local image: \(error.what)\n"
         )
     }
 }

@@ -17,7 +17,7 @@ struct Buildah {
         guard Buildah.isThere("buildah") else {
             throw CommandError(
                 "build: needs buildah, which isn't installed",
-                fix: "as root: apt install buildah; or build the image elsewhere, and name it by image:")
+                fix: "as root: apt install buildah; or build the image elsewhere and set image:")
         }
         (self.paths, directory) = (paths, "\(paths.state)/builds/\(getpid())-\(monotonicMilliseconds())")
         // A build that was interrupted has left its directory, which may hold a secret and a whole image.
@@ -74,8 +74,8 @@ struct Buildah {
         let pulled = try run(["pull", "--quiet", "oci:\(link)"])
         guard pulled.hasSucceeded, let id = Buildah.word(pulled) else {
             throw CommandError(
-                "buildah can't take \(image.title): \(ImageToolErrors.lastOutput(pulled.errorOutput))",
-                fix: "see whether buildah info works for this user, and whether the disk has room")
+                "buildah cannot import \(image.title): \(ImageToolErrors.lastOutput(pulled.errorOutput))",
+                fix: "check that buildah info works for this user and that the disk has free space")
         }
         return id
     }
@@ -94,8 +94,9 @@ struct Buildah {
         let pushed = try run(["push", "--format", "v2s2", tag(name), "dir:\(directory)/image"])
         guard pushed.hasSucceeded else {
             throw CommandError(
-                "\(name.familiar) was built, and can't be taken over: \(ImageToolErrors.lastOutput(pushed.errorOutput))",
-                fix: "check whether the disk has room")
+                "cannot import the built image \(name.familiar): "
+                    + "\(ImageToolErrors.lastOutput(pushed.errorOutput))",
+                fix: "check free disk space")
         }
         return ImageSource(reference: "dir:\(directory)/image", title: name.familiar)
     }

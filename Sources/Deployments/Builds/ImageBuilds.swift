@@ -60,7 +60,7 @@ struct ImageBuilds {
         } else if let file = order.dockerfile {
             options += ["--file", file]
         }
-        Notices.send("mesh: builds \(name.familiar)\n")
+        Notices.send("mesh: building \(name.familiar)\n")
         let built = try buildah.build(order.context, options, as: name)
         guard built.hasSucceeded else {
             let said =
@@ -68,9 +68,10 @@ struct ImageBuilds {
                 + built.errorOutput.lines.suffix(20).dropLast()
             Notices.send(said.filter { !$0.isEmpty }.map { Table.visible(String($0)) + "\n" }.joined())
             throw CommandError(
-                "\(location) can't be built: " + ImageToolErrors.lastOutput(built.errorOutput),
+                "cannot build \(location): " + ImageToolErrors.lastOutput(built.errorOutput),
                 fix: dockerfile?.hereDocumentLine.map {
-                    "line \($0) of its Dockerfile has a here-document (<<), which takes buildah 1.33 or later"
+                    "line \($0) of its Dockerfile has a here-document (<<), "
+                        + "which requires buildah 1.33 or later"
                 } ?? "see buildah's output above, and \(path ?? "its Dockerfile")")
         }
         var image = try store.bring(try buildah.export(name), as: name)
@@ -90,7 +91,8 @@ struct ImageBuilds {
         guard order.isLocal else { return nil }
         guard FileStatus(order.context)?.isDirectory == true else {
             throw CommandError(
-                "\(location) can't be built: \(order.context) is no directory", fix: "correct its context")
+                "cannot build \(location): \(order.context) is not a directory",
+                fix: "correct the build context")
         }
         guard order.inline == nil else { return nil }
         let paths =
@@ -98,8 +100,8 @@ struct ImageBuilds {
             ?? ["Dockerfile", "dockerfile", "Containerfile"].map { "\(order.context)/\($0)" }
         guard let path = paths.first(where: { FileStatus($0) != nil }) else {
             throw CommandError(
-                "\(location) can't be built: \(paths[0]) isn't there",
-                fix: "name the file by dockerfile:, as it is seen from the context")
+                "cannot build \(location): \(paths[0]) does not exist",
+                fix: "set dockerfile: to a path relative to the build context")
         }
         return path
     }

@@ -63,8 +63,10 @@ package struct ComposeDirectory {
             directory = FilePath.directory(of: directory)
         }
         throw CommandError(
-            "no file is named, and neither this directory nor one above it has a compose.yaml",
-            fix: "name a file; mesh config export PROJECT DIRECTORY gives back those of a running project",
+            "no compose.yaml found in this directory or its parents",
+            fix:
+                "specify a file; mesh config export PROJECT DIRECTORY recovers the files of "
+                + "a running project",
             exitCode: 64)
     }
 
@@ -118,7 +120,7 @@ package struct ComposeDirectory {
             guard let text = try read(path) else {
                 if named.isEmpty { continue }
                 throw FileNote(
-                    1, ConfigurationError("the file can't be read", fix: "check its name and permissions"),
+                    1, ConfigurationError("cannot read the file", fix: "check its name and permissions"),
                     file: path)
             }
             do throws(FileNote) {

@@ -25,7 +25,8 @@ struct ComposeDocument {
         let found = try readAll(bytes, source).filter { if case .null = $0.content { false } else { true } }
         guard !found.isEmpty else {
             throw FileNote(
-                1, ConfigurationError("the file is empty", fix: "begin with \"services:\""), file: source.path
+                1, ConfigurationError("the file is empty", fix: "start the file with \"services:\""),
+                file: source.path
             )
         }
         return found
@@ -50,7 +51,7 @@ struct ComposeDocument {
         guard bytes.count <= Limits.composeFileBytesMaximum else {
             throw ConfigurationProblem(
                 line: 1, "the file has more than \(Limits.composeFileBytesMaximum) bytes",
-                fix: "split it, or name another")
+                fix: "split it, or specify another file")
         }
         let bytes = try SavedText.utf8(bytes)
         let text = try YAMLDocument.validText(bytes)
@@ -70,7 +71,7 @@ struct ComposeDocument {
         } catch let error as YamlError {
             throw problem(error, in: text)
         } catch {
-            throw ConfigurationProblem(line: 1, "the file can't be read as YAML: \(error)", fix: "correct it")
+            throw ConfigurationProblem(line: 1, "invalid YAML: \(error)", fix: "correct the syntax")
         }
     }
 
@@ -79,7 +80,7 @@ struct ComposeDocument {
         case .composer(_, let problem, let mark, _) where problem.contains("alias"):
             ConfigurationProblem(
                 line: mark.line, "an alias (*name) has no anchor (&name) before it",
-                fix: "define it above, or put a text that begins with * in \"quotes\"")
+                fix: "define the anchor first, or put a string that starts with * in \"quotes\"")
         default: ConfigurationProblem(error, in: text)
         }
     }
@@ -117,7 +118,7 @@ struct ComposeDocument {
         guard anchors > 8, aliases > 32, let complexKey else { return }
         throw ConfigurationProblem(
             line: YAMLDocument.line(of: complexKey, in: bytes),
-            "the file is full of anchors, and here a key is more than a text", fix: "write the key out")
+            "complex keys are not allowed in a file with many anchors", fix: "use a plain string as the key")
     }
 
     /// `{*a, *b}`: a collection whose keys have no values.
@@ -136,12 +137,13 @@ struct ComposeDocument {
         let line = node.mark?.line ?? line
         count += 1
         guard depth < Limits.composeDepthMaximum else {
-            throw ConfigurationProblem(line: line, "values are nested too deeply", fix: "write them flat")
+            throw ConfigurationProblem(line: line, "values are nested too deeply", fix: "reduce the nesting")
         }
         guard count <= Limits.composeValuesMaximum else {
             throw ConfigurationProblem(
-                line: line, "the file has more than \(Limits.composeValuesMaximum) values with its aliases",
-                fix: "use fewer of them")
+                line: line,
+                "the file has more than \(Limits.composeValuesMaximum) values after expanding aliases",
+                fix: "use fewer aliases")
         }
         let joining = try joining(node, line)
         func made(_ content: ComposeValue.Content) -> ComposeValue {
@@ -160,7 +162,7 @@ struct ComposeDocument {
         case .mapping(let mapping): return made(.mapping(try entries(mapping, line, depth)))
         case .alias:
             throw ConfigurationProblem(
-                line: line, "an alias (*name) leads nowhere", fix: "write the value out")
+                line: line, "cannot resolve an alias (*name)", fix: "replace the alias with its value")
         }
     }
 
@@ -171,8 +173,8 @@ struct ComposeDocument {
         case let name where name.hasPrefix("tag:yaml.org,2002:"): return .usual
         case let name:
             throw ConfigurationProblem(
-                line: line, "the tag \(name) isn't known",
-                fix: "take it out; compose has !reset and !override")
+                line: line, "unknown tag \(name)",
+                fix: "remove it; compose supports !reset and !override")
         }
     }
 
@@ -185,7 +187,7 @@ struct ComposeDocument {
             let keyLine = key.mark?.line ?? line
             guard let name = key.scalar else {
                 throw ConfigurationProblem(
-                    line: keyLine, "a key is more than a text", fix: "write one word before the :")
+                    line: keyLine, "a key must be a string", fix: "write one word before the :")
             }
             let value = try value(item, within: keyLine, depth: depth + 1)
             if name.string == "<<", name.style == .plain {
@@ -211,8 +213,8 @@ struct ComposeDocument {
             case .null: break
             case .text, .list:
                 throw ConfigurationProblem(
-                    line: line, "<< has something other than a mapping",
-                    fix: "write <<: *NAME of an anchored mapping")
+                    line: line, "the value of << must be a mapping",
+                    fix: "write <<: *NAME, where NAME is the anchor of a mapping")
             }
         }
         return found

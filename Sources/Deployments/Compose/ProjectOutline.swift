@@ -143,7 +143,7 @@ package struct ProjectOutline {
                 let known: String = services.filter { !$0.isOrphan }.map(\.name).joined(separator: ", ")
                 throw CommandError(
                     "no such service: \(name)",
-                    fix: known.isEmpty ? "\(self.name) has none" : "use one of: \(known)")
+                    fix: known.isEmpty ? "\(self.name) has no services" : "use one of: \(known)")
             }
             return service
         }

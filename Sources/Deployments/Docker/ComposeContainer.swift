@@ -41,7 +41,7 @@ extension ComposeContainer {
                 parsing: Array(try docker.run(["inspect", "--type", "container"] + ids).joined().utf8))
         else {
             throw CommandError(
-                "docker's description of its containers can't be read", fix: "see docker inspect \(ids[0])")
+                "cannot parse the output of docker inspect", fix: "see docker inspect \(ids[0])")
         }
         let all: [ComposeContainer] = list.list.map(ComposeContainer.init)
         return all.filter(\.isRunning) + all.filter { !$0.isRunning }

@@ -19,13 +19,14 @@ package struct DockerClient {
         else {
             throw CommandError(
                 "\"\(command.first ?? "")\" isn't installed, so nothing was changed",
-                fix: "install docker, or name its program by --docker")
+                fix: "install docker, or specify its command with --docker")
         }
         let run = try ToolRun.run(command + ["version"])
         guard run.hasSucceeded else {
             throw CommandError(
-                "docker doesn't answer, so nothing was changed: \(ImageToolErrors.lastOutput(run.errorOutput))",
-                fix: "start its engine; where it takes root, add --docker 'sudo docker'")
+                "docker is not responding, so nothing was changed: "
+                    + "\(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "start the docker daemon; if it requires root, add --docker 'sudo docker'")
         }
     }
 
@@ -35,8 +36,8 @@ package struct DockerClient {
         let run = try ToolRun.run(command + words, through: pipe)
         guard run.hasSucceeded else {
             throw CommandError(
-                "docker \(words[0]) has failed: \(ImageToolErrors.lastOutput(run.errorOutput))",
-                fix: "mend that, and repeat the command")
+                "docker \(words[0]) failed: \(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "fix the error and rerun the command")
         }
         return String(decoding: run.output, as: UTF8.self).split(separator: "\n").map(String.init)
     }
@@ -54,8 +55,8 @@ package struct DockerClient {
         }
         guard read.hasSucceeded else {
             throw CommandError(
-                "the files can't be read: \(ImageToolErrors.lastOutput(read.errorOutput))",
-                fix: "mend that, and repeat the command")
+                "cannot read the files: \(ImageToolErrors.lastOutput(read.errorOutput))",
+                fix: "fix the error and rerun the command")
         }
     }
 

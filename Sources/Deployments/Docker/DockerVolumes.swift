@@ -59,7 +59,7 @@ package struct DockerVolumes {
         let run = try UserNamespaceRun.run(["sh", "-c", script, "sh", volume.directory])
         guard run.hasSucceeded else {
             throw CommandError(
-                "\(volume.title) can't be read: \(ImageToolErrors.lastOutput(run.errorOutput))",
+                "cannot read \(volume.title): \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "see mesh volume list")
         }
         return "mesh.content=" + String(decoding: run.output.prefix(64), as: UTF8.self)
@@ -72,14 +72,17 @@ package struct DockerVolumes {
         let own = try containers("label=\(ownLabel)") + containers(placeholderFilter)
         if let user = users.first(where: { !own.contains($0) }) {
             throw CommandError(
-                "docker's container \(user) is in the way of \(volume.title)",
-                fix: "remove it by docker compose down, without --volumes")
+                "the docker container \(user) blocks the copy of \(volume.title)",
+                fix: "remove it with docker compose down, without --volumes")
         }
         let kind = ["volume", "inspect", "--format", "{{.Driver}} {{len .Options}}", volume.name]
         guard isReplaced, try docker.run(kind) != ["local 0"] else { return }
         throw CommandError(
             "docker's volume \(volume.name) has a driver or options, which a copy would lack",
-            fix: "fill it from a file of mesh volume backup \(volume.title), or give the volume another name")
+            fix:
+                "populate it from an archive created by mesh volume backup \(volume.title), "
+                + "or rename the volume"
+        )
     }
 
     // MARK: Copying
@@ -112,7 +115,8 @@ package struct DockerVolumes {
     private func fill(_ name: String, labels: [String], from source: DockerClient.Source) throws(CommandError)
     {
         guard try !volumes().contains(name) else {
-            throw CommandError("docker has made a volume \(name) meanwhile", fix: "repeat the command")
+            throw CommandError(
+                "the docker volume \(name) was created in the meantime", fix: "rerun the command")
         }
         try docker.run(["volume", "create", "--label", ownLabel, DockerVolumes.unfinished + name])
         // Unpacked anywhere but at the root, links that lead upwards would be refused.
@@ -162,8 +166,8 @@ package struct DockerVolumes {
             })
         else { return }
         throw CommandError(
-            "docker's container \(other.last ?? "") uses \(name) too, and nothing was changed",
-            fix: "stop it for the move")
+            "the docker container \(other.last ?? "") also uses \(name); nothing was changed",
+            fix: "stop the container during the move")
     }
 
     private static let unpacking = """
@@ -194,8 +198,8 @@ package struct DockerVolumes {
             })
         guard run.hasSucceeded else {
             throw CommandError(
-                "docker's volume \(name) can't be copied: \(ImageToolErrors.lastOutput(run.errorOutput))",
-                fix: "check the room on this disk; other owners than root need subordinate ids (mesh check)")
+                "cannot copy docker's volume \(name): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "check free disk space; files not owned by root require subordinate ids (mesh check)")
         }
         try read.get()
         try volume.replace(by: draft + "/volume", paths)

@@ -92,7 +92,7 @@ package struct EjectedProject {
         }.map(\.workload)
         if let name = names.first(where: { !hosts.mayOperate($0) }) {
             throw CommandError(
-                "this host has no operator's key for \(name)",
+                "this host has no operator key for \(name)",
                 fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
         }
         if !names.isEmpty { running.append((hosts, names)) }
@@ -118,10 +118,10 @@ package struct EjectedProject {
                     .hostStatus.host
             {
                 throw CommandError(
-                    "\(title) is on \(host), and no service is left that could bring it here",
-                    fix: "type this on \(host), or mesh apply first")
+                    "\(title) is on \(host), and cannot be moved here because no service uses it",
+                    fix: "run this command on \(host), or run mesh apply first")
             }
-            return notes.append("this host has no data of \(title), so docker gets none")
+            return notes.append("this host has no data for \(title), so none is copied to docker")
         }
         volumes.append(volume)
     }
@@ -141,9 +141,9 @@ package struct EjectedProject {
         let hostStatus = try HostDuty.hostStatus(of: own, domain)
         guard group.candidates(among: try domain.all()).contains(own) else {
             throw CommandError(
-                "\(title) is on \(group.home), and this host can't have it: "
+                "\(title) is on \(group.home) and cannot move to this host: "
                     + (try group.objection(to: hostStatus, domain)),
-                fix: "type this on \(group.home), or on each of the two with --local")
+                fix: "run this command on \(group.home), or on both hosts with --local")
         }
         return true
     }
@@ -209,7 +209,7 @@ package struct EjectedProject {
         }
         .map(\.target)
         if declared == nil, isElsewhere {
-            notes.append("volumes that only the image of \(owner) declares stay on the hosts that run it")
+            notes.append("volumes declared only by the image of \(owner) stay on the hosts that run it")
         }
         for target in targets.sorted() {
             let meshName = ComposeWorkload.ImageVolume(owner: owner, target: target).name
@@ -239,7 +239,10 @@ package struct EjectedProject {
                         unnamed: mount(instance)))
             }
             if isElsewhere {
-                notes.append("\(target) of \(owner) is no named volume, and stays on the hosts that run it")
+                notes.append(
+                    "\(target) of \(owner) is not a named volume, "
+                        + "so it stays on the hosts that run the service"
+                )
             }
         }
     }
@@ -274,11 +277,12 @@ package struct EjectedProject {
                 $0.source == .path(path) && moved.contains($0.target)
             }
             if !others.isEmpty, !isMoved {
-                notes.append("\(path) of \(others.joined(separator: ", ")) is no volume, and isn't copied")
+                notes.append(
+                    "\(path) of \(others.joined(separator: ", ")) is not a volume, so it isn't copied")
             } else if geteuid() != 0, EjectedProject.hasSubordinateOwners(path) {
                 notes.append(
                     "files in \(path) belong to your subordinate ids, as rootless docker expects; "
-                        + "docs/guides/leave.md says how to convert them for an engine of root's")
+                        + "see docs/guides/leave.md to convert them for rootful docker")
             }
         }
     }

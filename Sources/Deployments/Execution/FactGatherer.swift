@@ -157,7 +157,7 @@ struct FactGatherer {
         let archive: FileArchive
         do { archive = try FileArchive(directory: location(of: path)) } catch {
             throw CommandError(
-                "\(path) can't travel, since \(error.what)", fix: "apply it again", exitCode: 2)
+                "cannot send \(path) to other hosts: \(error.what)", fix: "apply it again", exitCode: 2)
         }
         let bytes: [UInt8] = archive.encoded()
         let digest: String = FileArchive.digest(of: bytes)

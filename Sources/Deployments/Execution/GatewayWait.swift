@@ -61,8 +61,8 @@ package struct GatewayWait {
                 }
             } else if isLate {
                 failure = .failed(
-                    "runs, but the gateway of \(host.host) doesn't open its ports",
-                    fix: "see mesh ps and mesh check there")
+                    "runs, but the gateway on \(host.host) has not opened its ports",
+                    fix: "run mesh ps and mesh check on that host")
             } else {
                 refusedSince = nil
             }
@@ -96,7 +96,7 @@ package struct GatewayWait {
             if isLate || gateway?.state == .waiting && gateway?.restarts ?? 0 > 2 {
                 let end = gateway.flatMap { $0.lastEnd.isEmpty ? nil : ": it ended with \($0.lastEnd)" }
                 failure = .failed(
-                    "runs, but this host's gateway doesn't open its ports" + (end ?? ""),
+                    "runs, but this host's gateway has not opened its ports" + (end ?? ""),
                     fix: "see mesh status \(WorkloadName.gateway), and mesh check")
             }
             refusedSince = now
@@ -145,11 +145,13 @@ package struct GatewayWait {
         let what = "port \(line.port) of \(host) can't be published"
         guard let port = ports.first(where: { $0.line.collides(with: line) }) else {
             guard ports.count >= Limits.configurationListMaximum else { return .underWay }
-            return .refused("\(what): the gateway has \(ports.count) ports already", fix: "publish fewer")
+            return .refused(
+                "\(what): the gateway already has \(ports.count) ports", fix: "publish fewer ports")
         }
         guard port.line.callee == line.callee else {
             let holder = port.line.callee?.description ?? "another workload"
-            return .refused("\(what): \(holder) has it", fix: "publish another port, or mesh rm \(holder)")
+            return .refused(
+                "\(what): it is in use by \(holder)", fix: "publish another port, or mesh rm \(holder)")
         }
         guard port.line.hasSocket(of: line), port.line.target == line.target, let code = port.result else {
             return .underWay

@@ -30,7 +30,7 @@ enum InstanceRestart {
     {
         let spec = StoredOrders.spec(of: before.workload, in: runner.paths)
         let deadline = monotonicMilliseconds() + Int(clamping: spec?.stopTimeout.milliseconds ?? 0) + 60_000
-        var failure: String? = "doesn't run again"
+        var failure: String? = "did not restart"
         try runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) { () throws(CommandError) in
             guard let now = try runner.list().first(where: { $0.slot == before.slot }) else { return true }
             if now.state == .running, now.process != before.process,
@@ -45,7 +45,7 @@ enum InstanceRestart {
             guard now.restarts > before.restarts, now.state == .ended || now.state == .waiting else {
                 return false
             }
-            failure = now.state == .ended ? nil : "has ended again: \(now.lastEnd)"
+            failure = now.state == .ended ? nil : "exited again: \(now.lastEnd)"
             return true
         }
         return failure

@@ -43,11 +43,11 @@ package struct ManagedOutcomes {
         case .runs(let instances):
             let state =
                 if instances.isEmpty {
-                    "is to run nowhere"
+                    "has no instances to run"
                 } else if instances.contains(where: {
                     $0.claim.signs.contains(.ended) && $0.claim.standing != .ready
                 }) {
-                    "was started, and has ended with an error; see mesh logs \(workload)"
+                    "was started, but exited with an error; see mesh logs \(workload)"
                 } else if hosts.scope == .domain {
                     "runs on \(instances.hosts.joined(separator: ", "))"
                 } else if instances.allSatisfy({ $0.claim.signs.contains(.succeeded) }) {

@@ -88,15 +88,15 @@ package struct PlanExecutor {
             case .needsNewPlan:
                 preparations += 1
                 guard preparations <= PlanExecutor.preparationsMaximum else {
-                    throw CommandError("this host doesn't get ready for the orders", fix: "see mesh check")
+                    throw CommandError("cannot prepare this host for the deployment", fix: "see mesh check")
                 }
             case .outdated(let names):
                 let subject: String = names.prefix(5).map(\.description).joined(separator: ", ")
                 conflicts += 1
                 guard found.mayRepeat, conflicts <= PlanExecutor.conflictsMaximum else {
                     throw CommandError(
-                        "another command has just changed one of \(subject), so these weren't changed",
-                        fix: "see mesh history, and repeat the command if it is still right")
+                        "another command just changed one of \(subject), so this change was not applied",
+                        fix: "check mesh history, and rerun the command if it is still needed")
                 }
                 Notices.send("mesh: another command has just changed one of \(subject); planning again\n")
             }
@@ -148,7 +148,7 @@ package struct PlanExecutor {
         case .awaitNeed(let need, let scope):
             if let reason = try hosts(of: scope).wait(for: need) {
                 outcomes.fail(
-                    need.workload, "is needed, and the wait \(reason) can't end",
+                    need.workload, "is a dependency, and waiting \(reason) cannot succeed",
                     fix: "see mesh logs \(need.workload)")
             }
         case .discardData(let data, nil): remarks += try data.perform(directories)
@@ -169,8 +169,8 @@ package struct PlanExecutor {
             }
             if let subject {
                 outcomes.fail(
-                    subject, "isn't changed, since the change of \(failed) has failed",
-                    fix: "fix that, and apply it again")
+                    subject, "was not changed because the change to \(failed) failed",
+                    fix: "fix that failure and apply again")
             }
         }
         return .done
@@ -191,7 +191,7 @@ package struct PlanExecutor {
         for failure in ProjectTransfer(directories.paths).offer(archives, isForManagers: isForManagers) {
             let warning: String =
                 isForManagers
-                ? "the applied files haven't reached \(failure); it fetches them later"
+                ? "the applied files haven't reached \(failure); that host will fetch them later"
                 : "the project's files haven't reached \(failure)"
             Notices.send(Table.visible("warning: \(warning)") + "\n")
         }
@@ -240,11 +240,11 @@ extension PlanRefusal {
         case .noHome(let reason, let spec): reason.wording(for: spec)
         case .alertsNeedManager:
             CommandError(
-                "alerts are the whole domain's, and this host is no manager; nothing was changed",
+                "alerts apply to the whole domain, and this host is not a manager; nothing was changed",
                 fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
         case .noOperatorKey(let subject):
             CommandError(
-                "this host has no operator's key for \(subject); nothing was changed",
+                "this host has no operator key for \(subject); nothing was changed",
                 fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
         }
     }

@@ -32,8 +32,8 @@ struct StateWait {
             instances.contains(where: \.claim.isOver)
         else { return outcome }
         return .failed(
-            "has exited, and --wait needs it running",
-            fix: "let a service depend on its completion, or leave --wait out")
+            "has exited, but --wait requires it to be running",
+            fix: "make a service depend on its completion, or omit --wait")
     }
 
     func report(_ outcome: DomainHosts.Outcome, _ outcomes: inout ManagedOutcomes) throws {
@@ -50,7 +50,7 @@ struct StateWait {
         // A scheduled workload counts as ready even if the run that was asked for has failed.
         if state.exitRule != .ignored, let ended = instances.first(where: { $0.claim.signs.contains(.ended) })
         {
-            return .failed(try hosts.wording(ofFailed: ended), fix: "see mesh ps, and its output")
+            return .failed(try hosts.wording(ofFailed: ended), fix: "see mesh ps and the workload's output")
         }
         guard let spec = try hosts.acceptedOrder(.order(name))?.spec else { return outcome }
         return try GatewayWait(hosts: hosts).failure(of: spec) ?? outcome
@@ -126,7 +126,8 @@ struct StateWait {
         try VolumeRecovery.accept(group, hosts)
         Notices.send(
             Table.visible(
-                "note: \(held.reason); \(held.isOnlyInstance ? "it has no copy" : "its copy is set aside"), and \(name) begins with what is there"
+                "note: \(held.reason); \(held.isOnlyInstance ? "it has no copy" : "its copy is set aside"), "
+                    + "and \(name) starts with the data that is there now"
             )
                 + "\n")
         return true

@@ -26,8 +26,9 @@ package enum CoveredVolumes {
                     !shared.contains(target)
                 else { return nil }
                 return
-                    "warning: \(former.workload): the new mount at \(target) hides the data that it had there; mesh rollback"
-                    + " returns to it, and mesh rm sets it aside (docs/guides/volumes.md)"
+                    "warning: \(former.workload): the new mount at \(target) hides the existing data "
+                    + "there; mesh rollback"
+                    + " restores access to the data, and mesh rm sets it aside (docs/guides/volumes.md)"
             }
         }
     }

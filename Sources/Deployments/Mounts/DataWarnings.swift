@@ -44,9 +44,9 @@ package struct DataWarnings {
         project.namedVolumes.filter(\.isExternal).map { workload.spec.title(ofVolume: $0.meshName) }
             .filter { workload.dataVolumes.contains($0) && !stored.contains($0) }.map {
                 ConfigurationError(
-                    "the external volume \($0) was on no host, and begins empty",
+                    "the external volume \($0) was not found on any host, so it starts empty",
                     fix:
-                        "stop its services, fill it by mesh volume restore \($0) FILE, and apply the file again"
+                        "stop its services, run mesh volume restore \($0) FILE, and apply the file again"
                 )
             }
     }
@@ -73,7 +73,8 @@ package struct DataWarnings {
                 workload.dataVolumes.contains(title), !stored.contains(title), stored.contains(formerTitle)
             else { return nil }
             return
-                "note: \(title) begins empty; the data that \(former.workload) had at \(volume.target) stays in \(formerTitle)"
+                "note: \(title) starts empty; the data that \(former.workload) had at \(volume.target) "
+                + "stays in \(formerTitle)"
         }
     }
 
@@ -95,7 +96,8 @@ package struct DataWarnings {
         guard total > max(0, room), let largest = sizes.max(by: { $0.bytes < $1.bytes }) else { return [] }
         return [
             "warning: copies and backups need a snapshot of at least \(Amount.bytes(total)), and \(paths.volumesDirectory) has room for"
-                + " \(Amount.bytes(max(0, room))); make room, or list \(largest.path) in local: or shared:"
+                + " \(Amount.bytes(max(0, room))); free disk space, "
+                + "or list \(largest.path) in local: or shared:"
         ]
     }
 

@@ -58,7 +58,7 @@ extension AppliedMounts {
                 !mount.isReadOnly && mount.path.flatMap { FileStatus($0) }?.isDirectory == false
             let wayOut: String =
                 isFile
-                ? "; add :ro to let it travel"
+                ? "; add :ro to send it to other hosts"
                 : mount.source == .image ? "; add scratch: if it is a cache" : ""
             return
                 "data: on one host\(name), with \(protections.isEmpty ? "no copy" : protections.joined(separator: " and "))\(wayOut)"
@@ -67,11 +67,11 @@ extension AppliedMounts {
             return
                 "data that stays on its host, without a copy or backup, until all hosts are upgraded and it is applied again"
         case .shared: return "shared\(reason): the service runs where the path exists, and nothing is copied"
-        case .scratch: return "scratch: it may begin empty on any host"
+        case .scratch: return "scratch: it may start empty on any host"
         case .instance: return "each instance has its own, without a copy"
         case .host: return "each host's own\(reason): the service runs where the path exists"
-        case .project: return "project files: other hosts get them as they are at each apply"
-        case .carried: return "a read-only file: it travels with the service, up to 1 MiB"
+        case .project: return "project files: sent to other hosts at each apply"
+        case .carried: return "a read-only file: sent with the service, up to 1 MiB"
         }
     }
 }

@@ -10,7 +10,7 @@ package enum AppliedPlacement {
     package static func complete(_ workloads: [AppliedWorkload], on host: String?) throws -> [AppliedWorkload]
     {
         guard host.map(WorkloadName.isLabel) != false else {
-            throw CommandError("\(host ?? "") isn't a host's name", fix: "see mesh hosts", exitCode: 2)
+            throw CommandError("\(host ?? "") is not a valid host name", fix: "see mesh hosts", exitCode: 2)
         }
         return try workloads.map { applied in
             var workload = applied

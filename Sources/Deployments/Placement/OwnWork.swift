@@ -18,7 +18,7 @@ package enum OwnWork {
             }
             return (StartAtBoot().enable().map { ["note: \($0)"] } ?? []) + share(with: domain, directories)
         } catch {
-            return ["note: this host takes no part in its domain until the next mesh apply: \(error)"]
+            return ["note: this host will not participate in its domain until the next mesh apply: \(error)"]
         }
     }
 
@@ -41,10 +41,13 @@ package enum OwnWork {
             }
             guard !names.isEmpty else { return [] }
             return [
-                "note: this host's work goes on, and is the domain's now: \(names.map(\.description).joined(separator: ", "))"
+                "note: this host's workloads keep running, and now belong to the domain: "
+                    + "\(names.map(\.description).joined(separator: ", "))"
             ]
         } catch {
-            return ["note: this host's work goes on here alone, until it is applied again: \(error)"]
+            return [
+                "note: this host's workloads keep running only here until they are applied again: \(error)"
+            ]
         }
     }
 }

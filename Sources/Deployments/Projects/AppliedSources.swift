@@ -97,7 +97,7 @@ package struct AppliedSources {
     }
 
     private static func warning(_ failure: CommandError) -> String {
-        "warning: mesh config export won't have these files: \(failure.what)"
+        "warning: mesh config export won't include these files: \(failure.what)"
     }
 
     /// Packs the files, and names their archive in the workloads' specs.
@@ -158,7 +158,8 @@ package struct AppliedSources {
             size += entry.content.count
             guard size <= Limits.projectBytesMaximum, entries.count < Limits.projectFilesMaximum else {
                 throw CommandError(
-                    "they are more than \(Limits.projectBytesMaximum >> 20) MiB, or \(Limits.projectFilesMaximum) files",
+                    "they exceed \(Limits.projectBytesMaximum >> 20) MiB or "
+                        + "\(Limits.projectFilesMaximum) files",
                     fix: "")
             }
         }

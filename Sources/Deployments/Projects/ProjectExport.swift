@@ -29,25 +29,28 @@ package struct ProjectExport {
             let known: [String] = Set(all.map(\.workload.namespace)).sorted()
             throw CommandError(
                 "there is no project \(project)",
-                fix: known.isEmpty ? "see mesh ps" : "name one of \(known.joined(separator: ", "))")
+                fix: known.isEmpty ? "see mesh ps" : "use one of: \(known.joined(separator: ", "))")
         }
         if let sealed = specs.first(where: \.isOutline) {
             throw CommandError(
-                "this host may not read \(sealed.workload)", fix: "type this on a manager: see mesh hosts")
+                "this host may not read \(sealed.workload)",
+                fix: "run this command on a manager: see mesh hosts")
         }
         let applied: [AppliedSource] = specs.compactMap(\.appliedSource).sorted { $0.time > $1.time }
         guard let latest = applied.first else {
             throw CommandError(
-                "mesh hasn't kept the files of \(project), as happens where an earlier release has applied, stopped or restarted it",
-                fix: "apply them once more; they were at \(specs[0].source)")
+                "the files of \(project) are not stored; this happens if an earlier release applied, "
+                    + "stopped or restarted it",
+                fix: "apply them again; they were at \(specs[0].source)")
         }
         let wanted = Set(applied.map(\.digest) + specs.flatMap(\.projectDirectories).map(\.digest))
         _ = try ProjectTransfer(paths).fetch(wanted.filter { store.bytes(of: $0) == nil })
         guard store.has(latest.digest) else {
             throw CommandError(
-                "no host that answers gives this one the files of \(project)",
+                "cannot fetch the files of \(project) from any reachable host",
                 fix:
-                    "type this on a manager, or bring \(latest.host.isEmpty ? "the host that has applied them" : latest.host) back"
+                    "run this command on a manager, or bring "
+                    + "\(latest.host.isEmpty ? "the host that has applied them" : latest.host) back"
             )
         }
         var seen: Set<String> = []
@@ -55,7 +58,7 @@ package struct ProjectExport {
             try add(source.digest, of: specs.filter { $0.appliedSource?.digest == source.digest })
         }
         for spec in specs where spec.appliedSource == nil {
-            notes.append("mesh hasn't kept the files of \(spec.workload)")
+            notes.append("the files of \(spec.workload) are not stored")
         }
     }
 
@@ -63,11 +66,11 @@ package struct ProjectExport {
     private mutating func add(_ digest: String, of specs: [WorkloadSpec]) throws(CommandError) {
         let names: String = specs.map(\.workload.description).joined(separator: ", ")
         guard let archive = store.archive(digest), let source = archive.source else {
-            return notes.append("no host that answers has the files of \(names)")
+            return notes.append("no reachable host has the files of \(names)")
         }
         let taken: [String: [UInt8]] = Dictionary(entries.map { ($0.path, $0.content) }) { first, _ in first }
         guard archive.entries.allSatisfy({ taken[$0.path] ?? $0.content == $0.content }) else {
-            return notes.append("an earlier version of these files is in force for \(names)")
+            return notes.append("an earlier version of these files is deployed for \(names)")
         }
         entries += archive.entries
         sources.append(source)
@@ -75,7 +78,7 @@ package struct ProjectExport {
         for files in specs.flatMap(\.projectDirectories) where seen.insert(files).inserted {
             guard let tree = store.archive(files.digest) else {
                 throw CommandError(
-                    "no host that answers has ./\(files.relativePath) of \(names)",
+                    "no reachable host has ./\(files.relativePath) of \(names)",
                     fix: "bring \(files.host) back")
             }
             entries += tree.entries.map { entry in
@@ -91,7 +94,9 @@ package struct ProjectExport {
     private func note(onFixed path: String, in archive: FileArchive) -> String? {
         guard let entry = archive.entries.first(where: { $0.path == AppliedSources.outsideDirectory + path })
         else {
-            return "the files spell out their own directory \(path), so they apply unchanged only from there"
+            return
+                "the files refer to their directory \(path) by absolute path, "
+                + "so they apply unchanged only from there"
         }
         return FileBytes.read(path, limit: entry.content.count) == entry.content
             ? nil : "the project reads \(path); copy \(entry.path) there"
@@ -100,7 +105,8 @@ package struct ProjectExport {
     /// Never writes beside a user's files. Only its owner may enter a new directory, since the files may hold secrets.
     package func write(to directory: String) throws(CommandError) {
         guard FileStatus(directory)?.isDirectory != false, FileBytes.names(in: directory).isEmpty else {
-            throw CommandError("\(directory) exists, and isn't an empty directory", fix: "name a new one")
+            throw CommandError(
+                "\(directory) exists, and isn't an empty directory", fix: "specify a new directory")
         }
         var isNew: Bool = false
         do throws(FileError) {

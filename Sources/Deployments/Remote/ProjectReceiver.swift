@@ -45,7 +45,7 @@ package final class ProjectReceiver {
     package init() throws {
         project = try SentProject(canonical: try ProjectReceiver.frame())
         guard let home = ProcessEnvironment.environment()["HOME"], home.hasPrefix("/") else {
-            throw CommandError("this login has no home directory", fix: "give its user one")
+            throw CommandError("this user has no home directory", fix: "create a home directory for the user")
         }
         top = "\(FilePath.resolved(home))/mesh-projects/\(project.name)"
         coming = top + "/coming"
@@ -53,7 +53,7 @@ package final class ProjectReceiver {
         // The lock lasts as long as this process.
         let lock: Int32 = open(top, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         if flock(lock, LOCK_EX | LOCK_NB) != 0 {
-            Notices.send("mesh: waits for another command about \(project.name)\n")
+            Notices.send("mesh: waiting for another command on \(project.name) to finish\n")
             flock(lock, LOCK_EX)
         }
         _ = try? removeTree(coming)
@@ -66,7 +66,7 @@ package final class ProjectReceiver {
     /// The next frame of standard input.
     package static func frame() throws -> [UInt8] {
         let broken = CommandError(
-            "the project hasn't arrived whole, and nothing was changed", fix: "type it again")
+            "the project upload was incomplete, so nothing was changed", fix: "try again")
         func take(_ count: Int) throws -> [UInt8] {
             var (bytes, filled): ([UInt8], Int) = ([UInt8](repeating: 0, count: count), 0)
             while filled < count {
@@ -130,10 +130,10 @@ package final class ProjectReceiver {
             let name: String = MountRoles.relative("/" + bind, to: "/" + project.directory)
             return "note: ./\(name) "
                 + (newBinds.contains(bind)
-                    ? "begins as \(top)/\(bind), with the files that it has here; no later apply overwrites them"
+                    ? "is created as \(top)/\(bind) from your local files; later applies don't overwrite them"
                     : FileStatus("\(top)/\(bind)")?.isDirectory != false
                         && FileBytes.names(in: "\(top)/\(bind)").isEmpty
-                        ? "keeps the data that the project has; mesh volume list shows where"
+                        ? "keeps the project's existing data; mesh volume list shows where"
                         : "is \(top)/\(bind), and keeps its files")
         }
     }
@@ -229,8 +229,8 @@ package final class ProjectReceiver {
                 files[path] == nil || FileStatus(location, followsLink: false) == nil || isAsSent(path)
             else {
                 throw CommandError(
-                    "\(location) was changed on this host, and nothing was applied",
-                    fix: "take that change into your project, and remove the file there")
+                    "\(location) was changed on this host, so nothing was applied",
+                    fix: "merge that change into your project, and remove the file from the host")
             }
         }
         func path(in line: String) -> String { String(line.drop { $0 != " " }.dropFirst()) }
@@ -275,7 +275,8 @@ package final class ProjectReceiver {
                     ["chown", "-h", owner, "--"] + places[start...].prefix(100))
                 guard run.hasSucceeded else {
                     throw CommandError(
-                        "the files of \(top)/\(bind) can't belong to \(owner): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                        "cannot change the owner of \(top)/\(bind) to \(owner): "
+                            + "\(ImageToolErrors.lastOutput(run.errorOutput))",
                         fix: "give this host's user subordinate ids (usermod --add-subuids)")
                 }
             }

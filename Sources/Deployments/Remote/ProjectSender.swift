@@ -75,8 +75,8 @@ package struct ProjectSender {
     private func relative(_ path: String) throws(CommandError) -> String {
         guard travels(path) else {
             throw CommandError(
-                "\(path) can't go to another host with the project",
-                fix: "name it by a path from the project's directory, with at most two ../", exitCode: 2)
+                "cannot send \(path) to another host with the project",
+                fix: "use a path relative to the project directory, with at most two ../", exitCode: 2)
         }
         return MountRoles.relative(path, to: project.origin).nonEmpty ?? "."
     }
@@ -120,7 +120,7 @@ package struct ProjectSender {
     private mutating func withhold(_ path: String, because reason: String) {
         unsent.append(path)
         notes.append(
-            "warning: \(path) isn't sent, since \(reason); the other host keeps the files that it has")
+            "warning: \(path) isn't sent, since \(reason); the other host keeps its existing files")
     }
 
     private mutating func takeVariables(of compose: AppliedCompose) {
@@ -219,8 +219,8 @@ package struct ProjectSender {
             guard status.size <= Limits.projectBytesMaximum, status.isLink || access(location, R_OK) == 0
             else {
                 throw CommandError(
-                    "\(location) can't be read, or has more than \(Limits.projectBytesMaximum >> 20) MiB",
-                    fix: "keep it out of a build by .dockerignore, or build here and push the image",
+                    "\(location) is unreadable or larger than \(Limits.projectBytesMaximum >> 20) MiB",
+                    fix: "exclude it from the build with .dockerignore, or build here and push the image",
                     exitCode: 2)
             }
             if var entry = try FileArchive.Entry(

@@ -37,13 +37,14 @@ package enum ExposedSecrets {
         }
         let others =
             hasOthers
-            ? "mesh: orders of workloads that \(host.name) may not run are sealed; it has read them only if it was in the domain beside a host of 0.1.0\n"
+            ? "mesh: deployment orders of workloads that \(host.name) may not run are encrypted; "
+                + "it could read them only if it shared the domain with a 0.1.0 host\n"
             : ""
         let shared: [String] = ofDomain(names: names, paths).map { Table.visible("  \($0)") + "\n" }
         return
             (lines.isEmpty
             ? ""
-            : "mesh: \(host.name) could read these, and every command; change the secret ones, and apply them again:\n"
+            : "mesh: \(host.name) could read these and all commands; change any secrets, then reapply:\n"
                 + lines.joined())
             + (shared.isEmpty ? "" : "mesh: \(host.name) may have these secrets too:\n" + shared.joined())
             + others
@@ -60,19 +61,22 @@ package enum ExposedSecrets {
         var found: [String] = []
         if !backedUp.isEmpty {
             found.append(
-                "the key that mesh made for the backups of \(backedUp.joined(separator: ", ")): write password: and another to:, and apply that"
+                "the generated backup key of \(backedUp.joined(separator: ", ")): set password: "
+                    + "and a new to:, and apply again"
             )
         }
         guard names.isEmpty || names.contains(.everything) else { return found }
         if (try? SiteStore(paths))?[.authority] != nil {
             found.append(
-                "the key of the sites' own authority, which its clients trust for every name: mesh site authority --replace"
+                "the key of the sites' private certificate authority, "
+                    + "which its clients trust for every name: mesh site authority --replace"
             )
         }
         let receivers: [String] = ((try? StoredAlerts(paths))?.settings.receivers ?? []).map(\.label)
         if !receivers.isEmpty {
             found.append(
-                "the addresses and tokens of the alerts (\(receivers.joined(separator: ", "))): change them there, and apply them again"
+                "the alert URLs and tokens (\(receivers.joined(separator: ", "))): "
+                    + "change them at the provider, and apply again"
             )
         }
         return found
@@ -91,10 +95,10 @@ package enum ExposedSecrets {
         }
         var found = Set(variables.filter { !$0.hasPrefix("MESH_") }).sorted() + Set(files).sorted()
         if let backup = spec.placement.data.backup, !backup.password.isEmpty || !backup.variables.isEmpty {
-            found.append("the keys of its backup")
+            found.append("its backup keys")
         }
         if spec.placement.sites.contains(where: { !$0.variables.isEmpty || $0.contents["key"] != nil }) {
-            found.append("the keys of its site")
+            found.append("its site keys")
         }
         return found
     }

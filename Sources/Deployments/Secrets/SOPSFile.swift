@@ -79,7 +79,8 @@ package struct SOPSFile {
         if !changed.isEmpty {
             Notices.send(
                 Table.visible(
-                    "note: \(path): the values of \(changed.joined(separator: ", ")) count literally, as for sops exec-env;"
+                    "note: \(path): the values of \(changed.joined(separator: ", ")) are used literally, "
+                        + "as in sops exec-env;"
                         + " release 0.2.0 read their quotes, $ and # as compose does") + "\n")
         }
         return Array(text.utf8)
@@ -93,7 +94,7 @@ package struct SOPSFile {
             return try plain(bytes, at: path)
         }
         let wrong = CommandError(
-            "\(path) isn't a mapping of names to texts", fix: "write NAME: value", exitCode: 2)
+            "\(path) isn't a mapping of names to strings", fix: "write NAME: value", exitCode: 2)
         guard
             case .object(let members)? = JSON(
                 parsing: try SecretSources.output(of: file.decryption(to: .json)))

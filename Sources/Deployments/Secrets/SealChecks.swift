@@ -10,7 +10,7 @@ import SidecarProtocol
 import Workloads
 
 package enum SealChecks {
-    private static let fix = "install this release there, and type mesh upgrade --local"
+    private static let fix = "install this release on that host, and run mesh upgrade --local"
 
     /// Nothing for a host alone.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
@@ -23,8 +23,10 @@ package enum SealChecks {
             return .note(
                 "secrets",
                 names.isEmpty
-                    ? "\(host) runs an earlier release, which can't read sealed orders: it gets no new work"
-                    : "\(host) runs an earlier release, so every host can read the orders of \(names)",
+                    ? "\(host) runs an earlier release, which can't read encrypted deployment orders: "
+                        + "it gets no new work"
+                    : "\(host) runs an earlier release, so every host can read the deployment "
+                        + "orders of \(names)",
                 fix: fix)
         }
         let nodes: [String] = KnownHosts.saved(paths).values.filter { host in
@@ -34,10 +36,12 @@ package enum SealChecks {
         }.map(\.name)
         findings += nodes.sorted().map {
             .note(
-                "secrets", "the node of \($0) is of an earlier release, so orders may go unsealed", fix: fix)
+                "secrets",
+                "the node on \($0) runs an earlier release, so deployment orders may be unencrypted", fix: fix
+            )
         }
         return findings.isEmpty
-            ? [.ok("secrets", "orders are sealed for the hosts that may run them")] : findings
+            ? [.ok("secrets", "deployment orders are encrypted for the hosts that may run them")] : findings
     }
 
     /// A note if hosts that may not run these workloads will read their orders.
@@ -52,8 +56,8 @@ package enum SealChecks {
         }.map(\.name)
         guard !guests.isEmpty else { return nil }
         return
-            "note: \(guests.sorted().joined(separator: ", ")) can read these orders, since hosts of an earlier"
-            + " release need them unsealed; see mesh check"
+            "note: \(guests.sorted().joined(separator: ", ")) can read these deployment orders, "
+            + "because hosts on an earlier release need them unencrypted; see mesh check"
     }
 }
 

@@ -88,7 +88,8 @@ package final class HostLink {
         try self.init(descriptor, isCaller: true, paths)
         guard peer.host == host else {
             throw CommandError(
-                "\(peer.host) answers in its place", fix: "look at that host, and remove it if in doubt")
+                "a different host, \(peer.host), responded",
+                fix: "inspect that host, and remove it if in doubt")
         }
     }
 
@@ -116,7 +117,7 @@ package final class HostLink {
 
     private func prove(isCaller: Bool, _ paths: MeshPaths) throws {
         guard let files = try TrustFiles(paths), let issuer = files.issuer else {
-            throw CommandError("this host is in no domain", fix: "see mesh hosts")
+            throw CommandError("this host is not in a domain", fix: "see mesh hosts")
         }
         func proof(_ certificate: Certificate, _ key: SigningKeyPair) -> CBOR {
             let body = transport.handshakeHash + [isCaller ? 1 : 0]
@@ -145,7 +146,9 @@ package final class HostLink {
         let revoked = HeldPolicy.revokedKeyIDs(paths)
         guard let bundle = try TrustFiles(paths)?.bundle, let first = proved.first,
             var other = HostPeer(issuer: first, bundle, revoked: revoked, at: KeyFiles.now())
-        else { throw CommandError("it has no valid certificate of this domain", fix: "see mesh hosts") }
+        else {
+            throw CommandError("the peer has no valid certificate for this domain", fix: "see mesh hosts")
+        }
         for key in proved.dropFirst() where OperatorKey.objection(key, key.signingKey, bundle, revoked) == nil
         {
             other.operates += key.contents.names
@@ -210,7 +213,7 @@ package final class HostLink {
         defer { stream.setTimeout(seconds: 3 * HostLink.silenceSeconds) }
         guard let message = try? HostMessage(canonical: try receive(atMost: HostMessage.bytesMaximum))
         else {
-            throw CommandError("the connection broke off", fix: "see mesh hosts")
+            throw CommandError("the connection was lost", fix: "see mesh hosts")
         }
         if case .refused(let what, let fix) = message { throw CommandError(what, fix: fix) }
         return message

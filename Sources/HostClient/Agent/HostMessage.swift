@@ -78,7 +78,7 @@ package enum HostMessage: Equatable {
     case bytes([UInt8])
 
     package static let unexpected = CommandError(
-        "its message can't be read", fix: "install the same mesh on all hosts")
+        "unexpected message from the peer", fix: "install the same mesh release on all hosts")
 
     package func encoded() -> [UInt8] {
         let parts: [CBOR] =

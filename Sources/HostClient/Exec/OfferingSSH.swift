@@ -31,7 +31,7 @@ package struct OfferingSSH {
             ChildProcess.execute(words, environment: mesh_environment())
         }
         guard let child else {
-            throw CommandError("ssh can't be started: \(errorText(errno))", fix: "try again")
+            throw CommandError("cannot start ssh: \(errorText(errno))", fix: "try again")
         }
         // The pipes' other ends stay open here, so that neither gives an error or an end while ssh is ending.
         _ = fcntl(errors.0, F_SETFL, O_NONBLOCK)

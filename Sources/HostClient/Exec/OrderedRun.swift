@@ -105,8 +105,8 @@ package struct OrderedRun {
                 what, fix: fix.isEmpty ? "see mesh status \(socket.workload)" : fix, exitCode: code)
         case nil:
             throw CommandError(
-                "\(socket.workload) answers in a way that isn't known",
-                fix: "restart it, or use the mesh that it was started by")
+                "unrecognized response from \(socket.workload)",
+                fix: "restart it, or use the mesh release that started it")
         }
     }
 
@@ -116,7 +116,7 @@ package struct OrderedRun {
     package static func end(_ end: End) -> Never {
         switch end {
         case .workload:
-            Notices.send("mesh: the workload has ended, and the program with it\n")
+            Notices.send("mesh: the program was terminated because the workload exited\n")
             exit(128 + SIGKILL)
         case .program(let status):
             let signal = status & 0x7F

@@ -34,7 +34,8 @@ package struct OrdersSocket {
         guard workloads.count == 1 else {
             close(first.socket)
             throw CommandError(
-                "\"\(name)\" means several workloads", fix: "use one of: \(workloads.joined(separator: ", "))"
+                "\"\(name)\" matches several workloads",
+                fix: "use one of: \(workloads.joined(separator: ", "))"
             )
         }
         descriptor = first.socket
@@ -46,7 +47,8 @@ package struct OrdersSocket {
         do throws(CommandError) {
             let running = try Instance.named(name, in: paths)
             return CommandError(
-                "\(running[0].workload) takes no requests: an earlier mesh started it, or it is ending",
+                "\(running[0].workload) is not accepting requests: "
+                    + "it was started by an earlier release, or is stopping",
                 fix: "restart it")
         } catch { return error }
     }

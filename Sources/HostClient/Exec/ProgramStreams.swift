@@ -19,7 +19,7 @@ package struct ProgramStreams {
         let null = open("/dev/null", O_RDWR | O_CLOEXEC)
         guard null >= 0 else {
             throw CommandError(
-                "/dev/null can't be opened: \(errorText(errno))", fix: "make it: mknod /dev/null c 1 3")
+                "cannot open /dev/null: \(errorText(errno))", fix: "create it: mknod /dev/null c 1 3")
         }
         program[0] = null
         made = [null]
@@ -78,7 +78,7 @@ package struct ProgramStreams {
         var ends: [Int32] = [-1, -1]
         guard mesh_pipe(&ends) == 0 else {
             throw CommandError(
-                "can't create a pipe: \(errorText(errno))", fix: "raise the limit of open files")
+                "can't create a pipe: \(errorText(errno))", fix: "raise the open file limit")
         }
         for end in ends {
             _ = fcntl(end, F_SETFL, 0)

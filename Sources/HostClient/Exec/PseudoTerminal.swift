@@ -30,7 +30,7 @@ package struct PseudoTerminal {
     private static let getNumber: UInt = 0x8004_5430
 
     private static func failure() -> CommandError {
-        CommandError("can't open a terminal: \(errorText(errno))", fix: "mount /dev/pts, or leave -t out")
+        CommandError("can't open a terminal: \(errorText(errno))", fix: "mount /dev/pts, or omit -t")
     }
 }
 

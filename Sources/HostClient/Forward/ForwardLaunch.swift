@@ -44,7 +44,7 @@ package struct ForwardLaunch {
         var pipe: [Int32] = [-1, -1]
         guard let ends = Socket.pair(.packets, isBlocking: true), mesh_pipe(&pipe) == 0 else {
             throw CommandError(
-                "no channel can be made: \(errorText(errno))", fix: "raise the limit of descriptors")
+                "cannot create a socket pair or pipe: \(errorText(errno))", fix: "raise the open file limit")
         }
         // The launcher waits where this end is full.
         _ = fcntl(pipe[1], F_SETFL, 0)
@@ -73,7 +73,7 @@ package struct ForwardLaunch {
         setenv("MESH_STATE_DIR", paths.state, 1)
         guard let process = start.spawn() else {
             throw CommandError(
-                "\(words[0]) can't be started: \(errorText(errno))", fix: "install mesh with make install")
+                "cannot start \(words[0]): \(errorText(errno))", fix: "install mesh with make install")
         }
         return process
     }
@@ -96,7 +96,7 @@ package struct ForwardLaunch {
 
     private static func failure(_ said: String) -> CommandError {
         let lines = said.split(separator: "\n")
-        let line = lines.last.map(String.init) ?? "mesh-launch ended without a message"
+        let line = lines.last.map(String.init) ?? "mesh-launch exited without a message"
         let parts = line.split(separator: ";", maxSplits: 1).map(String.init)
         let what = parts[0].hasPrefix("mesh-launch: ") ? String(parts[0].dropFirst(13)) : parts[0]
         return CommandError(what, fix: parts.count > 1 ? String(parts[1].dropFirst()) : "see mesh check")
@@ -117,7 +117,7 @@ package struct ForwardLaunch {
         let text = Array((lines.first { $0.port == port.forwarded }?.line.text ?? "").utf8)
         defer { close(port.listener) }
         guard mesh_send(channel, text, text.count, [port.listener], 1) == text.count else {
-            throw CommandError("mesh-launch is gone: \(errorText(errno))", fix: "try again")
+            throw CommandError("mesh-launch has exited: \(errorText(errno))", fix: "try again")
         }
     }
 

@@ -19,9 +19,10 @@ package struct ForwardedPort: Equatable {
     /// - Parameter namespace: of names that give none.
     package init(parsing text: String, namespace: String) throws(CommandError) {
         let wrong = CommandError(
-            "\"\(text)\" doesn't say which port to forward",
+            "\"\(text)\" does not specify a valid port to forward",
             fix:
-                "write db:5432, 15432:db:5432 or 127.0.0.1:15432:db:5432: this host's port, the workload, its port",
+                "write db:5432, 15432:db:5432 or 127.0.0.1:15432:db:5432 (local port, "
+                + "workload, workload port)",
             exitCode: 64)
         var parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
         guard parts.count > 1, !parts.contains("") || text.hasPrefix("[") else { throw wrong }
@@ -29,7 +30,7 @@ package struct ForwardedPort: Equatable {
         guard case .workload(let callee, let port)? = try? Destination(parsing: target, namespace: namespace)
         else { throw wrong }
         guard port.protocol == .tcp else {
-            throw CommandError("\(target) is UDP", fix: "forward TCP ports alone", exitCode: 64)
+            throw CommandError("\(target) is UDP", fix: "only TCP ports can be forwarded", exitCode: 64)
         }
         self.callee = callee
         calleePort = port.port
@@ -110,13 +111,14 @@ package struct OpenedPort {
         let fix =
             switch code {
             case EADDRINUSE:
-                "another program has it (`ss -lnp sport = :\(port)` says which); write \(target) alone for a free one"
+                "another program is using it (see `ss -lnp sport = :\(port)`); "
+                    + "write just \(target) to use a free port"
             case EACCES: "only root may open ports below 1024; write \(UInt32(port) + 8_000):\(target)"
-            case EADDRNOTAVAIL: "this host has no such address; `ip addr` lists those it has"
+            case EADDRNOTAVAIL: "this host has no such address; see `ip addr`"
             default: "choose another port or address"
             }
         return CommandError(
-            "port \(port) of \(forwarded.address) can't be opened: \(errorText(code))", fix: fix)
+            "cannot open port \(port) on \(forwarded.address): \(errorText(code))", fix: fix)
     }
 }
 

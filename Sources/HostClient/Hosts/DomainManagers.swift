@@ -96,12 +96,15 @@ package struct DomainManagers {
         if let problem { return "\(problem.text); \(problem.fix)" }
         if let wayOut { return wayOut }
         let names = hosts.filter { $0.isHere && manages($0) }.map(\.name)
-        guard names.isEmpty else { return "do it on \(names.joined(separator: " or "))" }
+        guard names.isEmpty else { return "run this command on \(names.joined(separator: " or "))" }
         if files.bundle.isLocal {
             return
-                "do it on the first host, or, if that is permanently lost, take over here: mesh hosts remove NAME --take-over"
+                "run this command on the first host, or, if that is permanently lost, take over here: "
+                + "mesh hosts remove NAME --take-over"
         }
-        return "do it where it is (mesh trust show), or use mesh trust request, sign and install"
+        return
+            "run this command on a host with the root key (mesh trust show), "
+            + "or use mesh trust request, sign and install"
     }
 
     @discardableResult
@@ -109,7 +112,7 @@ package struct DomainManagers {
         guard let managers = try DomainManagers(paths) else { return nil }
         if managers.isManager { return managers }
         throw CommandError(
-            "this host is no manager: a root's key of \(managers.files.bundle.trustDomain) isn't on this host",
+            "this host is not a manager: it has no root key for \(managers.files.bundle.trustDomain)",
             fix: managers.advice)
     }
 

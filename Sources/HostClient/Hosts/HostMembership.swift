@@ -22,7 +22,7 @@ package enum HostMembership {
         guard let files = try? TrustFiles(paths), let issuer = invalidIssuer(files) else { return nil }
         let fault: String =
             issuer.notAfter <= KeyFiles.now()
-            ? "expired at \(issuer.notAfter.rfc3339)" : "begins only at \(issuer.notBefore.rfc3339)"
+            ? "expired at \(issuer.notAfter.rfc3339)" : "is not valid until \(issuer.notBefore.rfc3339)"
         return .bad(
             "host", "this host's certificate \(fault), so nothing starts here",
             fix: "if the clock is right, renew it: mesh invite on a manager, and mesh join TOKEN here")
@@ -43,7 +43,8 @@ package enum HostMembership {
     package static func absences(_ hosts: [KnownHost], at now: WallTime) -> [String] {
         // A host that is connected is renewed at half of its certificate's life.
         hosts.filter { !$0.isHere && $0.lastSeen + Limits.issuerLifetime / 2 <= now }.map {
-            "the certificate of \($0.name) may have expired while it was away; if it runs and doesn't answer:"
+            "the certificate of \($0.name) may have expired while it was offline; "
+                + "if it is up but not responding:"
                 + " mesh invite on a manager, and mesh join TOKEN on \($0.name)"
         }
     }

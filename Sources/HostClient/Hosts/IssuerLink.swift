@@ -19,7 +19,7 @@ package enum IssuerLink {
             }
             usleep(2_000)
         }
-        throw CommandError("no issuer listens at \(paths.issuerSocket)", fix: "see mesh check")
+        throw CommandError("no issuer is listening at \(paths.issuerSocket)", fix: "see mesh check")
     }
 
     private static func ask(
@@ -30,8 +30,8 @@ package enum IssuerLink {
             let reply = try? HostReply(canonical: body)
         else {
             throw CommandError(
-                "the issuer at \(paths.issuerSocket) doesn't answer, or is of an older version",
-                fix: "end the node (mesh node stop), and try again")
+                "the issuer at \(paths.issuerSocket) is not responding, or runs an older version",
+                fix: "run mesh node stop and try again")
         }
         if case .refused(let reason) = reply { throw CommandError(refusal: reason) }
     }

@@ -21,22 +21,22 @@ package struct NodeUnit {
         // A node with custom directories is treated as an experiment.
         guard !hasOwnDirectories, !isShared else { return nil }
         guard access("/run/systemd/system", F_OK) == 0 else {
-            return "after a reboot, have this host's start run: mesh-node"
+            return "to start the node after a reboot, add this to the host's boot scripts: mesh-node"
         }
         guard unit.isInstalled else {
             return
-                "it isn't there after a reboot, since the unit \(unit.name) isn't installed; install mesh"
-                + " by make install"
+                "the node will not start after a reboot, because the unit \(unit.name) isn't "
+                + "installed; install mesh with make install"
         }
         let target = unit.isRoot ? "multi-user.target" : "default.target"
         let words = ["add-wants", target, unit.name]
         if !isWanted(by: target), !unit.control(["--quiet"] + words) {
             let own = unit.isRoot ? "" : " --user"
-            return "for this host's node to be there after a reboot: systemctl\(own) "
+            return "to start this host's node after a reboot: systemctl\(own) "
                 + words.joined(separator: " ")
         }
         guard !unit.isRoot, !unit.lingers else { return nil }
-        return "for this host's node to be there after a reboot, as root: loginctl enable-linger \(unit.user)"
+        return "to start this host's node after a reboot, as root: loginctl enable-linger \(unit.user)"
     }
 
     private var isUsable: Bool {

@@ -18,9 +18,9 @@ package enum OperatingHosts {
         }
         let here = able.filter(\.isHere)
         if here.isEmpty, let wayOut = domain?.wayOut { return wayOut }
-        let key = "make a key here, which the holder of the domain's root signs: \(subcommand)"
+        let key = "create a key here for the holder of the root key to sign: \(subcommand)"
         guard let names = names(here.isEmpty ? able : here) else { return key }
-        return "do it on \(names)\(here.isEmpty ? ", which doesn't answer now" : ""), or \(key)"
+        return "run this command on \(names)\(here.isEmpty ? " (currently unreachable)" : ""), or \(key)"
     }
 
     private static func names(_ hosts: [KnownHost]) -> String? {
@@ -33,7 +33,9 @@ package enum OperatingHosts {
         guard let domain = try? DomainManagers(paths) else { return [] }
         if let wayOut = domain.wayOut {
             return [
-                .note("managers", "no manager answers: nobody can invite, or renew certificates", fix: wayOut)
+                .note(
+                    "managers", "no manager is reachable: nobody can invite hosts or renew certificates",
+                    fix: wayOut)
             ]
         }
         guard domain.hosts.count > 1 else { return [] }
@@ -47,8 +49,10 @@ package enum OperatingHosts {
         else { return [] }
         return [
             .note(
-                "host", "this host has none of the domain's orders, and takes neither work nor copies",
-                fix: "let it take part: mesh hosts uncordon \(host)")
+                "host",
+                "this host has none of the domain's deployment orders, "
+                    + "and accepts no workloads or volume copies",
+                fix: "enable it: mesh hosts uncordon \(host)")
         ]
     }
 
@@ -61,8 +65,8 @@ package enum OperatingHosts {
         return [
             .note(
                 "managers",
-                "only \(first) is a manager: once it is lost, nobody can invite, or renew certificates",
-                fix: "make another one, on \(first): mesh hosts promote \(next)")
+                "only \(first) is a manager: if it is lost, nobody can invite hosts or renew certificates",
+                fix: "add a second manager, on \(first): mesh hosts promote \(next)")
         ]
     }
 
@@ -72,10 +76,11 @@ package enum OperatingHosts {
         guard able.count < 2 else {
             return .ok("operators", "\(able.map(\.name).joined(separator: ", ")) may operate the domain")
         }
-        let subject = able.first.map { "only \($0.name) may" } ?? "no host that is known here may"
+        let subject = able.first.map { "only \($0.name) may" } ?? "no known host may"
         return .note(
             "operators",
-            "\(subject) operate the domain: once it is lost, nobody can deploy, lock anything or remove a host",
-            fix: "give another one the keys, there: mesh trust operator-key, and mesh trust policy-key")
+            "\(subject) operate the domain: without such a host, nobody can deploy, "
+                + "lock anything or remove a host",
+            fix: "on another host, run mesh trust operator-key and mesh trust policy-key")
     }
 }

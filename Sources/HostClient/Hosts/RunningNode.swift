@@ -23,7 +23,7 @@ package struct RunningNode {
         while try NodeQuery(paths) == nil {
             guard monotonicMilliseconds() < deadline else {
                 throw CommandError(
-                    "mesh-node doesn't answer at \(paths.topicsSocket)", fix: "see \(paths.nodeLog)")
+                    "mesh-node is not responding at \(paths.topicsSocket)", fix: "see \(paths.nodeLog)")
             }
             usleep(2_000)
         }
@@ -35,10 +35,10 @@ package struct RunningNode {
             switch client.receive(within: 20) {
             case .message(.status): return
             case .message(.refused(let reason)):
-                throw CommandError("the node refuses its config file: \(reason)", fix: "correct the errors")
+                throw CommandError("the node rejected its config file: \(reason)", fix: "correct the errors")
             case .message: continue
             case .end, .silence, .malformed:
-                throw CommandError("the node doesn't answer", fix: "see mesh node status")
+                throw CommandError("the node is not responding", fix: "see mesh node status")
             }
         }
     }
@@ -50,7 +50,7 @@ package struct RunningNode {
         if let directory = directories.stateDirectory { setenv("MESH_STATE_DIR", directory, 1) }
         guard let program = ProgramSearch.own("mesh-node") else {
             throw CommandError(
-                "mesh-node is neither beside mesh nor on the PATH",
+                "mesh-node was not found next to mesh or on the PATH",
                 fix: "install all of mesh's programs together"
             )
         }
@@ -62,7 +62,7 @@ package struct RunningNode {
         (start.group, start.variables) = (.ownSession, environment())
         guard start.spawn() != nil else {
             throw CommandError(
-                "\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
+                "cannot start \(program): \(errorText(errno))", fix: "check its permissions")
         }
     }
 
@@ -107,7 +107,7 @@ package struct RunningNode {
                 break
             }
         }
-        throw CommandError("the node has ended, or doesn't answer", fix: "see \(paths.nodeLog)")
+        throw CommandError("the node exited or is not responding", fix: "see \(paths.nodeLog)")
     }
 
     package func status() throws(CommandError) -> NodeStatus {
@@ -128,7 +128,7 @@ package struct RunningNode {
                 throw problem.isEmpty
                     ? CommandError(refusal: reason)
                     : CommandError(
-                        "no host could come: \(problem)", fix: "see \(paths.nodeConfigurationFile)")
+                        "other hosts cannot connect: \(problem)", fix: "see \(paths.nodeConfigurationFile)")
             }
             usleep(10_000)
         }

@@ -28,8 +28,11 @@ package enum HeldPolicy {
                 if !policies.contains(where: { $0.head == policy.head }) { policies.append(policy) }
             } catch {
                 throw CommandError(
-                    "\(path) can't be verified: \(error)",
-                    fix: "end the node and remove it; a neighbour tells of it again, or sign again")
+                    "cannot verify \(path): \(error)",
+                    fix:
+                        "stop the node and remove the file; then wait for a peer to resend the "
+                        + "policy, or sign it again"
+                )
             }
         }
         return policies

@@ -41,7 +41,7 @@ package struct NodeQuery: ~Copyable {
 
     package static func hosts(_ paths: MeshPaths) throws(CommandError) -> [KnownHost] {
         guard let client = try NodeQuery(paths) else {
-            throw CommandError("no node runs here", fix: "see mesh node status")
+            throw CommandError("no node is running on this host", fix: "see mesh node status")
         }
         client.send(.hosts)
         while true {
@@ -50,8 +50,8 @@ package struct NodeQuery: ~Copyable {
             case .message: continue
             case .end, .silence, .malformed:
                 throw CommandError(
-                    "the node doesn't answer, or is of an older version",
-                    fix: "end it (mesh node stop), and try again")
+                    "the node is not responding, or runs an older version",
+                    fix: "run mesh node stop and try again")
             }
         }
     }

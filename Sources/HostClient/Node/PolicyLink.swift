@@ -42,18 +42,19 @@ package struct PolicyLink: ~Copyable {
             case .message(.policy(.head(policy.head))): return
             case .message(.policy(.head(let head))) where head.epoch > policy.head.epoch:
                 throw CommandError(
-                    "the node has a newer policy already, \(head)", fix: "look at it, and try again")
+                    "the node already has a newer policy, \(head)", fix: "review that policy and try again")
             case .message(.policy(.request(policy.head, let offset))): send(policy, from: Int(offset))
             case .message(.refused(let reason)):
-                throw CommandError("the node refuses the policy: \(reason)", fix: "nothing has changed")
+                throw CommandError("the node rejected the policy: \(reason)", fix: "nothing has changed")
             // Skip unrelated messages from the node.
             case .message: continue
             case .end, .silence, .malformed:
                 throw CommandError(
-                    "the node takes no policy: it doesn't answer", fix: "see mesh node status")
+                    "cannot send the policy: the node is not responding", fix: "see mesh node status")
             }
         }
-        throw CommandError("the node doesn't take the policy within 30 s", fix: "see its node.log")
+        throw CommandError(
+            "timed out after 30 s waiting for the node to accept the policy", fix: "see its node.log")
     }
 
     private func send(_ policy: SignedPolicy, from offset: Int) {
@@ -81,7 +82,7 @@ package struct PolicyLink: ~Copyable {
             case .message(.status): return true
             case .message(.refused(let reason)):
                 throw CommandError(
-                    "the node refuses the beacon: \(reason)", fix: "see mesh policy show, and the clock")
+                    "the node rejected the beacon: \(reason)", fix: "check mesh policy show and the clock")
             case .message: continue
             case .end, .silence, .malformed: return false
             }

@@ -16,8 +16,8 @@ package enum DomainChecks {
                 }
                 return [
                     .bad(
-                        "runner", "mesh-runner doesn't run, so nothing is restarted here",
-                        fix: "mesh ps starts it")
+                        "runner", "mesh-runner isn't running, so nothing is restarted here",
+                        fix: "run mesh ps to start it")
                 ]
             }
             var found: [Finding] = try updates(DomainHosts(own: runner)) + ownParts(paths)
@@ -26,7 +26,7 @@ package enum DomainChecks {
             guard !hosts.isEmpty else {
                 return found + [
                     .note(
-                        "domain", "this host hasn't heard its domain yet, and can't judge it",
+                        "domain", "cannot check the domain: this host has not received its state yet",
                         fix: "see mesh hosts")
                 ]
             }
@@ -51,14 +51,14 @@ package enum DomainChecks {
     /// - Parameter isAlone: this host hears none of several others.
     private static func silence(of host: ViewedHost, isAlone: Bool) -> Finding {
         let name: String = host.hostStatus.host
-        let remedy: String = "switch it on, or give it up: mesh hosts remove \(name)"
+        let remedy: String = "power it on, or remove it: mesh hosts remove \(name)"
         guard host.hostStatus.duty != .drained else {
             return .note("hosts", "\(name) is off, after a drain or a shutdown", fix: remedy)
         }
         let doubt: String =
-            isAlone ? "this host hears no other, so check its own network and load first; " : ""
+            isAlone ? "no other host is reachable, so check this host's network and load first; " : ""
         return .bad(
-            "hosts", "\(name) doesn't answer",
+            "hosts", "\(name) is not responding",
             fix: HostLoad.explaining("\(doubt)if \(name) is off, \(remedy)"))
     }
 
@@ -68,7 +68,7 @@ package enum DomainChecks {
                 guard case .notUpdated(let reason) = setback.cause else { return nil }
                 return .bad(
                     "updates", "\(host.host) can't update \(setback.workload): \(reason)",
-                    fix: "try it there: mesh image update")
+                    fix: "run mesh image update on that host")
             }
         }
     }

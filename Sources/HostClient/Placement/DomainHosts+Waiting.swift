@@ -43,7 +43,8 @@ extension DomainHosts {
                 return .runs(found)
             }
             if let deadline, monotonicMilliseconds() >= deadline {
-                return .failed("isn't ready within --wait-timeout", fix: "see mesh ps, and mesh logs \(name)")
+                return .failed(
+                    "was not ready within --wait-timeout", fix: "see mesh ps, and mesh logs \(name)")
             }
             let waitReason = try progress.waitReason.map { (waitReason) throws(CommandError) in
                 try resolved(waitReason)
@@ -58,7 +59,7 @@ extension DomainHosts {
             }
             if isChange, duration > Limits.trialDuration.milliseconds, !view.hasProved(name) {
                 return .failed(
-                    "isn't ready by its new version after 10 min",
+                    "was not ready within 10 min of the update",
                     fix: "see mesh ps, or mesh rollback \(name)")
             }
             if duration > DomainHosts.silentMilliseconds, !isTold, waitReason != nil || scope == .domain {
@@ -122,7 +123,8 @@ extension DomainHosts {
         }
         guard let (host, setback) = found else {
             return .failed(
-                "was changed or removed meanwhile by another command", fix: "see mesh ps, and apply it again")
+                "was changed or removed by another command in the meantime",
+                fix: "see mesh ps, and apply it again")
         }
         let what = setback.wording(on: scope == .host ? nil : host)
         if case .overridden = setback.cause {
@@ -133,7 +135,7 @@ extension DomainHosts {
         }
         let data =
             try order(of: name)?.spec?.volumes.isEmpty == false
-            ? ", with its volumes as the new one left them" : ""
+            ? ", with its volumes as the new version left them" : ""
         return .failed(what + data, fix: "see mesh logs \(name), and mesh history \(name)")
     }
 
@@ -151,7 +153,7 @@ extension DomainHosts {
         of name: WorkloadName, _ progress: Progress, _ waitReason: WaitReason?, _ view: HostPlacer,
         hasSettled: Bool
     ) throws(CommandError) -> Outcome? {
-        let fix = scope == .host ? "see mesh ps, and its output" : "see mesh why \(name)"
+        let fix = scope == .host ? "see mesh ps and the workload's output" : "see mesh why \(name)"
         let answers = view.answers(to: name)
         var reasons = answers.map { "\($0.host) \($0.wording)" }.joined(separator: "; ")
         switch progress.state {
@@ -159,7 +161,7 @@ extension DomainHosts {
             let state = try wording(ofFailed: instance)
             let rest =
                 progress.former.isEmpty
-                ? "" : "; \(progress.former.count) of \(progress.wanted) run as before"
+                ? "" : "; \(progress.former.count) of \(progress.wanted) still run the previous version"
             guard scope == .domain else { return .failed(state + rest, fix: fix) }
             reasons = "\(instance.slot) on \(instance.host) \(state)"
         case .refused:
@@ -177,7 +179,8 @@ extension DomainHosts {
             return .failed("waits \(try wording(of: waitReason))", fix: fix)
         }
         let rest =
-            progress.former.isEmpty ? "" : " by the new version, and \(progress.former.count) as before"
+            progress.former.isEmpty
+            ? "" : " the new version, and \(progress.former.count) the previous version"
         return .failed(
             "\(progress.running.count) of \(progress.wanted) instances run\(rest): \(reasons)", fix: fix)
     }

@@ -125,7 +125,7 @@ package struct DomainHosts {
         guard scope == .domain else { return order.unsigned() }
         guard let key else {
             throw CommandError(
-                "this host has no operator's key, by which others would follow it",
+                "this host has no operator key, so other hosts would reject its deployments",
                 fix: OperatingHosts.advice(runner.paths, or: "mesh trust operator-key"))
         }
         return order.signed(by: key.key, certificate: key.certificate)
@@ -148,7 +148,7 @@ package struct DomainHosts {
         let isHeard = try runner.wait(deadline: deadline) { () throws(CommandError) in try !all().isEmpty }
         if isHeard { return try waitForOthers() }
         throw CommandError(
-            "this host's part of the domain's state doesn't begin",
+            "timed out waiting for mesh/hosts to start on this host",
             fix: "see mesh logs hosts, and mesh ps --wide")
     }
 

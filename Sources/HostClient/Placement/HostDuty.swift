@@ -10,8 +10,8 @@ package enum HostDuty {
         let all = try hosts.all()
         guard let host = all.first(where: { $0.hostStatus.host == name }) else {
             throw CommandError(
-                "no host \"\(name)\" takes part",
-                fix: "there are \(all.map(\.hostStatus.host).joined(separator: ", "))")
+                "no host named \"\(name)\" participates in the domain",
+                fix: "use one of: \(all.map(\.hostStatus.host).joined(separator: ", "))")
         }
         return host.hostStatus
     }

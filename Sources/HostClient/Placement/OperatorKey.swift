@@ -53,16 +53,16 @@ package struct OperatorKey {
         _ certificate: Certificate, _ key: SigningPublicKey, _ bundle: TrustBundle,
         _ revoked: Set<[UInt8]> = []
     ) -> String? {
-        if certificate.kind != .placement { return "it is no operator's key's certificate" }
-        if certificate.signingKey != key { return "it is another key's" }
+        if certificate.kind != .placement { return "it is not an operator key certificate" }
+        if certificate.signingKey != key { return "it was issued for a different key" }
         guard bundle.root(of: certificate) != nil else {
-            return "no root of the trust bundle signed it"
+            return "it is not signed by a root in the trust bundle"
         }
         if certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) {
             return "the policy revokes it"
         }
         let now = KeyFiles.now()
-        if now >= certificate.notAfter { return "it has ended" }
+        if now >= certificate.notAfter { return "it has expired" }
         return now < certificate.notBefore ? "it isn't valid yet: check the clock" : nil
     }
 

@@ -11,16 +11,16 @@ extension HostAnswer {
 
     private var verdictWording: String {
         switch verdict {
-        case .silent: "doesn't answer"
+        case .silent: "is not responding"
         case .runs(let slots), .starts(let slots):
             (isStarting ? "starts " : "runs ")
                 + ([slots.map(\.description).joined(separator: ", ")] + waits.map(\.wording)
                 + [refusal?.reason].compactMap { $0 }).joined(separator: "; ")
-        case .refuses: "can't have it: \(refusal?.reason ?? "")"
-        case .follows(let other, true): "could run it once it has ended on \(other)"
+        case .refuses: "cannot run it: \(refusal?.reason ?? "")"
+        case .follows(let other, true): "could run it once it has stopped on \(other)"
         case .follows(let other, false):
             "waits for \(other), where it may still run (mesh hosts drain \(other) --off)"
-        case .barred(let obstacle): "may not have it: \(obstacle.wording)"
+        case .barred(let obstacle): "is not eligible: \(obstacle.wording)"
         case .could: "could run it"
         }
     }
@@ -32,7 +32,7 @@ extension HostPressure {
             cause == .disk
             ? "disk \(isAcute ? "is" : "was") nearly full" : "memory \(isAcute ? "is" : "was") under pressure"
         return "its \(state), so "
-            + (isAcute ? "work leaves it where it can" : "other hosts come first for a while")
+            + (isAcute ? "workloads move to other hosts if possible" : "other hosts are preferred for now")
     }
 }
 
@@ -40,8 +40,8 @@ extension HostAnswer.Obstacle {
     fileprivate var wording: String {
         switch self {
         case .duty(let duty): "it is \(duty.rawValue)"
-        case .home(let home): "it must not run twice, and stays on \(home)"
-        case .condition(let condition): "it isn't \(condition.spelling)"
+        case .home(let home): "the workload must not run twice, and stays on \(home)"
+        case .condition(let condition): "it does not match \(condition.spelling)"
         case .volume(let volume, let hosts): "the volume \(volume) is on \(hosts.joined(separator: ", "))"
         }
     }
@@ -52,9 +52,9 @@ extension BudgetWait {
 
     fileprivate var reason: String {
         let wanted =
-            "\(rule.spelling) of \(total) " + (rule.isMissing ? "may be missing" : "are to stay ready")
+            "\(rule.spelling) of \(total) " + (rule.isMissing ? "may be unavailable" : "must stay ready")
         return "\(wanted), and \(ready) are" + (rule.isMissing ? " ready" : "")
-            + (isPermanent ? ", so that none can go" : "")
+            + (isPermanent ? ", so none can be stopped" : "")
     }
 }
 
@@ -64,16 +64,17 @@ extension Setback {
     /// - Parameter host: the reporting host; nil if there is only one.
     package func wording(on host: String?) -> String {
         let place = host.map { "on \($0) " } ?? ""
-        let back = "; the former version is back"
+        let back = "; rolled back to the previous version"
         return switch cause {
         case .ended(let end): "\(place)ended with \(end)\(back)"
         case .unhealthy(let reason): "\(place)was unhealthy\(Optional(reason).behindColon)\(back)"
         case .overridden(let other):
-            "was changed \(place)and on \(other) at the same time; the change of \(other) holds"
+            "was changed \(place)and on \(other) at the same time; the change from \(other) wins"
         case .notUpdated(let reason): "\(place)couldn't be updated: \(reason)"
-        case .undone: "was changed \(place)by a host that was removed meanwhile; that change is undone"
+        case .undone: "was changed \(place)by a host that has since been removed; that change was reverted"
         case .orphaned:
-            "holds \(place)by an order of a host that was removed meanwhile; apply it again, or end it by mesh rm"
+            "was deployed \(place)by a host that has since been removed; apply it again, "
+                + "or remove it with mesh rm"
         }
     }
 }
@@ -103,23 +104,25 @@ extension DomainHosts {
             let how = try wording(of: state, need)
             return need.wording + (how.isEmpty ? "" : ", which \(how)")
         case .trial(let tried, true):
-            return "to be changed, and runs on as before, since \(tried.slot) \(try wording(ofFailed: tried))"
-        case .trial(let tried, false): return "to be changed until \(tried.slot) has shown that it works"
-        case .budget(let wait): return "to be changed: \(wait.reason)"
+            return
+                "to be updated, and still runs the previous version, "
+                + "because \(tried.slot) \(try wording(ofFailed: tried))"
+        case .trial(let tried, false): return "to be updated until \(tried.slot) has run successfully"
+        case .budget(let wait): return "to be updated: \(wait.reason)"
         }
     }
 
     private func wording(of state: WaitReason.Needed, _ need: Need) throws(CommandError) -> String {
         switch state {
-        case .unknown: return scope == .host ? "isn't managed here" : "the domain doesn't have"
+        case .unknown: return scope == .host ? "isn't managed here" : "is not deployed in the domain"
         case .stopped: return "was stopped"
-        case .circular: return "waits for this one"
-        case .waits: return "waits itself"
-        case .lost: return "no host runs"
+        case .circular: return "is waiting for this workload"
+        case .waits: return "is also waiting"
+        case .lost: return "is not running on any host"
         case .instance(nil, _): return ""
         case .instance(let instance?, let isStuck):
             if isStuck { return try wording(ofFailed: instance) }
-            guard instance.claim.signs.contains(.started) else { return "begins" }
+            guard instance.claim.signs.contains(.started) else { return "is starting" }
             guard need.condition == .healthy else { return "runs" }
             return "is starting" + (try details(of: instance)?.health?.reason).behindColon
         }
@@ -131,7 +134,7 @@ extension DomainHosts {
         if instance.claim.signs.contains(.unhealthy) {
             return "is unhealthy" + (kept?.health?.reason).behindColon
         }
-        return kept.map { "ended with \($0.lastEnd)" } ?? "has ended on \(instance.host)"
+        return kept.map { "ended with \($0.lastEnd)" } ?? "exited on \(instance.host)"
     }
 
     /// Nil for an instance on another host.

@@ -16,8 +16,8 @@ package struct StoredAlerts {
     package init(_ paths: MeshPaths) throws(CommandError) {
         guard access(paths.alertsDirectory, R_OK | X_OK) == 0 || errno == ENOENT else {
             throw CommandError(
-                "\(paths.alertsDirectory) can't be read: \(errorText(errno))",
-                fix: "run this as the user whose mesh it is")
+                "cannot read \(paths.alertsDirectory): \(errorText(errno))",
+                fix: "run this as the user who owns the directory")
         }
         func read(_ file: String) -> [UInt8]? { FileBytes.read(file, limit: Limits.alertFileBytesMaximum) }
         settings = read(paths.alertSettingsFile).flatMap(AlertSettings.init(canonical:)) ?? AlertSettings()
@@ -43,14 +43,14 @@ package struct StoredAlerts {
         guard isRunning else {
             return [
                 .bad(
-                    "alerts", "mesh-runner doesn't run, so this host sends none",
-                    fix: "mesh ps starts it; see why it has ended: systemctl status mesh-runner")
+                    "alerts", "mesh-runner isn't running, so this host sends no alerts",
+                    fix: "run mesh ps to start it; to see why it exited: systemctl status mesh-runner")
             ]
         }
         guard !StoredAlerts.isWithoutRight(hosts) else {
             return [
                 .note(
-                    "alerts", "this host is no manager, so its own alerts aren't sent",
+                    "alerts", "this host is not a manager, so its own alerts aren't sent",
                     fix: "apply them on a manager")
             ]
         }
@@ -61,15 +61,15 @@ package struct StoredAlerts {
         }
         if !ProgramSearch.hasCurl {
             found.append(
-                .bad("alerts", "this host can't send any without curl", fix: "as root: apt install curl"))
+                .bad("alerts", "this host can't send alerts without curl", fix: "as root: apt install curl"))
         }
         if status.senders.count == 1, status.behind.isEmpty,
             (try? hosts?.all().count(where: \.isAlive)) ?? 0 > 1
         {
             found.append(
                 .note(
-                    "alerts", "only \(status.senders[0]) can send them, so its loss would go unreported",
-                    fix: "make another host with this release a manager: mesh hosts promote NAME"))
+                    "alerts", "only \(status.senders[0]) can send alerts, so its loss would go unreported",
+                    fix: "promote another host that runs this release: mesh hosts promote NAME"))
         }
         return found
     }

@@ -18,8 +18,11 @@ package enum ReservedNamespace {
             ConfigurationProblem(
                 file: spec.source, line: 1,
                 ConfigurationError(
-                    "\(spec.workload) is in the namespace mesh, which is mesh's own: \(risk)",
-                    fix: "choose another one, by name: in a compose file, namespace: in others, or -p NAME"))
+                    "\(spec.workload) is in the reserved namespace mesh: \(risk)",
+                    fix:
+                        "choose another namespace with name: in a compose file, namespace: "
+                        + "in other files, or -p NAME"
+                ))
         }
     }
 
@@ -42,7 +45,7 @@ package enum ReservedNamespace {
         guard !names.isEmpty else { return [] }
         return [
             .bad(
-                "names", "\(names.joined(separator: ", ")): the namespace mesh is mesh's own, so \(risk)",
+                "names", "\(names.joined(separator: ", ")): the namespace mesh is reserved, and \(risk)",
                 fix:
                     "mesh rm 'mesh/*', change the secrets, and apply it under another name; mesh volume backup and"
                     + " mesh volume restore carry its volumes over")

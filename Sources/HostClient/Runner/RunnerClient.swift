@@ -46,7 +46,7 @@ package final class RunnerClient {
     package static func started(_ directories: MeshDirectories) throws(CommandError) -> RunnerClient {
         if let client = try current(directories.paths) { return client }
         guard getenv(noStartName) == nil else {
-            throw CommandError("mesh-runner isn't running", fix: "mesh ps on the host starts it")
+            throw CommandError("mesh-runner isn't running", fix: "run mesh ps on the host to start it")
         }
         let hadNode = try NodeQuery(directories.paths) != nil
         let client = try begun(directories)
@@ -92,7 +92,7 @@ package final class RunnerClient {
         try start(directories)
         guard let client = try RunnerClient(directories.paths) else {
             throw CommandError(
-                "mesh-runner has started, and doesn't answer at \(directories.paths.runnerSocket)",
+                "mesh-runner started but is not responding at \(directories.paths.runnerSocket)",
                 fix: "see \(directories.paths.runnerLog)")
         }
         return client
@@ -129,7 +129,7 @@ package final class RunnerClient {
             let answer = try? RunnerAnswer(canonical: body)
         else {
             throw CommandError(
-                "mesh-runner at \(paths.runnerSocket) doesn't answer",
+                "mesh-runner at \(paths.runnerSocket) is not responding",
                 fix: HostLoad.explaining("try again, or see \(paths.runnerLog)"))
         }
         guard case .refused(let why, let fix) = answer else {
@@ -157,7 +157,7 @@ package final class RunnerClient {
         if let directory = directories.stateDirectory { setenv("MESH_STATE_DIR", directory, 1) }
         guard let program = ProgramSearch.own("mesh-runner") else {
             throw CommandError(
-                "mesh-runner is neither beside mesh nor on the PATH",
+                "mesh-runner was not found next to mesh or on the PATH",
                 fix: "install all of mesh's programs together")
         }
         var start = ChildProcess([program, "--detach"])
@@ -165,10 +165,10 @@ package final class RunnerClient {
         let status = start.run() ?? -1
         guard status >= 0 else {
             throw CommandError(
-                "\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
+                "cannot start \(program): \(errorText(errno))", fix: "check its permissions")
         }
         guard status == 0 else {
-            throw CommandError("mesh-runner can't serve", fix: "correct the errors above")
+            throw CommandError("mesh-runner failed to start", fix: "correct the errors above")
         }
     }
 }

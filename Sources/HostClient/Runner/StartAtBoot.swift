@@ -16,18 +16,19 @@ package struct StartAtBoot {
         // A runner with custom directories is treated as an experiment.
         guard !hasOwnDirectories else { return nil }
         guard access("/run/systemd/system", F_OK) == 0 else {
-            return "they come back after a reboot where this host's start runs: mesh-runner --detach"
+            return
+                "to start workloads after a reboot, add this to the host's boot scripts: mesh-runner --detach"
         }
         guard unit.isInstalled else {
-            return "they don't come back after a reboot, since the unit \(unit.name) isn't installed; "
-                + "install mesh by make install"
+            return "workloads will not start after a reboot, because the unit \(unit.name) isn't installed; "
+                + "install mesh with make install"
         }
         if unit.isRoot {
-            return isEnabled ? nil : "for them to come back after a reboot: systemctl enable mesh-runner"
+            return isEnabled ? nil : "to start workloads after a reboot: systemctl enable mesh-runner"
         }
         if isEnabled, unit.lingers { return nil }
         return
-            "for them to come back after a reboot: loginctl enable-linger && systemctl --user enable mesh-runner"
+            "to start workloads after a reboot: loginctl enable-linger && systemctl --user enable mesh-runner"
     }
 
     /// Has the runner started after each reboot, as far as this user may.

@@ -13,10 +13,10 @@ package enum AdminFailure: Error, Hashable {
 
     package var description: String {
         switch self {
-        case .gone: "has ended"
+        case .gone: "has exited"
         case .unreachable(let code): "can't be reached: \(errorText(code))"
-        case .silent: "doesn't answer"
-        case .malformed: "answered with something that isn't HTTP"
+        case .silent: "is not responding"
+        case .malformed: "sent an invalid HTTP response"
         }
     }
 }

@@ -58,7 +58,7 @@ package enum Destination: Equatable {
         let name = parts.dropLast(parts.count > 1 ? 1 : 0).joined(separator: "@")
         guard !name.isEmpty else {
             throw CommandError(
-                "\"\(text)\" names no channel",
+                "\"\(text)\" has no channel name",
                 fix: "write channel:orders.new, or channel:orders.new@billing",
                 exitCode: 64)
         }
@@ -70,8 +70,8 @@ package enum Destination: Equatable {
                 namespace: ends.count == 2 ? ends[0] : namespace, name: ends[ends.count - 1])
         else {
             throw CommandError(
-                "\"\(parts[parts.count - 1])\" is no workload's name",
-                fix: "write the subscriber behind the last @, such as channel:orders.new@billing",
+                "\"\(parts[parts.count - 1])\" is not a valid workload name",
+                fix: "write the subscriber after the last @, such as channel:orders.new@billing",
                 exitCode: 64)
         }
         return .channel(name, subscriber)

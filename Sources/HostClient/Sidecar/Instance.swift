@@ -66,8 +66,8 @@ extension Instance {
         let directory = paths.instancesDirectory
         if access(directory, R_OK | X_OK) != 0, errno != ENOENT {
             throw CommandError(
-                "the instances in \(directory) can't be read: \(errorText(errno))",
-                fix: "run this as the user whose mesh it is")
+                "cannot read the instances in \(directory): \(errorText(errno))",
+                fix: "run this as the user who owns the directory")
         }
         let directories = directories(in: paths)
         let answers = AdminClient.ask(
@@ -81,7 +81,7 @@ extension Instance {
         }
         if instances.isEmpty, MeshEnvironment.isInsideWorkload {
             throw CommandError(
-                "this is inside a workload, which sees nothing of the mesh around it",
+                "the mesh is not visible from inside a workload",
                 fix: "run mesh on the host")
         }
         return instances.sorted { ($0.workload, $0.shortID) < ($1.workload, $1.shortID) }
@@ -120,14 +120,14 @@ extension Instance {
         guard !found.isEmpty else {
             if case let others = all.filter({ $0.isCalled(InstanceName(name).workload) }), !others.isEmpty {
                 throw CommandError(
-                    "the instance \"\(name)\" doesn't run on this host",
+                    "the instance \"\(name)\" is not running on this host",
                     fix: "use one of: \(others.map(\.title).sorted().joined(separator: ", "))")
             }
             let running = Set(all.map(\.workload)).sorted()
             let near = Spelling.nearest(
                 to: name, among: running.map { $0.split(separator: "/").last.map(String.init) ?? $0 })
             throw CommandError(
-                "no instance of \"\(name)\" runs in \(paths.runtime)",
+                "no instance of \"\(name)\" is running in \(paths.runtime)",
                 fix: near.map { "did you mean \($0)?" }
                     ?? (running.isEmpty
                         ? "start it with mesh-launch" : "use one of: \(running.joined(separator: ", "))"))
@@ -135,7 +135,8 @@ extension Instance {
         let workloads = Set(found.map(\.workload)).sorted()
         guard workloads.count == 1 else {
             throw CommandError(
-                "\"\(name)\" means several workloads", fix: "use one of: \(workloads.joined(separator: ", "))"
+                "\"\(name)\" matches several workloads",
+                fix: "use one of: \(workloads.joined(separator: ", "))"
             )
         }
         return found

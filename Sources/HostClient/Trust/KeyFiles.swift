@@ -26,10 +26,10 @@ package enum KeyFiles {
         }
         let code = errno
         throw CommandError(
-            "the directory \(path) can't be used: \(errorText(code == 0 ? EPERM : code))",
+            "cannot use the directory \(path): \(errorText(code == 0 ? EPERM : code))",
             fix: code == ENOENT || code == EACCES
-                ? "make it yourself: mkdir -m 700 -p \(path)"
-                : "it must be yours, and writable by nobody else")
+                ? "create it: mkdir -m 700 -p \(path)"
+                : "it must be owned by you and not writable by others")
     }
 
     /// Writes a new file, 0600; one that is there is never replaced.
@@ -61,13 +61,14 @@ package enum KeyFiles {
         switch error.call {
         case "open":
             return CommandError(
-                "\(error.path) can't be made: \(reason)",
-                fix: error.code == EEXIST ? "name another file, or move that one away" : "check the directory"
+                "cannot create \(error.path): \(reason)",
+                fix: error.code == EEXIST
+                    ? "choose another path, or move the existing file" : "check the directory"
             )
         case "rename":
-            return CommandError("\(error.path) can't be put in place: \(reason)", fix: "check the directory")
+            return CommandError("cannot move \(error.path) into place: \(reason)", fix: "check the directory")
         default:
-            return CommandError("\(error.path) can't be written: \(reason)", fix: "make room on that disk")
+            return CommandError("cannot write \(error.path): \(reason)", fix: "free disk space")
         }
     }
 
@@ -82,7 +83,7 @@ package enum KeyFiles {
         var bytes = try FileContent.read(path, atMost: 33)
         defer { SecretMemory.wipe(&bytes) }
         guard bytes.count == 32 else {
-            throw CommandError("\(path) isn't a key of 32 bytes", fix: "restore it from a backup")
+            throw CommandError("\(path) is not a 32-byte key", fix: "restore it from a backup")
         }
         guard let status = FileStatus(path), status.permissions & 0o077 == 0 else {
             throw CommandError("\(path) can be read by others", fix: "chmod 600 \(path)")
@@ -93,7 +94,8 @@ package enum KeyFiles {
     package static func random() throws(CommandError) -> SecretBytes {
         var bytes = [UInt8](repeating: 0, count: 32)
         guard getentropy(&bytes, bytes.count) == 0 else {
-            throw CommandError("the kernel gives no random bytes: \(errorText(errno))", fix: "try again")
+            throw CommandError(
+                "cannot get random bytes from the kernel: \(errorText(errno))", fix: "try again")
         }
         defer { SecretMemory.wipe(&bytes) }
         return SecretBytes(copying: bytes)

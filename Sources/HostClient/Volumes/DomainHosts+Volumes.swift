@@ -85,9 +85,9 @@ extension DomainHosts {
             let names = (found.isEmpty ? all : found).flatMap(\.volumes).joined(separator: ", ")
             throw CommandError(
                 found.isEmpty
-                    ? "no service of the domain has a volume \"\(text)\""
-                    : "\"\(text)\" means several volumes",
-                fix: names.isEmpty ? "see mesh volume list" : "there are \(names)")
+                    ? "no service in the domain has a volume \"\(text)\""
+                    : "\"\(text)\" matches several volumes",
+                fix: names.isEmpty ? "see mesh volume list" : "use one of: \(names)")
         }
         return found[0]
     }

@@ -85,7 +85,7 @@ package struct ForecastReport {
             own.first { $0.state == .note }, own.first { $0.age != nil }, own.first,
         ]
         guard let worst = ranked.compactMap({ $0 }).first else { return nil }
-        let more: String = own.count > 1 ? " (mesh check has each host's loss)" : ""
+        let more: String = own.count > 1 ? " (mesh check shows the forecast for each host)" : ""
         let finding: Finding = worst.finding
         return (
             "\(finding.subject), \(finding.text)\(finding.fix.isEmpty ? "" : "; \(finding.fix)")\(more)",
@@ -99,7 +99,7 @@ extension ForecastReport.Row {
         guard successor != nil, state == .ok else { return }
         state = .note
         text += ", without the content of \(mounts.joined(separator: " and "))"
-        fix = "run one instance or name a volume to keep that content, or list it in scratch:"
+        fix = "run one instance or use a named volume to keep that content, or list it in scratch:"
     }
 
     fileprivate mutating func describe(_ view: VolumeView) {
@@ -116,8 +116,8 @@ extension ForecastReport.Row {
         case .lacksHost(let left, let obstacle):
             kind = "no-host"
             text =
-                (left == 0 ? "is down" : "goes on with \(left) \(left == 1 ? "instance" : "instances")")
-                + ", since no other host takes it" + (obstacle.map { ": \($0.host) \($0.wording)" } ?? "")
+                (left == 0 ? "is down" : "continues with \(left) \(left == 1 ? "instance" : "instances")")
+                + ", because no other host can run it" + (obstacle.map { ": \($0.host) \($0.wording)" } ?? "")
             fix = "see mesh why \(line.workload)"
         case .takesOver(let host, let seconds):
             (kind, state, successor, age) = ("takes-over", .ok, host, seconds)
@@ -128,20 +128,20 @@ extension ForecastReport.Row {
         case .waitsForConsent(let host, let seconds):
             (kind, successor, age) = ("older-data", host, seconds)
             text = "\(host) has only older data, from \(Amount.duration(seconds: seconds)) ago"
-            fix = "add copies: 2, or bring the silent hosts back"
+            fix = "add copies: 2, or bring the unreachable hosts back"
         case .blocked(let host, let reason):
             (kind, successor) = ("blocked", host)
-            text = "\(host) would get it, and can't start it: \(reason ?? "it lacks the room or the labels")"
-            fix = "mend that there, or name the hosts that can in hosts:"
+            text = "\(host) would take over but can't start it: \(reason ?? "it lacks capacity or labels")"
+            fix = "fix the problem on that host, or list suitable hosts in hosts:"
         case .waitsForBackup(let seconds, let place):
             (kind, age) = ("backup", seconds)
             text =
                 "waits for mesh volume restore --backup, and \(missing(seconds))"
                 + (place.hasPrefix("/") ? ", if \(place) outlives \(lost)" : "")
-            fix = "add copies: 2 for a copy of the last minute"
+            fix = "add copies: 2 for a copy from the last minute"
         case .waitsForHost(let mount):
             kind = "stays"
-            text = "is down, and its data with it, since \(mount.wording) stays there"
+            text = "is down and its data is unavailable, because \(mount.wording) stays on that host"
             fix =
                 mount.role == .pinned
                 ? "upgrade all hosts, and apply it again" : "mesh plan shows that mount's role"
@@ -149,25 +149,24 @@ extension ForecastReport.Row {
             kind = "data-lost"
             text = "its data is lost, since no other host has a copy or a backup"
             let isComing: Bool = line.group?.backups.first.map { $0.host != lost } ?? false
-            fix = isComing ? "its first backup isn't made yet" : "add copies: 2, or backup:"
+            fix = isComing ? "its first backup has not completed yet" : "add copies: 2, or backup:"
         case .losesLease:
             kind = "no-majority"
-            text = "is stopped, since its home then has too few voters"
-            fix = "bring the silent hosts back, or declare them off"
+            text = "is stopped, because its home host would reach too few voters"
+            fix = "bring the unreachable hosts back, or declare them off"
         case .endsRun:
             kind = "not-repeated"
-            text = "its run breaks off, and no other host begins it again before mesh restart"
+            text = "its run is interrupted, and is not retried on another host until mesh restart"
             fix = "write restart: on-failure, if it may run twice"
         case .needs(let other):
             kind = "needs"
-            text = "lacks \(other), which is down then"
+            text = "depends on \(other), which would be down"
         }
         if age != nil { describeRestorePoint() }
         if line.needsRegistry {
             state = .note
             text += ", if a registry has its image"
-            fix =
-                "no host that could take it has the image yet; on one of them: mesh image pull, or mesh image import"
+            fix = "no eligible host has the image yet; run mesh image pull or mesh image import on one"
         }
         if line.unmet != nil { describeShortfall(view) }
     }
@@ -176,14 +175,15 @@ extension ForecastReport.Row {
         if !line.apart.isEmpty {
             state = .note
             text +=
-                "; its data and that of \(line.apart.joined(separator: ", ")) can come back from different times"
+                "; its data and that of \(line.apart.joined(separator: ", ")) may be restored from "
+                + "different points in time"
             guard fix.isEmpty else { return }
             fix =
-                "give them one home with mesh volume move, and the same hosts:, takeover: and backup:; "
-                + "or write independent: true"
+                "move them to one host with mesh volume move, and give them the same hosts:, "
+                + "takeover: and backup:; or write independent: true"
         } else if line.group?.hasSeveralParts == true {
             text +=
-                "; all data of its project returns to that time (independent: true gives a service its own)"
+                "; all of the project's data reverts to that time (independent: true exempts a service)"
         }
     }
 
@@ -192,7 +192,7 @@ extension ForecastReport.Row {
         switch line.outcome {
         case .waitsForCommand:
             text = "no host takes over; it " + text
-            fix = "the line about its takeover has the reason"
+            fix = "see its takeover check for the reason"
         case .losesData, .waitsForBackup:
             fix =
                 view.hosts.count(where: \.isAlive) < 2 || line.group?.home.isEmpty == true
@@ -200,7 +200,7 @@ extension ForecastReport.Row {
                 : view.hosts.contains {
                     $0.hostStatus.host != lost && line.group?.fits($0.hostStatus) == true
                 }
-                    ? "its copy isn't there yet: see mesh volume list" : VolumeGroup.placementAdvice
+                    ? "its copy does not exist yet: see mesh volume list" : VolumeGroup.placementAdvice
         default: break
         }
     }

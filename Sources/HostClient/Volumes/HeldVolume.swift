@@ -52,14 +52,14 @@ package struct HeldVolume {
         case .missing:
             return "\(subject) is missing"
                 + (copy == nil && !hold.host.isEmpty ? ", and was on \(hold.host)" : "")
-        case .foreign: return "\(subject) is another directory than the one that had its data"
+        case .foreign: return "\(subject) is not the directory that held the volume's data"
         case .unmounted:
             return
                 "\(subject) lacks the disk that was mounted at \(disks.map { "." + $0 }.joined(separator: " or "))"
-        case .older: return "\(subject) is older than it was"
-        case .emptied: return "\(subject) is empty, and had files"
+        case .older: return "\(subject) has reverted to an older state"
+        case .emptied: return "\(subject) is empty, but previously had files"
         case .behind: return "\(subject) lacks writes that \(hold.host) has"
-        case .unreadable: return "\(subject) can't be examined; the runner's log there has the reason"
+        case .unreadable: return "\(subject) can't be examined; see the runner's log on that host"
         }
     }
 
@@ -67,17 +67,18 @@ package struct HeldVolume {
         // A directory that has its marker lies on the right disk.
         let mayLackDisk: Bool = ![.behind, .emptied].contains(hold.reason)
         let mount: [String] =
-            mayLackDisk ? ["if a disk isn't mounted, mount it, and the service goes on by itself"] : []
+            mayLackDisk ? ["if a disk isn't mounted, mount it, and the service resumes automatically"] : []
         let accept: String =
-            hold.reason == .missing ? "to begin without data" : "to go on with the directory as it is"
+            hold.reason == .missing ? "to start without data" : "to continue with the directory as it is"
         var choices: [String] = [
             "from a backup: mesh volume restore \(volume) FILE, or with --backup",
             "\(accept): mesh volume accept \(volume)",
         ]
         if let copy {
-            let silence: String = copy.standing == .here ? "" : "once that host answers, "
+            let silence: String = copy.standing == .here ? "" : "once that host is reachable, "
             choices = [
-                "\(copy.host) has a copy, which \(copies.wording(of: copy)); \(silence)this goes on with it: mesh volume restore \(volume)",
+                "\(copy.host) has a copy, which \(copies.wording(of: copy)); "
+                    + "\(silence)to continue from that copy: mesh volume restore \(volume)",
                 "\(accept), and set that copy aside: mesh volume accept \(volume)",
             ]
         }

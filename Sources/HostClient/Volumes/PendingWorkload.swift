@@ -104,10 +104,12 @@ package struct PendingWorkload {
             return PendingWorkload(
                 work,
                 reason:
-                    "\(work.home) has no lease, since too few of its voters answer: not \(silent.joined(separator: ", "))",
+                    "\(work.home) has no lease, because too many of its voters are unreachable: "
+                    + silent.joined(separator: ", "),
                 advice: [
-                    "it goes on once they are back, here or on the host that has taken over",
-                    "if they are off, say so of each, and it goes on without them: mesh hosts drain \(first) --off",
+                    "the service resumes once they are back, here or on the host that has taken over",
+                    "if they are off, declare each one off to resume without them: "
+                        + "mesh hosts drain \(first) --off",
                 ])
         }
     }
@@ -131,22 +133,23 @@ package struct PendingWorkload {
             }
             reason =
                 says.isEmpty
-                ? "no host may have it" : says.map { "\($0.host) \($0.says)" }.joined(separator: "; ")
+                ? "no host is eligible to run it"
+                : says.map { "\($0.host) \($0.says)" }.joined(separator: "; ")
             advice = []
             return
         }
-        let gone = host == nil ? "is off" : "doesn't answer"
+        let gone = host == nil ? "is off" : "is not responding"
         let isMinority = !work.volumes.isEmpty && known.isMinorityAlive
         let command = "mesh hosts drain \(work.home) --off" + (isMinority ? " --yes" : "")
         let fixed: Mount? = try hosts.order(of: work.workload)?.spec?.mounts.first(where: \.isFixed)
         if let fixed {
             reason = "\(fixed.wording) stays on \(work.home), which \(gone)"
-            advice = ["once \(work.home) is back, it goes on there"]
+            advice = ["once \(work.home) is back, the service resumes there"]
             return
         }
         guard !work.volumes.isEmpty else {
-            reason = "it must never run twice, and was to run on \(work.home), which \(gone)"
-            advice = ["if \(work.home) is permanently off, this starts it elsewhere: \(command)"]
+            reason = "it must never run twice, and is assigned to \(work.home), which \(gone)"
+            advice = ["if \(work.home) is permanently off, start the service elsewhere: \(command)"]
             return
         }
         let group = try hosts.groups().first { $0.workloads.contains(work.workload.description) }
@@ -156,7 +159,8 @@ package struct PendingWorkload {
             "its data is on \(work.home), which \(gone)"
             + (own.map { ", and \(copies.wording(of: $0))" } ?? "")
         let startAtBoot =
-            host == nil ? "mesh hosts uncordon \(work.home) has it go on there" : "it goes on there"
+            host == nil
+            ? "mesh hosts uncordon \(work.home) resumes the service there" : "the service resumes there"
         var takeover: [String] = []
         if let group, let report = try TakeoverReport(group, hosts) {
             takeover = [report.isReady ? "another host takes over within seconds" : report.line]
@@ -172,7 +176,7 @@ package struct PendingWorkload {
         _ startAtBoot: String
     ) -> [String] {
         let newer = copies.all.first { $0.held != nil && $0.standing == .silent }.map {
-            ["\($0.host), which doesn't answer, has a copy that \(copies.wording(of: $0))"]
+            ["\($0.host), which is not responding, has a copy that \(copies.wording(of: $0))"]
         }
         guard let copy = copies.living(but: work.home) else {
             return (newer ?? []) + [
@@ -187,14 +191,16 @@ package struct PendingWorkload {
                 return ["\(copy.host) has a newer copy; to start it there: \(command)"]
             }
             return [
-                "\(copy.host) has a copy, which \(copies.wording(of: copy)); if \(work.home) is off, this starts it there,"
-                    + " without what was written since: \(command)",
-                "if \(work.home) is permanently lost, this does the same and ends its rights: mesh hosts remove \(work.home)",
+                "\(copy.host) has a copy, which \(copies.wording(of: copy)); if \(work.home) is off, "
+                    + "start the service from that copy, without later writes: \(command)",
+                "if \(work.home) is permanently lost, do the same and revoke its access: "
+                    + "mesh hosts remove \(work.home)",
             ]
         }
         return (newer ?? []) + [
-            "\(copy.host) has an older copy, which \(copies.wording(of: copy)); to start it there, without all that was"
-                + " written since: \(command) --accept-age \(copies.typedAge(of: copy)) \(work.workload)"
+            "\(copy.host) has an older copy, which \(copies.wording(of: copy)); "
+                + "to start the service there, without any"
+                + " later writes: \(command) --accept-age \(copies.typedAge(of: copy)) \(work.workload)"
         ]
     }
 }

@@ -7,7 +7,7 @@ import Workloads
 
 package struct TakeoverReport {
     static let witnessAdvice =
-        "add a third host as a witness, which needs no room for data: mesh invite --may-run 'witness/*'"
+        "add a third host as a witness, which needs no space for data: mesh invite --may-run 'witness/*'"
 
     /// Whether another host would go on by itself.
     package private(set) var isReady = false
@@ -33,22 +33,25 @@ package struct TakeoverReport {
         else {
             (text, fix) =
                 TakeoverReport.shortage(among: all)
-                ?? ("no takeover: this host keeps it for itself alone", "apply it where an operator's key is")
+                ?? (
+                    "no takeover: the service is managed only by this host",
+                    "apply it on a host with an operator key"
+                )
             return
         }
         let others = all.filter { $0.isAlive && $0.hostStatus.host != group.home }
         let voters = lease.voters.hosts.joined(separator: ", ")
         if lease.voters.hosts.count < 3 {
             text = "no takeover yet: the voters are \(voters)"
-            fix = "three hosts have to answer once"
+            fix = "three hosts must be reachable at least once"
         } else if lease.answering.count(where: { $0 != group.home }) * 2 <= lease.voters.hosts.count {
-            text = "no takeover now: of the voters \(voters), too few answer besides \(group.home)"
+            text = "no takeover now: of the voters \(voters), too few are reachable besides \(group.home)"
             fix = "bring the others back, or add a host"
         } else if !others.contains(where: {
             group.members.map(\.spec.workload).allSatisfy($0.hostStatus.details.mayOperate)
         }) {
-            text = "no takeover: no host besides \(group.home) has an operator's key for it"
-            fix = "give one a key: mesh trust operator-key"
+            text = "no takeover: no host besides \(group.home) has an operator key for it"
+            fix = "give another host a key: mesh trust operator-key"
         } else if let copy = try hosts.volumeView().successor(of: group), let held = copy.held {
             isReady = true
             text = "\(copy.host) takes over if \(group.home) is lost, from a copy that is \(held.age) old now"
@@ -57,10 +60,10 @@ package struct TakeoverReport {
         }),
             let obstacle = group.obstacle(on: host)
         {
-            text = "no takeover now: \(host.host) has the copy, and can't start the service: \(obstacle)"
-            fix = "mend that there"
+            text = "no takeover now: \(host.host) has the copy, but can't start the service: \(obstacle)"
+            fix = "fix the problem on that host"
         } else {
-            text = "no takeover now: no host that answers and takes work has the newest copy"
+            text = "no takeover now: no reachable, schedulable host has the newest copy"
             fix = "see mesh volume list"
         }
     }
@@ -76,11 +79,11 @@ package struct TakeoverReport {
             )
         }
         guard hosts.count == 2 else {
-            return ("no takeover: it needs three hosts", "add them by mesh invite")
+            return ("no takeover: it needs three hosts", "add hosts with mesh invite")
         }
         return (
-            "no takeover: neither of two hosts can tell a dead partner from a network partition, so after a loss it waits for mesh hosts drain"
-                + " HOST --off", witnessAdvice
+            "no takeover: two hosts cannot distinguish a host failure from a network partition, "
+                + "so after a loss the service waits for mesh hosts drain HOST --off", witnessAdvice
         )
     }
 
@@ -92,8 +95,8 @@ package struct TakeoverReport {
         return wanted.map { spec in
             guard let shortage else {
                 return
-                    "note: \(spec.workload) goes on from its newest copy if its host is lost, without the writes since;"
-                    + " it is stopped while its host reaches no majority"
+                    "note: \(spec.workload) restarts from its newest copy if its host is lost, "
+                    + "without later writes; it is stopped while its host cannot reach a majority"
             }
             return "note: \(spec.workload): \(shortage.what); \(shortage.fix)"
         }

@@ -14,7 +14,7 @@ extension VolumeCopies {
     package func wording(of copy: Copy) -> String {
         if copy.held != nil { return "is \(Amount.duration(seconds: age(of: copy))) old" }
         return age(of: copy).map { "was last in use \(Amount.duration(seconds: $0)) ago" }
-            ?? "was in use at a time that isn't known"
+            ?? "was last in use at an unknown time"
     }
 
     /// The age to type in order to accept a copy, rounded up so that it still holds some minutes later.

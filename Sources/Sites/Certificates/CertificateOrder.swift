@@ -151,7 +151,7 @@ package struct CertificateOrder {
 
     /// By the problem type that the authority has sent (RFC 8555, 6.7).
     func failure(_ said: String) -> CommandError {
-        var line = String(said.split(separator: "\n").last ?? "lego ended without a message")
+        var line = String(said.split(separator: "\n").last ?? "lego exited without a message")
         // Drop the line's timestamp.
         line = String(line.drop { $0.isNumber || "/: ".contains($0) })
         for secret in site.variables.values where secret.count >= 8 { line.replace(secret, with: "…") }
@@ -161,35 +161,42 @@ package struct CertificateOrder {
         switch (behind.prefix { $0.isLetter }, site.dns.isEmpty) {
         case ("rateLimited", _):
             return CommandError(
-                "the authority's limit is reached" + detail, fix: "wait: mesh tries again by itself")
+                "reached the certificate authority's rate limit" + detail,
+                fix: "mesh will retry automatically")
         case ("dns", true):
-            return CommandError("the name has no address in the DNS" + detail, fix: "point it at these hosts")
+            return CommandError("the name has no DNS address record" + detail, fix: "point it at these hosts")
         case ("connection", true):
             return CommandError(
-                "port 80 is closed from outside, or the name leads to no host" + detail,
+                "port 80 is closed from outside, or the name points to no host" + detail,
                 fix:
-                    "open port 80\(site.httpPort == 80 ? "" : " and lead it to \(site.httpPort)"), or use dns:"
+                    "open port "
+                    + "80\(site.httpPort == 80 ? "" : " and forward it to \(site.httpPort)"), or use dns:"
             )
         case ("unauthorized", true), ("incorrectResponse", true), ("tls", true):
             return CommandError(
-                "the name leads to another server" + detail, fix: "point all its addresses at these hosts")
+                "the name points to another server" + detail, fix: "point all its addresses at these hosts")
         case ("caa", _):
-            return CommandError("a CAA record forbids this authority" + detail, fix: "permit it there")
+            return CommandError(
+                "a CAA record forbids this authority" + detail, fix: "allow the authority in the CAA record")
         case ("rejectedIdentifier", _):
             return CommandError(
-                "the authority doesn't certify this name" + detail, fix: "write authority: own")
+                "the certificate authority rejected this name" + detail, fix: "write authority: own")
         case ("", false) where line.contains("unrecognized DNS provider"):
             return CommandError(
                 "this lego has no provider \(site.dns); Debian builds it without many of those that lego dnshelp lists",
-                fix: "install lego from its makers, and name it by MESH_LEGO (docs/guides/https.md)")
+                fix: "install the upstream lego release, and set MESH_LEGO to its path (docs/guides/https.md)"
+            )
         case ("", _):
             return CommandError(
                 "lego failed" + detail,
                 fix:
-                    "check \(site.dns.isEmpty ? "" : "the variables of \(site.dns), and ")that \(directory) is reached and trusted"
+                    "check \(site.dns.isEmpty ? "" : "the variables of \(site.dns), and ")that \(directory) "
+                    + "is reachable and trusted"
             )
         default:
-            return CommandError("the authority refuses" + detail, fix: "correct that, then mesh site renew")
+            return CommandError(
+                "the certificate authority rejected the request" + detail,
+                fix: "fix the error, then run mesh site renew")
         }
     }
 }

@@ -86,7 +86,7 @@ package enum OwnAuthority {
 extension SiteRecord {
     mutating func readValidity() throws {
         guard let facts = CertificateFacts(pem: certificate), facts.begin < facts.end else {
-            throw CommandError("the new certificate can't be read", fix: "try again")
+            throw CommandError("cannot read the new certificate", fix: "try again")
         }
         begin = facts.begin
         end = facts.end

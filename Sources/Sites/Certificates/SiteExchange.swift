@@ -34,7 +34,7 @@ package struct SiteExchange {
 
     private init(with peer: HostPeer, _ paths: MeshPaths) throws {
         guard let runner = try RunnerClient(paths) else {
-            throw CommandError("no runner runs", fix: "try again")
+            throw CommandError("mesh-runner isn't running", fix: "try again")
         }
         let routes = try SitePlan.standing(runner).routes
         let both = [peer, HostPeer.own(paths) ?? peer]

@@ -43,7 +43,8 @@ final class SiteJob {
         if buffer[0] == UInt8(ascii: "+") { return .success(text) }
         let lines = text.split(separator: "\n").map(String.init)
         return .failure(
-            CommandError(lines.first ?? "a process has ended early", fix: lines.last ?? "see mesh check"))
+            CommandError(
+                lines.first ?? "a child process exited unexpectedly", fix: lines.last ?? "see mesh check"))
     }
 }
 
@@ -117,7 +118,8 @@ struct SitePeers {
                 peer.retriesAt = now + 1_000 << min(peer.failures, 8)
                 if peer.failures > 1 {
                     peer.status.problem =
-                        "it takes no certificates: \(error.what); see mesh check there, and its version"
+                        "cannot send certificates to the host: \(error.what); run mesh check there, "
+                        + "and check its version"
                 }
             }
             peers[host] = peer

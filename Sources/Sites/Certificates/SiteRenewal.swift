@@ -121,6 +121,6 @@ package struct SiteRenewal {
     }
 
     package static let withoutKeys = CommandError(
-        "only a host that may run everything makes certificates",
+        "only a host that may run all workloads can obtain certificates",
         fix: "apply it on such a host (mesh hosts), and keep one running")
 }

@@ -28,7 +28,7 @@ package enum SiteTool: String {
         guard run.hasSucceeded else {
             throw CommandError(
                 "openssl \(words[0]) failed: \(run.errorOutput.split(separator: "\n").first ?? "")",
-                fix: "OpenSSL 3 is needed, and room on the disk")
+                fix: "check that OpenSSL 3 is installed and the disk has free space")
         }
         return String(decoding: run.output, as: UTF8.self)
     }

@@ -45,7 +45,7 @@ struct CaddyProgram {
 
     /// Caddy names each module on the way, and the cause last.
     static func cause(in message: String) -> String {
-        let line: Substring = message.split(separator: "\n").last ?? "it ended without a message"
+        let line: Substring = message.split(separator: "\n").last ?? "it exited without a message"
         return String(line.split(separator: ": ").suffix(3).joined(separator: ": ").suffix(300))
     }
 }

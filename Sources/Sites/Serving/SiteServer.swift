@@ -100,13 +100,13 @@ struct SiteServer {
         guard let startingSince, now - startingSince > SiteServer.timeoutMilliseconds else { return }
         isStarting = false
         let end = row.flatMap { $0.lastEnd.isEmpty ? nil : ": it ended with \($0.lastEnd)" } ?? ""
-        problem = CommandError("Caddy doesn't start" + end, fix: "see mesh logs \(WorkloadName.sites)")
+        problem = CommandError("Caddy failed to start" + end, fix: "see mesh logs \(WorkloadName.sites)")
     }
 
     // MARK: Ports
 
     private func obstacle(to port: ServicePort) -> ConfigurationError? {
-        let what = "port \(port) can't be opened"
+        let what = "cannot open port \(port)"
         let isTCP = port.protocol == .tcp
         let trial = Socket.bound(
             to: Endpoint(IPAddress(v4: 0), port.port), isTCP ? .stream : .datagrams, isBlocking: true
@@ -118,12 +118,13 @@ struct SiteServer {
             return nil
         }
         let code = errno
-        let other = "write other ports into the site: {http: 8080, https: 8443}"
+        let other = "set other ports for the site: {http: 8080, https: 8443}"
         return ConfigurationError(
             "\(what): \(errorText(code))",
             fix: PortFailure(code) == .privileged
-                ? "allow it by sudo sysctl net.ipv4.ip_unprivileged_port_start=80, or \(other)"
-                : "end the program that has it (ss -lnp sport = :\(port.port); Debian's own Caddy: systemctl disable --now caddy), or \(other)"
+                ? "allow it with sudo sysctl net.ipv4.ip_unprivileged_port_start=80, or \(other)"
+                : "stop the program using the port (ss -lnp sport = :\(port.port); Debian's own Caddy: "
+                    + "systemctl disable --now caddy), or \(other)"
         )
     }
 
@@ -250,7 +251,7 @@ struct SiteServer {
         }
         let reason: String = CaddyProgram.cause(in: answer.json?["error"].text ?? answer.text)
         let refusal = CommandError(
-            "Caddy refuses its config: \(reason)", fix: "correct the last change of a site")
+            "Caddy rejected its config: \(reason)", fix: "correct the most recent site change")
         loaded = (process, ports, answer.isOK ? nil : refusal)
         return true
     }

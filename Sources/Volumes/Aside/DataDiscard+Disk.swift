@@ -45,7 +45,7 @@ extension DataDiscard {
         let running: [ManagedWorkload] = try RunnerClient(paths)?.list() ?? []
         if let instance = running.first(where: { $0.process != 0 && owners.contains($0.workload) }) {
             throw CommandError(
-                "\(instance.slot) has been started again, so its data stays", fix: "repeat the command")
+                "\(instance.slot) was restarted, so its data was not removed", fix: "rerun the command")
         }
         var lines: [String] = []
         for title in removedVolumes {

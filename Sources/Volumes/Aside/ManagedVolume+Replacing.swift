@@ -59,11 +59,12 @@ extension ManagedVolume {
         }
         if let linkTarget {
             throw CommandError(
-                "\(title) is the directory \(linkTarget)", fix: "pack that with tar, and restore the file")
+                "\(title) is the directory \(linkTarget)", fix: "archive it with tar, and restore the archive"
+            )
         }
         let volume: ManagedVolume = original(paths)
         guard VolumeWriters(of: [volume.title], in: paths).launches.isEmpty else {
-            throw CommandError("a program uses \(volume.title)", fix: "stop it first")
+            throw CommandError("\(volume.title) is in use by a program", fix: "stop the program first")
         }
         try volume.refuseMounted()
         try volume.restore(by: directory, paths)
@@ -72,7 +73,7 @@ extension ManagedVolume {
     /// The advice for a version that has a database's last writes; nil for other names.
     package static func advice(onAside title: String) -> String? {
         guard title.contains("@"), title.hasSuffix(laterWritesSuffix) else { return nil }
-        return "has the database's writes after its project's snapshot, whose files may be missing; "
+        return "has database writes newer than its project's snapshot, and related files may be missing; "
             + "to continue with them: mesh volume restore \(title)"
     }
 
@@ -96,8 +97,8 @@ extension ManagedVolume {
         let run = try UserNamespaceRun.run(["mv", "-T", "--", source, location])
         guard run.hasSucceeded else {
             throw CommandError(
-                "\(title) can't be made: \(ImageToolErrors.lastOutput(run.errorOutput))",
-                fix: "check the room on the disk")
+                "cannot create \(title): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "check free disk space")
         }
         for changed in [home, paths.volumesDirectory] { try DiskSpace.syncOne(changed) }
     }

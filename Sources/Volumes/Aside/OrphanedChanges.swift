@@ -55,7 +55,7 @@ package enum OrphanedChanges {
             } catch {
                 return CommandError(
                     "the volumes of \(workload)'s image stay in \(directory): \(CommandError(error).what)",
-                    fix: "make room at \(paths.volumesDirectory), and type mesh volume list")
+                    fix: "free disk space at \(paths.volumesDirectory), and run mesh volume list")
             }
         }
     }

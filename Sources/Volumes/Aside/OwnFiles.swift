@@ -22,8 +22,9 @@ package struct OwnFiles: Equatable {
 
     /// - Parameter host: empty for a host that is alone.
     package func warning(on host: String) -> String {
-        "\(workload) keeps \(Amount.bytes(bytes)) in \(directory)\(host.isEmpty ? "" : " on \(host)"), which is no volume: "
-            + "no copy, move or backup has these files, and mesh down or a new image discards them"
+        "\(workload) keeps \(Amount.bytes(bytes)) in \(directory)\(host.isEmpty ? "" : " on \(host)"), "
+            + "which is not a volume: "
+            + "copies, moves and backups skip these files, and mesh down or a new image discards them"
     }
 
     /// A volume hides the files that are at its place, so they have to be saved first.

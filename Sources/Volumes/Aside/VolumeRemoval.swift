@@ -50,7 +50,7 @@ package struct VolumeRemoval {
         let run: ToolRun = try UserNamespaceRun.removeTrees(directories)
         guard run.hasSucceeded else {
             throw CommandError(
-                "\(subject) can't be removed: \(ImageToolErrors.lastOutput(run.errorOutput))",
+                "cannot remove \(subject): \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "try again")
         }
     }

@@ -24,27 +24,27 @@ enum ArchiveRestore {
         tar --extract --numeric-owner --preserve-permissions --acls --xattrs --xattrs-include='user.*' \
             --xattrs-include=security.capability --xattrs-exclude=user.mesh.volume --force-local --file "$1" --directory "$2"
         name=$(ls -A -- "$2")
-        [ -n "$name" ] || { echo "it is empty" >&2; exit 1; }
+        [ -n "$name" ] || { echo "the archive is empty" >&2; exit 1; }
         first=$(tar --list --force-local --file "$1" | head -n 1)
         if [ "$first" = ./ ] || [ "$(ls -Aq -- "$2" | wc -l)" != 1 ]; then
             mv -T -- "$2" "$3"
             exec sync -f "$3"
         fi
-        if [ -L "$2/$name" ]; then echo "it holds a link in place of a directory" >&2; exit 1; fi
-        if ! [ -d "$2/$name" ] && ! [ -f "$2/$name" ]; then echo "it holds no directory" >&2; exit 1; fi
+        if [ -L "$2/$name" ]; then echo "the archive contains a link instead of a directory" >&2; exit 1; fi
+        if ! [ -d "$2/$name" ] && ! [ -f "$2/$name" ]; then echo "no directory found" >&2; exit 1; fi
         mv -T -- "$2/$name" "$3"
         sync -f "$3"
         """
 
     static func restore(_ volume: ManagedVolume, from file: String, _ paths: MeshPaths) throws {
         guard FileStatus(file) != nil else {
-            throw CommandError("\(file) can't be read: \(errorText(errno))", fix: "check its name")
+            throw CommandError("cannot read \(file): \(errorText(errno))", fix: "check the name")
         }
         try VolumeRecovery.refuseRunning(volume.title, paths)
         try volume.refuseMounted()
         if volume.linkTarget != nil, !volume.isUsersDirectory {
             throw CommandError(
-                "\(volume.directory) is a link, and what it leads to stays as it is",
+                "\(volume.directory) is a symbolic link, and mesh does not overwrite its target",
                 fix: "remove the link first, or unpack \(file) there")
         }
         let home = FilePath.directory(of: volume.directory)
@@ -53,7 +53,8 @@ enum ArchiveRestore {
         defer { if lock >= 0 { close(lock) } }
         guard lock >= 0, flock(lock, LOCK_EX | LOCK_NB) == 0 else {
             throw CommandError(
-                "another volume of \(volume.namespace) is being restored", fix: "wait for that")
+                "another volume of \(volume.namespace) is being restored",
+                fix: "wait for that restore to finish")
         }
         // No volume's name begins so.
         let draft = "\(home)/.\(volume.name).coming"
@@ -64,8 +65,8 @@ enum ArchiveRestore {
         guard run.hasSucceeded else {
             if UserNamespaceRun.lacksRoom(for: [file], at: home) { throw WriteFailure.full(volume.title) }
             throw CommandError(
-                "\(file) can't be restored: \(ImageToolErrors.lastOutput(run.errorOutput))",
-                fix: "name a file of mesh volume backup")
+                "cannot restore \(file): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "specify an archive created by mesh volume backup")
         }
         try volume.restore(by: whole, paths)
     }

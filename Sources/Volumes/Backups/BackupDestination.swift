@@ -62,20 +62,23 @@ struct BackupDestination {
     func refuse(other id: String) throws(CommandError) {
         let known = records.filter { $0.volumes.contains(where: group.volumes.contains) }.map(\.backups)
         guard known.contains(where: { $0.hasRepositoryID && $0.repository != id }) else { return }
-        throw CommandError("its place has another repository than the one with its backups", fix: wayOut)
+        throw CommandError(
+            "the repository at the destination is not the one that holds the earlier backups", fix: wayOut)
     }
 
     /// - Parameter reason: why a remote repository doesn't open; nil where there is none.
     func loss(_ reason: String?) -> CommandError {
         guard let reason else {
             let host = settings.host == nil ? ImageHost.ownName(paths).map { " on \($0)" } : nil
-            return CommandError("the repository at \(settings.repository) is gone\(host ?? "")", fix: wayOut)
+            return CommandError(
+                "the repository at \(settings.repository) is missing\(host ?? "")", fix: wayOut)
         }
         return CommandError(
-            "the repository doesn't open: \(reason)",
+            "cannot open the repository: \(reason)",
             fix:
-                "check the place; if keys/ has several files, keep the one with which restic --key-hint ID cat config"
-                + " works; or begin again: \(newRepository)")
+                "check the destination; if keys/ has several files, "
+                + "keep the one with which restic --key-hint ID cat config"
+                + " works; or start over: \(newRepository)")
     }
 
     private var newRepository: String {
@@ -83,7 +86,7 @@ struct BackupDestination {
     }
 
     private var wayOut: String {
-        "mount or restore the former one, change to:, or begin again: \(newRepository)"
+        "mount or restore the original repository, change to:, or start over: \(newRepository)"
     }
 
     /// From now on the destination counts as new, for all volumes of this host.

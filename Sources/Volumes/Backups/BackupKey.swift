@@ -90,9 +90,10 @@ package struct BackupKey {
             return key
         }
         throw CommandError(
-            "this host lacks the key of \(group.title)'s backups, and no other host gives it out",
+            "this host lacks the backup key of \(group.title), and no other host provided it",
             fix:
-                "name the key that mesh apply has printed: RESTIC_PASSWORD=… for a restore, password: in the file"
+                "supply the key that mesh apply printed: RESTIC_PASSWORD=… for a restore, "
+                + "password: in the file"
         )
     }
 
@@ -103,7 +104,8 @@ package struct BackupKey {
             let key = held(settings, of: group.volumes[0], paths)
         else {
             throw CommandError(
-                "it has no key of \(group.title) for \(peer.host)", fix: "see mesh invite --may-run")
+                "no backup key of \(group.title) is available to \(peer.host)",
+                fix: "see mesh invite --may-run")
         }
         return .bytes(Array(key.text.utf8))
     }

@@ -32,12 +32,14 @@ package enum BackupRestore {
         let backups: BackupRules = try restic.backups()
         guard let backup = backups.newest(of: volume.title) else {
             throw CommandError(
-                "the repository has no backup of \(volume.title)", fix: "check the names of both")
+                "the repository has no backup of \(volume.title)",
+                fix: "check the repository and volume names")
         }
         if let last = backups.last(of: volume.title), last != backup {
             Notices.send(
                 Table.visible(
-                    "note: the later backup \(last.id.prefix(8)) has data that was given up; restic restores it"
+                    "note: the later backup \(last.id.prefix(8)) has data that was abandoned; "
+                        + "use restic to restore it"
                 ) + "\n")
         }
         let groups: [VolumeGroup] = try VolumeGroup.known(paths)
@@ -65,8 +67,8 @@ package enum BackupRestore {
         guard volumes.allSatisfy({ FileStatus("\(tree)/\($0.name)", followsLink: false)?.isLink == false })
         else {
             throw CommandError(
-                "the backup \(backup.id.prefix(8)) lacks a volume that it names",
-                fix: "look at it with restic")
+                "the backup \(backup.id.prefix(8)) is missing a volume that it lists",
+                fix: "inspect it with restic")
         }
         try DiskSpace.sync(store.directory)
         if let typed {
@@ -111,7 +113,7 @@ package enum BackupRestore {
                 spec.placement.data.backup?.keyID = key.id
                 try hosts.send(.run(spec, isStopped: member.isStopped, turn: member.turn))
                 Notices.send(
-                    "note: the backups of \(spec.workload) go on with this key, in place of the new one\n")
+                    "note: backups of \(spec.workload) will use this key instead of the new one\n")
             }
         }
     }
@@ -130,10 +132,11 @@ package enum BackupRestore {
             group.members.allSatisfy({ hosts.mayOperate($0.spec.workload) })
         else {
             return
-                "if \(group.home) is off, this starts \(group.title) from it: mesh hosts drain \(group.home) --off"
+                "if \(group.home) is off, start \(group.title) from the restored data: "
+                + "mesh hosts drain \(group.home) --off"
         }
         try group.rehome(on: own.host, hosts)
-        return "\(group.title) begins with it on \(own.host)"
+        return "\(group.title) starts with the restored data on \(own.host)"
     }
 
     /// - Parameter typed: the key in place of the service's.
@@ -152,12 +155,15 @@ package enum BackupRestore {
             }
         } else if group == nil {
             throw CommandError(
-                "no service that is known here backs \(volume.title) up",
-                fix: "name the place: RESTIC_PASSWORD=… mesh volume restore --backup \(volume.title) PLACE")
+                "no known service backs up \(volume.title)",
+                fix:
+                    "specify the repository: RESTIC_PASSWORD=… mesh volume restore --backup "
+                    + "\(volume.title) PLACE"
+            )
         }
         guard let key = try typed ?? group.map({ try BackupKey.needed(for: $0, paths) }) else {
             throw CommandError(
-                "the backups' key is missing", fix: "set the variable RESTIC_PASSWORD", exitCode: 64)
+                "the backup key is missing", fix: "set the variable RESTIC_PASSWORD", exitCode: 64)
         }
         // The directory of `host:` has a repository for each key.
         if repository != nil, FileStatus("\(settings.repository)/\(key.id)/config") != nil {

@@ -31,14 +31,14 @@ package struct HeldRepository {
             link.peer.mayRun(group.workloads)
         else {
             throw CommandError(
-                "it keeps no backups of \(volume) for \(link.peer.host)",
+                "no backups of \(volume) are stored for \(link.peer.host)",
                 fix: "see the service's backup: and mesh hosts")
         }
         // An outline has no hash of a password.
         let owner = group.members.first { $0.spec.placement.data.backup != nil }
         let isUntold = owner?.spec.isOutline == true && settings.keyID.isEmpty
         guard isUntold ? [UInt8](hex: keyID)?.count == 12 : keyID == settings.usedKeyID else {
-            throw CommandError("its backups of \(volume) have another key", fix: "check RESTIC_PASSWORD")
+            throw CommandError("the backups of \(volume) use a different key", fix: "check RESTIC_PASSWORD")
         }
         let directory = directory(of: group.volumes[0], keyID: keyID, paths)
         let repository = HeldRepository(
@@ -50,7 +50,8 @@ package struct HeldRepository {
             let body = try link.receive(atMost: request.bodyBytes)
             guard [.get, .head].contains(request.method) || link.peer.host == group.home else {
                 throw CommandError(
-                    "its order has \(group.title) on \(group.home)", fix: "see mesh ps --wide there")
+                    "its deployment order places \(group.title) on \(group.home)",
+                    fix: "run mesh ps --wide on that host")
             }
             try link.send(.bytes(try repository.answer(request, body)))
         }
@@ -106,7 +107,9 @@ package struct HeldRepository {
         let path = "\(directory)/\(name)"
         // Each file but the first is named by its hash, so none can be replaced by another.
         guard name == "config" ? FileStatus(path) == nil : name.hasSuffix(SHA256.hash(body).hex) else {
-            throw CommandError("\(name) doesn't fit its repository", fix: "try again")
+            throw CommandError(
+                "the repository rejected \(name): hash mismatch, or the file already exists", fix: "try again"
+            )
         }
         // Older backups can't be removed without a lock and a new index.
         if name.hasPrefix("data/") { try DiskSpace.need(body.count, at: directory) }

@@ -25,13 +25,13 @@ final class RepositoryRelay {
     init(to host: String, volume: String, keyID: String, _ paths: MeshPaths) throws {
         guard let hosts = DomainHosts.ofVolumes(paths), try HostDuty.isAlive(host, hosts) else {
             throw CommandError(
-                "\(host), which keeps the backups, is no host that answers", fix: "see mesh hosts")
+                "the backup host \(host) is unknown or unreachable", fix: "see mesh hosts")
         }
         let request = HostMessage.repository(volume: volume, keyID: keyID)
         let link = try CommandError.at(host) { try RepositoryRelay.open(request, at: host, paths) }
         guard let (listener, boundPort) = Socket.listening(onPort: 0, isLoopback: true) else {
             throw CommandError(
-                "no port can be opened on loopback: \(errorText(errno))", fix: "see mesh check")
+                "cannot open a loopback port: \(errorText(errno))", fix: "see mesh check")
         }
         defer { close(listener) }
         let token = try KeyFiles.random().withUnsafeBytes { Array($0).hex }
@@ -78,7 +78,7 @@ final class RepositoryRelay {
     /// Why the relay has ended; nil while it works.
     var failure: CommandError? {
         guard knownFailure == nil, Poll.hasInput(stream.descriptor) else { return knownFailure }
-        knownFailure = CommandError("the relay to \(host) has ended", fix: "try again")
+        knownFailure = CommandError("the relay to \(host) exited", fix: "try again")
         if case .refused(let what, let fix)? = try? HostMessage(
             canonical: try stream.receive(atMost: 1 << 16))
         {

@@ -56,7 +56,7 @@ extension Restic {
         }
         guard access(existing, W_OK | X_OK) != 0 else { return }
         throw CommandError(
-            "\(directory) can't be written: \(errorText(errno))",
+            "cannot write \(directory): \(errorText(errno))",
             fix: errno == EACCES ? "as root: install -d -o \(geteuid()) \(directory)" : "check its disk")
     }
 
@@ -79,7 +79,7 @@ extension Restic {
 
     private func identity(by command: ResticCommand) throws -> String {
         guard let id = JSON(parsing: try command.run(["cat", "config", "--no-lock"]))?["id"].text else {
-            throw CommandError("restic doesn't tell the repository's id", fix: "install restic 0.14 or later")
+            throw CommandError("restic did not report the repository id", fix: "install restic 0.14 or later")
         }
         return id
     }
@@ -143,13 +143,13 @@ extension Restic {
             let count = try ForeignFiles(directory: RepositoryDirectory(path: directory), command: command)
                 .setAside()
             if count > 0 {
-                AgentLog.write("\(directory): \(count) files of another master key are set aside")
+                AgentLog.write("\(directory): set aside \(count) files encrypted with another master key")
             }
         }
         guard !unfit.isEmpty else { return fitting }
         for name in unfit { try files.setAside(key: name) }
         AgentLog.write(
-            "\(settings.repository): \(unfit.count) key files didn't fit, and are in keys-aside now")
+            "\(settings.repository): moved \(unfit.count) mismatched key files to keys-aside")
         try runBesideOthers(["check"])
         return fitting
     }

@@ -73,7 +73,7 @@ final class Restic {
                 _ = try? command.run(["prune"])
                 throw CommandError(
                     "the disk of \(directory) is too full for the backup: \(CommandError(error).what)",
-                    fix: "make room there, or lower keep:")
+                    fix: "free disk space, or lower keep:")
             }
         }
     }
@@ -140,7 +140,7 @@ final class Restic {
         if let output = try run(words, in: directory, writingTo: only, waitingSeconds: 600) { return output }
         throw CommandError(
             "restic \(words[0]): another program has kept the repository locked for 10 minutes",
-            fix: "wait for it; the lock of a lost host ends after 30 minutes")
+            fix: "wait for that program; a lost host's lock expires after 30 minutes")
     }
 
     /// Repeats a command that may have collided with another host's. A command without a lock fails, too, if that host removes

@@ -56,7 +56,8 @@ struct ResticCommand {
             ?? CommandError(
                 "restic \(subcommand): \(ResticCommand.cause(in: run.errorOutput))",
                 fix:
-                    "check the place; older backups there need their own key: password: in the file, or RESTIC_PASSWORD for a restore"
+                    "check the destination; older backups there need their own key: password: in the file, "
+                    + "or RESTIC_PASSWORD for a restore"
             )
     }
 

@@ -51,7 +51,7 @@ struct RestoreCheck {
     /// - Parameter tree: holds the restored volumes under their names, and holds them again afterwards.
     func run(on tree: String) throws {
         guard var original = spec.readConfiguration() else {
-            throw CommandError("the config of \(spec.workload) can't be read", fix: "apply it again")
+            throw CommandError("cannot read the config of \(spec.workload)", fix: "apply it again")
         }
         let leader: String? = original.leader?.name
         nameMounts(in: &original.image, of: "")
@@ -81,7 +81,8 @@ struct RestoreCheck {
                 (isRestored ? ["mv"] : ["cp", "-a"]) + ["-T", "--", source, place])
             guard run.hasSucceeded else {
                 throw CommandError(
-                    "the backup lacks the volume \(volume)", fix: "make another: mesh volume backup \(volume)"
+                    "the backup lacks the volume \(volume)",
+                    fix: "create a new backup: mesh volume backup \(volume)"
                 )
             }
             if isRestored { lent.append((place, source)) }
@@ -140,9 +141,11 @@ struct RestoreCheck {
         defer { child.end() }
         guard let failure = illness(unless: { child.status != nil }) else { return }
         throw CommandError(
-            "\(spec.workload) doesn't start from its backup: \(child.status == nil ? failure : child.lastOutput)",
+            "\(spec.workload) failed to start from its backup: "
+                + "\(child.status == nil ? failure : child.lastOutput)",
             fix:
-                "older backups stay for now; if it can't start without its network or the host's directories, write trial: files"
+                "older backups are retained for now; if the service needs its network or host directories "
+                + "to start, set trial: files"
         )
     }
 
@@ -154,7 +157,7 @@ struct RestoreCheck {
             let deadline = monotonicMilliseconds() + 120_000 + Int(clamping: duration)
             while let illness = ask(check) {
                 guard !hasEnded(), monotonicMilliseconds() < deadline else {
-                    return "its check fails: \(illness)"
+                    return "its health check failed: \(illness)"
                 }
                 usleep(500_000)
             }
@@ -168,7 +171,7 @@ struct RestoreCheck {
             var run = try OrderedRun(check.order, isInteractive: false, at: socket)
             return try run.run() == .program(waitStatus: 0)
         }
-        guard let child else { return "no process can be started" }
+        guard let child else { return "cannot start a process" }
         defer { child.end() }
         child.wait(milliseconds: Int(clamping: check.timeout.milliseconds))
         return child.status == 0 ? nil : child.lastOutput
@@ -189,7 +192,7 @@ private final class Child {
             return 1
         }
         guard let child else {
-            throw CommandError("no process can be started: \(errorText(errno))", fix: "see mesh check")
+            throw CommandError("cannot start a process: \(errorText(errno))", fix: "see mesh check")
         }
         process = child
     }

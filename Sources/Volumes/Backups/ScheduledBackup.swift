@@ -155,7 +155,7 @@ package struct ScheduledBackup {
         // An hour early, or a daily backup would put it off by a day.
         guard WallClock.now() + 3_600 - Int(last) >= ScheduledBackup.trialSeconds else { return }
         guard let backup = try restic.backups().last(of: volumes[0]) else {
-            throw CommandError("the repository doesn't list the new backup", fix: "look at it with restic")
+            throw CommandError("the repository doesn't list the new backup", fix: "inspect it with restic")
         }
         let tree = try restic.restore(backup, into: store)
         try note { $0.trialTime = UInt64(WallClock.now()) }
@@ -174,8 +174,8 @@ package struct ScheduledBackup {
             ])
         guard run.hasSucceeded else {
             throw CommandError(
-                "its before: has failed: \(ImageToolErrors.lastOutput(run.errorOutput))",
-                fix: "try it by mesh exec")
+                "the backup's before: command failed: \(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "test the command with mesh exec")
         }
     }
 

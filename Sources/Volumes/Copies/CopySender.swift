@@ -45,7 +45,7 @@ package final class CopySender {
     private init(unverified group: VolumeGroup, tries: Int, _ paths: MeshPaths, move: MoveSource?) throws {
         let volumes = group.volumes.filter { FileStatus(ManagedVolume($0, in: paths).directory) != nil }
         guard !volumes.isEmpty else {
-            throw CommandError("it has no data of \(group.title)", fix: "start the service first")
+            throw CommandError("no data found for \(group.title)", fix: "start the service first")
         }
         let taken =
             if let move {
@@ -76,7 +76,8 @@ package final class CopySender {
 
     package func send(over link: HostLink) throws {
         guard link.peer.mayRun(group.workloads) else {
-            throw CommandError("it wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
+            throw CommandError(
+                "the host wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
         }
         var record = record
         record.sourceClock = VolumeRecords.clock
@@ -149,7 +150,7 @@ package final class CopySender {
             let reasons = failures.map(\.what).joined(separator: "; ")
             let isPinned: Bool = view.hosts.count > 1 && view.hosts.count { group.fits($0.hostStatus) } < 2
             throw CommandError(
-                lack + (reasons.isEmpty ? "no further host that answers may have one" : reasons),
+                lack + (reasons.isEmpty ? "no other reachable host is eligible for a copy" : reasons),
                 fix: failures.first?.fix ?? (isPinned ? VolumeGroup.placementAdvice : "see mesh hosts"))
         }
         dropSurplus(group, besides: served, view, paths)

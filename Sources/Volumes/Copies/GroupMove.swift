@@ -23,7 +23,7 @@ package struct GroupMove {
         self.hosts = hosts
         guard group.members.allSatisfy({ hosts.mayOperate($0.spec.workload) }) else {
             throw CommandError(
-                "this host has no operator's key for \(group.title)",
+                "this host has no operator key for \(group.title)",
                 fix: OperatingHosts.advice(hosts.runner.paths, or: "mesh trust operator-key"))
         }
         guard
@@ -31,11 +31,12 @@ package struct GroupMove {
                 .hostStatus
         else {
             throw CommandError(
-                "the data of \(group.title) is on \(group.home), which doesn't answer",
-                fix: "mesh ps says how it can start without that host")
+                "the data of \(group.title) is on \(group.home), which is not responding",
+                fix: "run mesh ps to see how to start without that host")
         }
         guard home.details.copiesVolumes else {
-            throw CommandError("the release of mesh on \(group.home) doesn't move volumes", fix: "upgrade it")
+            throw CommandError(
+                "the mesh release on \(group.home) cannot move volumes", fix: "upgrade that host")
         }
         if host != group.home, let reason = GroupMove.tie(of: group, to: home, hosts.runner.paths) {
             throw reason
@@ -48,13 +49,14 @@ package struct GroupMove {
             return CommandError(
                 "\(group.title) stays on \(group.home) with \(mount.wording)",
                 fix: mount.role == .local
-                    ? "mesh plan says why that mount is local" : "upgrade all hosts, and apply its file again"
+                    ? "mesh plan shows why that mount is local"
+                    : "upgrade all hosts, and apply its file again"
             )
         }
         return group.otherUser(on: home, among: Array(StoredOrders.specs(in: paths).values)).map {
             CommandError(
                 "\(group.title) stays on \(group.home), where \($0.workload) mounts \($0.path)",
-                fix: "stop that one first")
+                fix: "stop that workload first")
         }
     }
 
@@ -82,7 +84,7 @@ package struct GroupMove {
         for member in group.members where !member.isStopped {
             if case .failed(let why, _) = try hosts.waitUntilPlaced(member.spec.workload) {
                 throw CommandError(
-                    "\(member.spec.workload) has its data on \(host), and doesn't run there: \(why)",
+                    "\(member.spec.workload) has its data on \(host), but is not running there: \(why)",
                     fix:
                         "see mesh why \(member.spec.workload), or go back: mesh volume move \(group.volumes[0]) \(group.home)"
                 )
@@ -128,7 +130,7 @@ package struct GroupMove {
                     try ask(host, .prepare(volume: volume))
                     _ = try link(group.home)
                     Notices.send(
-                        Table.visible("mesh: the data of \(group.title) is being copied to \(host)") + "\n")
+                        Table.visible("mesh: copying the data of \(group.title) to \(host)") + "\n")
                 case .send(let isLast): sentAt = try send(by: link(group.home), isLast: isLast)
                 case .stop(let current):
                     // Ctrl-C could leave the service stopped.
@@ -176,7 +178,7 @@ package struct GroupMove {
         case .silentHome:
             CommandError("\(group.title) stays on \(group.home): it doesn't answer", fix: "see mesh hosts")
         case .doesNotEnd:
-            CommandError("\(group.title) doesn't end on \(group.home)", fix: "see mesh ps --wide")
+            CommandError("\(group.title) did not stop on \(group.home)", fix: "see mesh ps --wide")
         }
     }
 
@@ -187,7 +189,7 @@ package struct GroupMove {
         var failures: [String] = []
         for group in try hosts.groups() where hosts.scope == .domain && group.home == host {
             guard let open = group.drainTargets(try hosts.volumeView()) else { continue }
-            var reasons = open.isEmpty ? ["mesh: no other host that answers may have \(group.title)"] : []
+            var reasons = open.isEmpty ? ["mesh: no other reachable host is eligible for \(group.title)"] : []
             for target in open
             where try hosts.groups().contains(where: { $0.home == host && $0.volumes == group.volumes }) {
                 do {

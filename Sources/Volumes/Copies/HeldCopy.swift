@@ -113,7 +113,9 @@ package struct HeldCopy {
     package func adopt(_ record: VolumeRecord, only wanted: [String]) throws {
         let kept = wanted.filter(volumes.contains).map { ManagedVolume($0, in: paths) }
         guard VolumeWriters(of: wanted, in: paths).launches.isEmpty else {
-            throw CommandError("a program here uses \(wanted.joined(separator: ", "))", fix: "stop it first")
+            throw CommandError(
+                "a program on this host is using \(wanted.joined(separator: ", "))",
+                fix: "stop the program first")
         }
         for volume in kept { try volume.refuseMounted() }
         try unpack(record, keepsOnePoint: true) { tree in
@@ -149,7 +151,9 @@ package struct HeldCopy {
             try setAside(volumes, in: tree, of: record.source)
         }
         AgentLog.write(
-            "the copy of \(volumes.joined(separator: ", ")) has writes that its home lacks, and is set aside")
+            "setting aside the copy of \(volumes.joined(separator: ", ")): "
+                + "it has writes that its home host lacks"
+        )
     }
 
     private func setAside(_ titles: [String], in tree: String, of source: String) throws {
@@ -179,7 +183,7 @@ package struct HeldCopy {
             do { try HeldLog(of: volumes, paths).setAside(besides: taken.directory, of: record.source) } catch
             {
                 AgentLog.write(
-                    "the database's writes after the snapshot can't be kept: \(CommandError(error))")
+                    "cannot save the database writes newer than the snapshot: \(CommandError(error))")
             }
         } else {
             try HeldLog(of: volumes, paths).merge(into: taken.directory)

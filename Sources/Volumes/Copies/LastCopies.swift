@@ -15,7 +15,7 @@ package enum LastCopies {
         guard let hosts = DomainHosts.ofVolumes(paths), let view = try? hosts.volumeView(),
             let groups = try? hosts.groups().filter({ $0.home == view.list.host && $0.copies > 1 })
         else {
-            AgentLog.write("no last copies are made, since this host doesn't hear the others")
+            AgentLog.write("skipping the final volume copies: the other hosts are unreachable")
             exit(1)
         }
         // A large volume must not use up the time of the others.
@@ -42,7 +42,7 @@ package enum LastCopies {
                 served += 1
             } catch {
                 AgentLog.write(
-                    "the last copy of \(group.title) for \(host) has failed: \(CommandError(error))")
+                    "the final copy of \(group.title) to \(host) failed: \(CommandError(error))")
             }
         }
         return served > 0 && served == targets.count

@@ -28,8 +28,8 @@ package enum StandbyImages {
                 try store.clean()
             } catch {
                 throw CommandError(
-                    "it can't get the image \(name.familiar): \(error.what)",
-                    fix: "import it there: mesh image import")
+                    "cannot fetch the image \(name.familiar): \(error.what)",
+                    fix: "run mesh image import on that host")
             }
         }
     }

@@ -74,7 +74,8 @@ package struct BindEdits {
         let bytes: Int = edits.edits.reduce(0) { $0 + ($1.after?.size ?? 0) }
         guard bytes > Limits.editedBytesMaximum else { return }
         throw CommandError(
-            "they have \(Amount.bytes(bytes)), and edits may have \(Amount.bytes(Limits.editedBytesMaximum))",
+            "the edited files total \(Amount.bytes(bytes)), which exceeds the limit of "
+                + "\(Amount.bytes(Limits.editedBytesMaximum))",
             fix: "move the large files away, and copy them with mesh cp")
     }
 

@@ -20,7 +20,9 @@ package struct EditWriter {
         return try records.locking(volume.title) {
             guard let record = records.record(of: volume.title), record.hold == nil,
                 FileStatus(volume.directory) != nil
-            else { throw CommandError("\(volume.title) isn't in order there", fix: "see mesh ps") }
+            else {
+                throw CommandError("\(volume.title) is missing or blocked on its host", fix: "see mesh ps")
+            }
             let worker = try SnapshotWorker(["edit", volume.directory, volume.placeAside(paths)])
             try worker.stream.send(edits)
             switch try HostMessage(canonical: worker.stream.receive(atMost: HostMessage.bytesMaximum)) {
@@ -64,7 +66,7 @@ package struct EditWriter {
         func check(_ result: Int32) throws {
             guard result < 0 else { return }
             throw CommandError(
-                "\(edit.path) can't be written: \(errorText(errno))", fix: "check the volume's disk")
+                "cannot write \(edit.path): \(errorText(errno))", fix: "check the volume's disk")
         }
         guard let place = root.below(edit.path) else { return try check(edit.after == nil ? 0 : -1) }
         let (parent, name): (Int32, String) = (place.parent.descriptor, place.name)

@@ -35,54 +35,60 @@ extension HomeChoice.Refusal {
         switch self {
         case .runsAlone(let host):
             return CommandError(
-                "\(name) must never run twice, and \(host) keeps one for itself alone",
-                fix: "end that first, there: mesh rm \(name)")
+                "\(name) must never run twice, and \(host) has its own local deployment of it",
+                fix: "remove it on that host first: mesh rm \(name)")
         case .fixedMount(let host):
             return CommandError(
                 "\(name) has a mount that stays on \(host), and volumes on another host",
-                fix: "bring them together first, by mesh volume move \(volume) \(host)")
+                fix: "move them to one host first: mesh volume move \(volume) \(host)")
         case .severalHomes(let homes):
             let other = homes.first { $0.host != homes[0].host } ?? homes[0]
             return CommandError(
-                "\(name) needs volumes of several hosts: "
+                "\(name) needs volumes on different hosts: "
                     + homes.map { "\($0.volume) is on \($0.host)" }.joined(separator: ", "),
                 fix:
-                    "bring them together first, by mesh volume move \(other.volume) \(homes[0].host) or by hosts:"
+                    "move them to one host first, with mesh volume move \(other.volume) "
+                    + "\(homes[0].host) or with hosts:"
             )
         case .minority(let living, let count, let holder?):
             return CommandError(
-                "only \(living) of \(count) hosts answer, and \(holder) may have gone on with its copy of \(name)'s data",
+                "only \(living) of \(count) hosts are reachable, "
+                    + "and \(holder) may have continued from its copy of \(name)'s data",
                 fix:
-                    "apply it again once more of them do, or say which are off: mesh hosts drain \(holder) --off"
+                    "apply again when more hosts are reachable, or declare them off: "
+                    + "mesh hosts drain \(holder) --off"
             )
         case .minority(let living, let count, nil):
             return CommandError(
-                "\(name) must never run twice, and only \(living) of \(count) hosts answer",
-                fix: "apply it again once more of them do, or remove those that are gone by mesh hosts remove"
+                "\(name) must never run twice, and only \(living) of \(count) hosts are reachable",
+                fix: "apply again when more hosts are reachable, or remove lost hosts with mesh hosts remove"
             )
         case .newestIsCopy(let held, let host):
             return CommandError(
                 "the newest data of \(name) is a copy on \(host), which is \(held.age) old",
                 fix:
-                    "use it there by mesh volume restore \(held.volumes[0]), or discard it by mesh volume remove"
+                    "on that host, use it with mesh volume restore \(held.volumes[0]), "
+                    + "or discard it with mesh volume remove"
             )
         case .barredData(let host):
             return CommandError(
-                "the data of \(name) is on \(host), where its file doesn't let it run",
+                "the data of \(name) is on \(host), but its file excludes that host",
                 fix:
-                    "let it, take the data along by mesh volume move \(volume) HOST, and change the file then"
+                    "allow that host, move the data with mesh volume move \(volume) HOST, "
+                    + "then change the file"
             )
         case .split(let split): return split.error
         case .noCommonHost(let members, let volumes, let host):
             let subject: String =
                 "\(members.map(\.description).joined(separator: ", ")) share \(volumes.joined(separator: ", "))"
             return CommandError(
-                "\(subject), and so need one host, but "
+                "\(subject), so they must run on the same host, but "
                     + (host.map { "their data is tied to \($0), where not all of them may run" }
                         ?? "no host may run all of them"),
                 fix: "let them all run on \(host ?? "one host") in their files, or give each its own volume")
         case .noHost:
-            return CommandError("no host may have \(name)", fix: "see mesh ps --wide, and the file's hosts")
+            return CommandError(
+                "no host is eligible to run \(name)", fix: "see mesh ps --wide, and the file's hosts")
         }
     }
 }

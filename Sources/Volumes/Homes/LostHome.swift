@@ -31,10 +31,10 @@ package struct LostHome {
             }
             guard let name else {
                 throw CommandError(
-                    "\(text) isn't one that waits for \(host)",
+                    "no service named \(text) is waiting for host \(host)",
                     fix: works.isEmpty
-                        ? "nothing does"
-                        : "there are \(works.map(\.workload.description).joined(separator: ", "))")
+                        ? "no services are waiting for that host"
+                        : "use one of: \(works.map(\.workload.description).joined(separator: ", "))")
             }
             return name.workload
         }
@@ -56,31 +56,32 @@ package struct LostHome {
         switch refusal {
         case .hasData(let other):
             return CommandError(
-                "\(name) can't begin with an empty volume: \(other.host) has an older copy, which"
+                "\(name) can't start with an empty volume: \(other.host) has an older copy, which"
                     + " \(copies.wording(of: other))",
                 fix:
-                    "use that by --accept-age \(copies.typedAge(of: other)) \(name), or remove it there: mesh volume"
-                    + " remove \(spec.volumes.joined(separator: " "))")
+                    "use that copy with --accept-age \(copies.typedAge(of: other)) \(name), "
+                    + "or remove it there: mesh volume remove \(spec.volumes.joined(separator: " "))")
         case .noData:
             return CommandError(
-                "no host that answers has a copy of \(name)'s data",
-                fix: "restore a backup by mesh volume restore, or begin without data: --empty \(name)")
+                "no reachable host has a copy of \(name)'s data",
+                fix: "restore a backup with mesh volume restore, or start without data: --empty \(name)")
         case .tooOld(let copy):
             return CommandError(
                 "the copy of \(name)'s data on \(copy.host) is older than \(age): it \(copies.wording(of: copy))",
-                fix: "if that will do: --accept-age \(copies.typedAge(of: copy)) \(name)")
+                fix: "to accept that copy: --accept-age \(copies.typedAge(of: copy)) \(name)")
         case .noHome(let reason): return reason.wording(for: spec)
         }
     }
 
     private func wording(of move: Succession) -> String {
         guard let data = move.data else {
-            return move.consent == nil ? "begins" : "begins with an empty volume"
+            return move.consent == nil ? "starts" : "starts with an empty volume"
         }
         let kind: String =
             move.consent != nil ? "older data" : data.held == nil ? "the newest data" : "the newest copy"
         return
-            "begins with \(kind), which \(view.copies(of: move.group.volumes, home: move.group.home).wording(of: data)),"
+            "starts with \(kind), which "
+            + "\(view.copies(of: move.group.volumes, home: move.group.home).wording(of: data)),"
     }
 
     /// Starts the workloads elsewhere, and records that nothing runs on the host any more, whatever its last status said.
@@ -101,14 +102,15 @@ package struct LostHome {
 
     package static func refuseAlive(_ host: String, _ hosts: DomainHosts) throws {
         guard try HostDuty.isAlive(host, hosts) else { return }
-        throw CommandError("\(host) isn't off: it answers", fix: "leave --off away")
+        throw CommandError("\(host) isn't off: it is still responding", fix: "omit --off")
     }
 
     private func refuseMinority(of hosts: [DomainHosts.Host]) throws(CommandError) {
         guard let move = moves.first(where: { $0.needsConfirmation(among: hosts) }) else { return }
         let living = hosts.count(where: \.isAlive)
         throw CommandError(
-            "only \(living) of \(hosts.count) hosts answer, and \(move.group.title) may still run on \(host); nothing was changed",
+            "only \(living) of \(hosts.count) hosts are reachable, "
+                + "and \(move.group.title) may still run on \(host); nothing was changed",
             fix: "make sure that \(host) is off, and add --yes")
     }
 
@@ -133,7 +135,7 @@ package struct LostHome {
                 begun += move.group.workloads.map { "\($0) \(wording(of: move)) on \(move.home)" }
             } catch {
                 failures +=
-                    Table.visible("mesh: \(move.group.title) doesn't begin: \(CommandError(error))") + "\n"
+                    Table.visible("mesh: cannot start \(move.group.title): \(CommandError(error))") + "\n"
             }
         }
         return (begun, failures)

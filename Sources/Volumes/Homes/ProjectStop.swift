@@ -20,7 +20,8 @@ struct ProjectStop {
         self.hosts = hosts
         for member in group.members where !member.isStopped && !own.contains(member.spec.workload.description)
         {
-            Notices.send("mesh: \(member.spec.workload) is stopped meanwhile, and its data is restored too\n")
+            Notices.send(
+                "mesh: \(member.spec.workload) is stopped during the restore, and its data is restored too\n")
             try hosts.send(.run(member.spec, isStopped: true, turn: member.turn))
             stopped.append(member.spec.workload)
         }
@@ -36,7 +37,7 @@ struct ProjectStop {
                 try hosts.send(.run(spec, isStopped: false, turn: turn))
             } catch {
                 Notices.send(
-                    "mesh: \(name) stays stopped: \(CommandError(error).what); type mesh restart \(name)\n")
+                    "mesh: \(name) stays stopped: \(CommandError(error).what); run mesh restart \(name)\n")
             }
         }
     }

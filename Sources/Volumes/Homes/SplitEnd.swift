@@ -48,8 +48,8 @@ package enum SplitEnd {
         let view: VolumeView = try hosts.volumeView()
         guard split.hosts.contains(host), view.isAlive(host), let status = view.status(of: host) else {
             throw CommandError(
-                "\(host) is no home of \(split.volume), or doesn't answer; nothing was changed",
-                fix: "name one of \(split.hosts.joined(separator: ", ")) that answers")
+                "\(host) is not a home host of \(split.volume), or is not responding; nothing was changed",
+                fix: "specify a reachable host among \(split.hosts.joined(separator: ", "))")
         }
         for spec in group.members.map(\.spec) where spec.placement.home != host {
             guard hosts.mayOperate(spec.workload), HomeGroup([spec]).fits(status),
@@ -69,7 +69,7 @@ package enum SplitEnd {
             }
             throw CommandError(
                 "\(volume) is on \(other), and not on \(host); nothing was changed",
-                fix: "stop its services, type mesh volume backup \(volume) FILE on \(other), and"
+                fix: "stop its services, run mesh volume backup \(volume) FILE on \(other), and"
                     + " mesh volume restore \(volume) FILE on \(host)")
         }
     }

@@ -65,7 +65,7 @@ package enum VolumeRecovery {
             return
         }
         throw CommandError(
-            "the project of \(volume) is changing its home: "
+            "the project of \(volume) is moving to another host: "
                 + changing.map { "\($0.workload) is on \($0.placement.home)" }.joined(separator: ", "),
             fix: "try again in a minute")
     }
@@ -78,25 +78,25 @@ package enum VolumeRecovery {
     ) {
         guard mayOperate(group, hosts) else {
             throw CommandError(
-                "this host has no operator's key for \(group.title)",
+                "this host has no operator key for \(group.title)",
                 fix: OperatingHosts.advice(hosts.runner.paths, or: "mesh trust operator-key"))
         }
         let view: VolumeView = try hosts.volumeView()
         guard let copy = view.restorableCopy(of: group.volumes, home: group.home), let held = copy.held else {
             throw CommandError(
                 "no host has a copy of \(group.volumes[0])",
-                fix: "name a file of mesh volume backup, or add --backup", exitCode: 64)
+                fix: "specify an archive created by mesh volume backup, or add --backup", exitCode: 64)
         }
         guard copy.standing == .here else {
             throw CommandError(
-                "the newest copy is on \(copy.host), which doesn't answer",
+                "the newest copy is on \(copy.host), which is not responding",
                 fix: "bring that host back, or see mesh ps")
         }
         let paths: MeshPaths = hosts.runner.paths
         guard copy.host == group.home || group.fixedMount == nil else {
             throw CommandError(
                 "\(group.title) can't leave \(group.home), and the copy is on \(copy.host)",
-                fix: "take local: out of its file, or restore a backup")
+                fix: "remove local: from its file, or restore a backup")
         }
         try CommandError.at(group.home) { try reachHome(of: group, view, paths) }
         try CommandError.at(copy.host) {
@@ -127,10 +127,13 @@ package enum VolumeRecovery {
         {
             try group.rehome(on: own, hosts)
             lines.append(
-                "\(group.title) goes on with it on \(own), and \(group.home) keeps its former data aside")
+                "\(group.title) continues with the restored data on \(own), "
+                    + "and \(group.home) sets its previous data aside"
+            )
         } else {
             lines.append(
-                "warning: \(group.title) keeps its home \(group.home), and the data there; restore it on \(group.home) to replace that"
+                "warning: \(group.title) still uses the data on its home host \(group.home); "
+                    + "restore on \(group.home) to replace that data"
             )
         }
         return lines

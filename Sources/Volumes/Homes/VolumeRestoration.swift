@@ -31,7 +31,8 @@ package struct VolumeRestoration {
         guard parts.count == 2, WorkloadName.isLabel(parts[0]),
             (try? ConfigurationGrammar.volumeName(parts[1])) != nil
         else {
-            throw CommandError("\"\(title)\" is no volume's name", fix: "write NAMESPACE/NAME", exitCode: 64)
+            throw CommandError(
+                "\"\(title)\" is not a valid volume name", fix: "write NAMESPACE/NAME", exitCode: 64)
         }
         let volume = ManagedVolume(title, in: paths)
         var stop = ProjectStop()
@@ -78,7 +79,7 @@ package struct VolumeRestoration {
         if let owner = owners.first, !owners.contains(group.home) {
             throw CommandError(
                 "\(aside.title) is on \(owner), and \(group.title) on \(group.home)",
-                fix: "bring them together first: mesh volume move \(volume.title) \(owner)")
+                fix: "move them to one host first: mesh volume move \(volume.title) \(owner)")
         }
         guard try !owners.isEmpty || HostInventory.ask(group.home, paths).volumes.contains(aside.title) else {
             throw CommandError("there is no volume \"\(aside.title)\"", fix: "see mesh volume list")
@@ -91,7 +92,8 @@ package struct VolumeRestoration {
     private mutating func useOwnCopy(of volume: ManagedVolume, _ paths: MeshPaths) throws {
         guard var record = VolumeRecords(paths: paths).copies(of: [volume.title]).first else {
             throw CommandError(
-                "this host has no copy of \(volume.title)", fix: "name a file of mesh volume backup",
+                "this host has no copy of \(volume.title)",
+                fix: "specify an archive created by mesh volume backup",
                 exitCode: 64)
         }
         // A new id tells a person's choice from a takeover that broke off.

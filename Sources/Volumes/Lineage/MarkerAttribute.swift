@@ -24,12 +24,12 @@ package enum MarkerAttribute {
         guard let status = FileStatus(path) else {
             guard errno != ENOENT, errno != ENOTDIR else { return nil }
             throw CommandError(
-                "\(path) can't be read: \(errorText(errno))", fix: "check its disk and its permissions")
+                "cannot read \(path): \(errorText(errno))", fix: "check its disk and its permissions")
         }
         guard status.isDirectory else { return VolumeGate.Sighting(marker: nil, isEmpty: false) }
         var found: (marker: [UInt8], isEmpty: Bool)? = read(path)
         if found == nil, errno != EACCES {
-            throw CommandError("\(path) can't be read: \(errorText(errno))", fix: "check its disk")
+            throw CommandError("cannot read \(path): \(errorText(errno))", fix: "check its disk")
         }
         if found == nil, let output = try inside([path]) {
             found = (Array(output.dropFirst()), output.first == 1)

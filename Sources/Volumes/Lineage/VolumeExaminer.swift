@@ -116,7 +116,7 @@ package struct VolumeExaminer {
             among: isAlone ? [] : statuses() ?? [], epoch: epoch, prepares: false)
         if let volume = holds.keys.min() {
             throw CommandError(
-                "the directory of \(volume) isn't the data that \(group.title) had",
+                "the directory of \(volume) does not hold the data that \(group.title) last used",
                 fix: isInUse(volume) ? "mesh restart \(group.workloads[0]) shows the choices" : "see mesh ps")
         }
         guard !isAlone else { return }

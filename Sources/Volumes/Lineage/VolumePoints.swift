@@ -28,7 +28,7 @@ struct VolumePoints {
                 guard var record = records.record(of: volume), record.hold == nil,
                     var lineage = record.lineage
                 else {
-                    throw CommandError("\(volume) has been replaced meanwhile", fix: "see mesh ps")
+                    throw CommandError("\(volume) was replaced in the meantime", fix: "see mesh ps")
                 }
                 if known == nil {
                     lineage.advance(nonce: .random(in: 0 ... .max))

@@ -30,9 +30,9 @@ package enum ImageVolumes {
         let moved = try UserNamespaceRun.run(["mv", "-T", "--", former, volume.directory])
         guard moved.hasSucceeded else {
             throw CommandError(
-                "\(target) of \(owner) can't become the volume \(volume.name): "
+                "cannot convert \(target) of \(owner) to the volume \(volume.name): "
                     + ImageToolErrors.lastOutput(moved.errorOutput),
-                fix: "check whether the disk has room")
+                fix: "check free disk space")
         }
         symlink(volume.directory, former)
         for changed in [volume.directory, former] { Durable.syncName(changed) }

@@ -28,7 +28,9 @@ package enum MovedBinds {
                     ? mount.path.map { String($0.dropLast(mount.subpath.count)) } ?? ""
                     : "\(origin.path) on \(origin.host)"
                 lines.insert(
-                    "\(unused) is out of use: its data is in the volume \(volume) on \(group.home)\(wayBack)")
+                    "\(unused) is no longer used: its data is in the volume \(volume) on "
+                        + "\(group.home)\(wayBack)"
+                )
             }
         }
         return lines.sorted()

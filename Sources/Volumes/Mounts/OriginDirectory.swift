@@ -56,7 +56,7 @@ package enum OriginDirectory {
     package static func put(_ volume: ManagedVolume, at path: String, _ paths: MeshPaths) throws -> String? {
         guard FileStatus(volume.directory, followsLink: false)?.isLink == false else { return nil }
         guard VolumeWriters(of: [volume.title], in: paths, withReaders: true).launches.isEmpty else {
-            throw CommandError("a program uses it", fix: "stop it first")
+            throw CommandError("the volume is in use by a program", fix: "stop the program first")
         }
         // The user's own link may lead to a larger disk.
         let real: String = FilePath.resolved(path)
@@ -93,7 +93,7 @@ package enum OriginDirectory {
         where aside.title.hasPrefix(volume.title + "@") && aside.linkTarget == path {
             try? link(aside, to: stale, paths)
         }
-        return "the data is at \(path) again; the directory that was there is \(stale) now"
+        return "the data is at \(path) again; the previous directory was renamed to \(stale)"
     }
 
     /// Moves `$1` to `$2`, after `$2` has become `$3`. A mount point can't be renamed, and is found out before anything is copied.

@@ -67,7 +67,7 @@ struct CopiedCluster {
             let run = try ToolRun.run(
                 ["cp", "--reflink=auto", "-t", target + "/files", "--"] + files[start...].prefix(1_000))
             guard run.hasSucceeded else {
-                throw CommandError(run.errorOutput, fix: "check the room on the disk")
+                throw CommandError(run.errorOutput, fix: "check free disk space")
             }
         }
         try KeyFiles.replace(target + "/index", part.encoded())

@@ -236,7 +236,7 @@ package struct HeldLog {
                     link.peer.mayRun(record.workloads)
                 else {
                     throw CommandError(
-                        "it has no copy of \(volume) from \(link.peer.host)", fix: "see mesh volume list")
+                        "no copy of \(volume) from \(link.peer.host) was found", fix: "see mesh volume list")
                 }
                 if let batch { try log.append(batch, lineages: lineages) }
                 try link.send(.bytes(log.position.encoded()))

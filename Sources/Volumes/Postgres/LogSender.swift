@@ -50,7 +50,7 @@ package struct LogSender {
     package func run() throws {
         do { try CommandError.at(host, follow) } catch {
             guard LogSender.isServer(server) else { return }
-            CopySender.note("PostgreSQL's log doesn't reach \(error)", group, paths)
+            CopySender.note("cannot send PostgreSQL's log to \(error)", group, paths)
             throw error
         }
     }

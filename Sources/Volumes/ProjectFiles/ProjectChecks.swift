@@ -22,9 +22,10 @@ package enum ProjectChecks {
                 .note(
                     "projects",
                     "the applied files of \(project) are on "
-                        + (holders.first.map { "\($0) alone" } ?? "no host that answers"),
+                        + (holders.first.map { "\($0) only" } ?? "no reachable host"),
                     fix:
-                        "keep a checkout elsewhere, or add a manager, which keeps them too: mesh invite --managers"
+                        "keep a checkout elsewhere, or add a manager, which also stores them: "
+                        + "mesh invite --managers"
                 ))
         }
         var seen: Set<String> = []
@@ -36,8 +37,9 @@ package enum ProjectChecks {
             else { continue }
             found.append(
                 .note(
-                    "projects", "\(files.path) has changed, and other hosts have it as it was applied",
-                    fix: "mesh apply gives them the change"))
+                    "projects",
+                    "\(files.path) has changed, and other hosts still have the last applied version",
+                    fix: "run mesh apply to update them"))
         }
         return found
     }
@@ -59,8 +61,8 @@ package enum ProjectChecks {
                 hosts.contains(where: { $0.hostStatus.details.filesOf.contains(project) })
             else { return nil }
             return .note(
-                "projects", "\(project) was applied on \(source.host), which is away",
-                fix: "this writes its files on any manager: mesh config export \(project) \(project)")
+                "projects", "\(project) was applied on \(source.host), which is unreachable",
+                fix: "recover its files on any manager: mesh config export \(project) \(project)")
         }
     }
 

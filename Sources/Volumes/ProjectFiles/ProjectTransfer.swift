@@ -67,7 +67,7 @@ package struct ProjectTransfer {
         case .offerFiles(let digest, let workloads):
             guard link.peer.mayOperate(workloads) else {
                 throw CommandError(
-                    "\(link.peer.host) has no operator's key for these files", fix: "see mesh hosts")
+                    "\(link.peer.host) has no operator key for these files", fix: "see mesh hosts")
             }
             if let bytes = store.bytes(of: digest) {
                 try store.keep(bytes, as: digest)
@@ -90,7 +90,9 @@ package struct ProjectTransfer {
         let missing: Set<String> = try fetch(Set(specs.flatMap(\.archives)).subtracting(foreign))
         // Nothing waits for the files of a former order.
         guard let digest = missing.intersection(standing).min() else { return }
-        throw CommandError("no host that answers gives \(digest.prefix(12))", fix: "apply its project again")
+        throw CommandError(
+            "no reachable host provided the project files \(digest.prefix(12))",
+            fix: "apply its project again")
     }
 
     /// - Returns: the digests that no host has given.

@@ -28,7 +28,7 @@ struct ProgramPause {
     init?(_ writers: VolumeWriters, seconds: Int, _ paths: MeshPaths) throws {
         guard FileStatus("/proc/self/task/\(getpid())/children") != nil else {
             throw CommandError(
-                "this kernel doesn't list the children of processes", fix: "use one with CONFIG_PROC_CHILDREN"
+                "this kernel doesn't list child processes", fix: "use a kernel with CONFIG_PROC_CHILDREN"
             )
         }
         let (own, other) = try FramedStream.pair()
@@ -45,8 +45,8 @@ struct ProgramPause {
         _ = end()
         guard let refusal else { return nil }
         throw CommandError(
-            "its programs can't be paused: \(String(decoding: refusal, as: UTF8.self))",
-            fix: "end any debugger on them, and set the sysctl kernel.yama.ptrace_scope below 3")
+            "cannot pause the service's processes: \(String(decoding: refusal, as: UTF8.self))",
+            fix: "detach any debugger, and set the sysctl kernel.yama.ptrace_scope below 3")
     }
 
     /// - Returns: whether the programs have stayed paused until now.

@@ -14,8 +14,8 @@ import Workloads
 struct Snapshot {
     /// The programs can't be paused for long enough.
     static let tooBusy = CommandError(
-        "its files change faster than they can be read in its pause",
-        fix: "try again at a quieter time, or allow more than a second, as by pause: 30s")
+        "the volume's files change too fast to be read within the pause limit",
+        fix: "try again at a quieter time, or raise the one-second limit, for example with pause: 30s")
 
     let store: SnapshotStore
     /// The moment that it shows.
@@ -69,7 +69,7 @@ struct Snapshot {
         if let overrun { throw overrun }
         guard let obstacle else { return nil }
         throw CommandError(
-            "its files are too many to be checked in its pause, and \(obstacle.what)",
+            "the volume has too many files to check within the pause limit, and \(obstacle.what)",
             fix: obstacle.fix)
     }
 

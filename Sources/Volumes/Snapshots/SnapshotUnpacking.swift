@@ -20,8 +20,8 @@ enum SnapshotUnpacking {
             script, [try ProgramSearch.installed(), SnapshotWorker.subcommand, directory], into: directory)
         guard run.hasSucceeded else {
             throw CommandError(
-                "the snapshot can't be unpacked: \(ImageToolErrors.lastOutput(run.errorOutput))",
-                fix: "check the room on the disk, and mesh check for this user's ids")
+                "cannot unpack the snapshot: \(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "check free disk space, and run mesh check to verify this user's subordinate ids")
         }
         if run.output != syncedReport { try DiskSpace.sync(directory) }
         return directory + "/tree"

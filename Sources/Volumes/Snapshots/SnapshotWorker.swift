@@ -37,7 +37,7 @@ package final class SnapshotWorker {
             ])
         guard let started = start.spawn() else {
             throw CommandError(
-                "\(words[0]) can't be started: \(errorText(errno))", fix: "check its permissions")
+                "cannot start \(words[0]): \(errorText(errno))", fix: "check its permissions")
         }
         return started
     }

@@ -48,10 +48,10 @@ package enum HomeChange {
         // Without a lease a single status has led here, and any host can write one.
         guard try first.takesOver || HostLink(to: home, paths).peer.mayRun(first.workloads) else {
             throw CommandError(
-                "\(home) claims newer data, and wasn't invited to run it", fix: "look at that host")
+                "\(home) claims newer data, but wasn't invited to run the service", fix: "inspect that host")
         }
         guard let group = try hosts.groups().first(where: job.isFor) else { return nil }
         try group.rehome(on: home, hosts)
-        return "\(group.title) goes on with its newest data, on \(home)"
+        return "\(group.title) continues with its newest data, on \(home)"
     }
 }

@@ -18,7 +18,7 @@ final class PagedIndex {
     /// A page is missing, or isn't the one that its name promises.
     struct Damaged: Error, CustomStringConvertible {
         let path: String
-        var description: String { "\(path), a part of a snapshot's index, is damaged" }
+        var description: String { "the snapshot index file \(path) is damaged" }
     }
 
     private typealias Change = (key: IndexPage.Key, value: [UInt8]?)
@@ -53,7 +53,7 @@ final class PagedIndex {
         let path = path(of: hash)
         let bytes = FileBytes.read(path, limit: HostMessage.bytesMaximum)
         if bytes == nil, case let code = errno, code != ENOENT {
-            throw CommandError("\(path) can't be read: \(errorText(code))", fix: "check its disk")
+            throw CommandError("cannot read \(path): \(errorText(code))", fix: "check its disk")
         }
         guard let bytes, PagedIndex.hash(bytes) == hash else { throw Damaged(path: path) }
         return bytes

@@ -42,10 +42,12 @@ struct PauseForecast {
         let rest = total(besides: cloned)
         guard rest > 2 * milliseconds, let slowest else { return nil }
         return CommandError(
-            "a pause would take \(Amount.duration(milliseconds: rest)), and may take \(milliseconds / 1_000 + 1)s: "
+            "a pause would take \(Amount.duration(milliseconds: rest)), "
+                + "but the limit is \(milliseconds / 1_000 + 1)s: "
                 + "\(slowest.name) keeps changing, and takes \(Amount.duration(milliseconds: slowest.milliseconds)) to read",
             fix:
-                "allow it by pause: \(min(Int(Limits.pauseSecondsMaximum), rest / 500 + 1))s, or keep the volume and mesh's state on one XFS or Btrfs"
+                "set pause: \(min(Int(Limits.pauseSecondsMaximum), rest / 500 + 1))s, "
+                + "or keep the volume and mesh's state on the same XFS or Btrfs file system"
         )
     }
 }

@@ -38,7 +38,7 @@ final class ScanSession {
         if lasting == nil, mode == .stay { mode = .once }
         guard let (own, other) = lasting ?? Socket.pair(.packets, isBlocking: true) else {
             throw CommandError(
-                "no socket can be made: \(errorText(errno))", fix: "raise the limit of descriptors")
+                "cannot create a socket: \(errorText(errno))", fix: "raise the open file limit")
         }
         defer { close(own) }
         do {
@@ -106,7 +106,7 @@ final class ScanSession {
     }
 
     private static let ended = CommandError(
-        "the process that reads the volume has ended", fix: "see mesh check")
+        "the volume scanner process exited", fix: "see mesh check")
 
     private func ask(_ request: ScanMessage) throws -> ScanMessage {
         try? stream.send(request.encoded())

@@ -41,7 +41,7 @@ final class ScannedContent {
     }
 
     private static var unreadable: CommandError {
-        CommandError("a file of the volume can't be read: \(errorText(errno))", fix: "check its disk")
+        CommandError("cannot read a file in the volume: \(errorText(errno))", fix: "check its disk")
     }
 
     /// Writes the blocks of a file that differ from its copy.
@@ -93,7 +93,7 @@ final class ScannedContent {
                     let length = named.node.length(of: block)
                     guard pread(file, kept, length, block * SnapshotIndex.blockBytes) == length else {
                         throw CommandError(
-                            "the snapshot can't be read: \(errorText(errno))", fix: "check its disk")
+                            "cannot read the snapshot: \(errorText(errno))", fix: "check its disk")
                     }
                     let hash = SnapshotIndex.hash(UnsafeRawBufferPointer(start: kept, count: length))
                     named.node.content.replaceSubrange(

@@ -18,7 +18,7 @@ extension SnapshotScan {
     static func names(in directory: Int32) throws -> [[UInt8]] {
         guard let stream = fdopendir(dup(directory)) else {
             throw CommandError(
-                "a directory of the volume can't be read: \(errorText(errno))", fix: "check its disk")
+                "cannot read a directory in the volume: \(errorText(errno))", fix: "check its disk")
         }
         defer { closedir(stream) }
         var names: [(inode: UInt64, name: [UInt8])] = []
@@ -35,7 +35,7 @@ extension SnapshotScan {
         }
         guard errno == 0 || errno == ENOENT else {
             throw CommandError(
-                "a directory of the volume can't be read: \(errorText(errno))", fix: "check its disk")
+                "cannot read a directory in the volume: \(errorText(errno))", fix: "check its disk")
         }
         return names.sorted { $0.inode < $1.inode }.map { $0.name }
     }

@@ -288,7 +288,7 @@ final class SnapshotScan {
             return try note(name, in: parent, is: nil)
         }
         throw CommandError(
-            "\(String(decoding: name, as: UTF8.self)) in the volume can't be read: \(errorText(code))",
+            "cannot read \(String(decoding: name, as: UTF8.self)) in the volume: \(errorText(code))",
             fix: "check its owner and its disk")
     }
 

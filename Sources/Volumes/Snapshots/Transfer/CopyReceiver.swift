@@ -74,7 +74,7 @@ struct CopyReceiver {
         guard isDraft else { return }
         try link.send(HostMessage.done.encoded())
         // No caller may record a draft as the copy.
-        throw CommandError("a draft doesn't replace the copy", fix: "finish the move")
+        throw CommandError("a preliminary transfer cannot replace the copy", fix: "finish the move")
     }
 
     /// Throws if the snapshot that the store holds can't be unpacked on this host.

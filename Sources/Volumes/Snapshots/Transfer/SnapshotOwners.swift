@@ -14,8 +14,8 @@ struct SnapshotOwners: Equatable {
 
         var error: CommandError {
             CommandError(
-                "it can't give files the owners that the data has, up to \(highest)",
-                fix: "give its user subordinate ids; mesh check on that host shows how")
+                "cannot preserve file ownership: the data uses ids up to \(highest)",
+                fix: "give the host's user subordinate ids; mesh check on that host shows how")
         }
     }
 
