@@ -51,9 +51,9 @@ enum Daemon {
         if !isForeground { try leaveTerminal(log: paths.nodeLog) }
         let logger = Logger.lines(
             "mesh-node", level: .info, rotating: isForeground ? nil : paths.nodeLog)
-        logger.info("node \(getpid()) serves \(paths.nodeDirectory)")
+        logger.info("node \(getpid()) is serving \(paths.nodeDirectory)")
         for failure in Confinement.enterAsNode() {
-            logger.critical("less confined than it should be: can't \(failure)")
+            logger.critical("not fully confined: cannot \(failure)")
         }
 
         let eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
@@ -83,7 +83,7 @@ enum Daemon {
             case .signal(SIGIO): eventLoop.execute { server.value.checkDirectory() }
             case .signal: eventLoop.execute { server.value.stop("signal") }
             case .ended(let token) where token == issuer.token:
-                logger.error("issuer ended with status \(issuer.reap()); it is started again")
+                logger.error("issuer exited with status \(issuer.reap()); restarting it")
                 restarts.pause(at: .current())
                 do { try issuer.start(watch) } catch {
                     logger.critical("\(error)")

@@ -36,12 +36,12 @@ package enum NodeProgram {
     private static let usage = """
         usage: mesh-node [--foreground]
 
-        The node of this user: topics and certificates for the workloads of this host. mesh-launch starts
-        it when it is needed, and it ends by itself 10 s after it isn't. A second one ends at once.
+        Serves topics and certificates to this user's workloads on this host. mesh-launch starts
+        the node on demand. It exits after 10 s idle, or immediately if a node is already running.
 
           --foreground   log to standard error too
 
         Environment: MESH_RUNTIME_DIR, MESH_STATE_DIR (see `mesh check`);
-        MESH_LEAF_SECONDS shortens the certificates' hour, for tests.
+        MESH_LEAF_SECONDS shortens the one-hour certificate lifetime, for tests.
         """
 }

@@ -60,7 +60,7 @@ extension TopicTable {
                     accept(bytes, age: age, from: neighbour, at: now, effects: &effects)
                 }
             } catch {
-                effects.append(.log(.warning, "another node's certificate is refused: \(error)"))
+                effects.append(.log(.warning, "rejected another node's certificate: \(error)"))
             }
         case .announcement(let bytes, let age):
             accept(bytes, age: age, from: neighbour, at: now, effects: &effects)
@@ -103,10 +103,10 @@ extension TopicTable {
             tellEnd(of: instance, to: neighbour, effects: &effects)
         case nil: break
         case .refused(let refusal)?:
-            effects.append(.log(.warning, "another node's announcement is refused: \(refusal)"))
+            effects.append(.log(.warning, "rejected another node's announcement: \(refusal)"))
             if refusal.isForgery { forged(neighbour, at: now, effects: &effects) }
         case .waits(let hash)?:
-            effects.append(.log(.debug, "an announcement waits for certificate \(hash.prefix(8).hex)"))
+            effects.append(.log(.debug, "an announcement is waiting for certificate \(hash.prefix(8).hex)"))
         }
     }
 
@@ -128,7 +128,7 @@ extension TopicTable {
             tell(burial, effects: &effects)
             tellNeighbours(of: burial, except: neighbour, at: now, effects: &effects)
         } catch {
-            effects.append(.log(.warning, "another node's tombstone is refused: \(error)"))
+            effects.append(.log(.warning, "rejected another node's tombstone: \(error)"))
             if error.isForgery { forged(neighbour, at: now, effects: &effects) }
         }
     }

@@ -61,7 +61,7 @@ extension TopicTable {
         _ message: PolicyMessage, from peer: PolicyPeer, at now: Now, effects: inout [Effect]
     ) {
         guard let bundle else {
-            return refuse("this node knows no trust domain yet", to: peer, effects: &effects)
+            return refuse("this node has no trust domain yet", to: peer, effects: &effects)
         }
         let partBytes =
             if case .neighbour = peer { Limits.policyPartBytesBetweenNodes } else {
@@ -116,7 +116,7 @@ extension TopicTable {
             // A node reads at once: no bytes of flows wait for it.
             case .toBeRead: break
             case .adopted(let signed):
-                effects.append(.log(.notice, "policy \(signed.head) has come"))
+                effects.append(.log(.notice, "received policy \(signed.head)"))
                 keep(signed, effects: &effects)
             case .conflict(let signed):
                 let held = policy?.store.policies ?? []
@@ -126,8 +126,8 @@ extension TopicTable {
                     .log(
                         isPlain ? .notice : .error,
                         isPlain
-                            ? "policies that were signed apart hold together until the next one: \(heads)"
-                            : "two policies of one epoch conflict: \(heads)"))
+                            ? "concurrently signed policies all apply until the next policy: \(heads)"
+                            : "two policies with the same epoch conflict: \(heads)"))
                 keep(signed, effects: &effects)
             case .beacon(let bytes, let sender): tellAll([.beacon(bytes)], except: sender, effects: &effects)
             case .refused(let error, let peer):

@@ -17,9 +17,9 @@ enum RegistrationRefusal: Error, CustomStringConvertible {
         switch self {
         case .noTrust: "this host has no trust domain yet; ask the issuer for a certificate first"
         case .refused(let refusal): "\(refusal)"
-        case .tombstone(let error): "the tombstone is refused: \(error)"
+        case .tombstone(let error): "tombstone refused: \(error)"
         case .inconsistent(let what): what
-        case .otherInstance(let instance): "this connection has registered instance \(instance) already"
+        case .otherInstance(let instance): "this connection has already registered instance \(instance)"
         }
     }
 }
@@ -99,7 +99,7 @@ extension TopicTable {
                     topics.insert(announcement.topic)
                 }
             case .refused(let refusal): throw .refused(refusal)
-            case .waits: throw .inconsistent("an announcement names another certificate")
+            case .waits: throw .inconsistent("an announcement refers to a different certificate")
             }
         }
         return (topics, new)
@@ -132,10 +132,11 @@ extension TopicTable {
         for bytes in request.announcements {
             do {
                 guard let (announcement, _) = try store?.check(bytes, at: now) else {
-                    throw RegistrationRefusal.inconsistent("an announcement names another certificate")
+                    throw RegistrationRefusal.inconsistent(
+                        "an announcement refers to a different certificate")
                 }
                 guard tombstone.buries(announcement) else {
-                    throw RegistrationRefusal.inconsistent("the tombstone doesn't bury an announcement")
+                    throw RegistrationRefusal.inconsistent("the tombstone doesn't cover an announcement")
                 }
             } catch let refusal as RegistrationRefusal {
                 throw refusal
@@ -157,7 +158,7 @@ extension TopicTable {
             return
         }
         guard publish(tombstone, chain: registration.chain, at: now, effects: &effects) else {
-            effects.append(.send(client, .refused("the tombstone isn't of this instance")))
+            effects.append(.send(client, .refused("the tombstone belongs to another instance")))
             return
         }
         registrations[instance]?.tombstone = nil
@@ -174,7 +175,7 @@ extension TopicTable {
         guard let tombstone = registration.tombstone else { return }
         publish(tombstone, chain: registration.chain, at: now, effects: &effects)
         effects.append(
-            .log(.info, "\(registration.chain.verified.identity) \(instance.bytes.prefix(8).hex) has ended"))
+            .log(.info, "\(registration.chain.verified.identity) \(instance.bytes.prefix(8).hex) has exited"))
     }
 
     mutating func disconnected(_ client: Client) {

@@ -11,7 +11,7 @@ extension TopicTable {
             effects.append(
                 .send(
                     client,
-                    .refused("at most \(capacity.subscriptions) topics can be subscribed to")))
+                    .refused("too many topic subscriptions (limit \(capacity.subscriptions))")))
             return
         }
         clients[client]?.topics.insert(topic)

@@ -259,7 +259,7 @@ package struct TopicTable: Sendable {
             if let chain = store?.chain(hash) {
                 effects.append(.send(client, chain.message))
             } else {
-                effects.append(.send(client, .refused("no certificate \(hash.prefix(8).hex) is known")))
+                effects.append(.send(client, .refused("unknown certificate \(hash.prefix(8).hex)")))
             }
         case .stop:
             if isOperator(client, "stop this node", effects: &effects) { effects.append(.stop) }
@@ -274,7 +274,7 @@ package struct TopicTable: Sendable {
         case .hosts: effects.append(.send(client, .hosts(hosts(at: now))))
         case .call(let route): call(route, from: client, effects: &effects)
         case .zone(let zone):
-            if isOperator(client, "name this host's zone", effects: &effects) {
+            if isOperator(client, "set this host's zone", effects: &effects) {
                 change(Zones(configured: zones.configured, labelled: zone), effects: &effects)
             }
         case .status: effects.append(.send(client, .status(status)))

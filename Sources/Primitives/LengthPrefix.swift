@@ -6,7 +6,7 @@ package enum LengthPrefix {
         package let limit: Int
 
         package var description: String {
-            "a frame of \(byteCount) bytes came, where at most \(limit) are taken"
+            "frame too large: \(byteCount) bytes (limit \(limit))"
         }
     }
 

@@ -23,10 +23,10 @@ package struct FileError: Error, CustomStringConvertible {
         let fix: String =
             switch code {
             case ENOSPC, EDQUOT: "free some disk space"
-            case EACCES, EPERM: "give it back to user \(geteuid()), with permission to write"
-            case EROFS: "name a directory that can be written by MESH_STATE_DIR or MESH_RUNTIME_DIR"
-            case EMFILE, ENFILE: "raise the limit of open files (ulimit -n)"
-            default: "see that the path is a place where user \(geteuid()) can write"
+            case EACCES, EPERM: "make it owned and writable by user \(geteuid())"
+            case EROFS: "set MESH_STATE_DIR or MESH_RUNTIME_DIR to a writable directory"
+            case EMFILE, ENFILE: "raise the open file limit (ulimit -n)"
+            default: "check that user \(geteuid()) can write to this path"
             }
         self.init(path, "\(call): \(String(cString: strerror(code)))", fix: fix)
         self.call = call

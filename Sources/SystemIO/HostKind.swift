@@ -31,8 +31,8 @@ package enum HostKind: Equatable, Sendable {
     package var adviceForProcesses: String {
         self == .lxc
             ? "on the container's host, allow nesting (Proxmox: pct set ID --features nesting=1; Incus: security.nesting=true)"
-            : "in a container, let its own /proc be unmasked (docker: --security-opt systempaths=unconfined, "
-                + "podman: --security-opt unmask=ALL)"
+            : "in a container, unmask /proc (docker: --security-opt systempaths=unconfined, podman:"
+                + " --security-opt unmask=ALL)"
     }
 
     /// For a missing /dev/net/tun.

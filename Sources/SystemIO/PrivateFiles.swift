@@ -21,7 +21,7 @@ extension FileBytes {
         try checkPrivate(path, status, kind: S_IFREG, isSecret: isSecret)
         guard status.st_size <= limit else {
             throw FileError(
-                path, "\(status.st_size) bytes, where at most \(limit) make sense",
+                path, "file too large: \(status.st_size) bytes (limit \(limit))",
                 fix: "restore it from a backup")
         }
         guard let bytes = read(file, upTo: Int(status.st_size)) else {
@@ -53,18 +53,20 @@ private func checkPrivate(
 ) throws(FileError) {
     guard status.st_mode & S_IFMT == kind else {
         let wanted = kind == S_IFDIR ? "a directory" : "a file"
-        throw FileError(path, "isn't \(wanted)", fix: "move it away")
+        throw FileError(path, "not \(wanted)", fix: "move it away")
     }
     guard status.st_uid == geteuid() else {
         throw FileError(
-            path, "belongs to user \(status.st_uid), not to \(geteuid())",
-            fix: "move it away, or give it back with chown")
+            path, "owned by user \(status.st_uid), not by user \(geteuid())",
+            fix: "move it away, or change its owner with chown")
     }
     guard status.st_mode & (S_IWGRP | S_IWOTH) == 0 else {
-        throw FileError(path, "others may write it", fix: "chmod go-w it, if you trust what is there")
+        throw FileError(
+            path, "writable by other users", fix: "run chmod go-w on it if you trust its contents")
     }
     guard !isSecret || status.st_mode & 0o077 == 0 else {
         throw FileError(
-            path, "others may read this secret", fix: "chmod 600 it, if nobody has read it yet")
+            path, "this secret is readable by other users",
+            fix: "run chmod 600 on it if nobody else has read it")
     }
 }

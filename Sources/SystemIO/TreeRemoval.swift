@@ -78,7 +78,7 @@ private struct TreeRemoval {
         var status = stat()
         guard move(to: ".."), fstat(current, &status) == 0 else { throw FileError(top, call: "open") }
         guard status.st_dev == level.status.st_dev, status.st_ino == level.status.st_ino else {
-            throw FileError(top, "a directory in it was moved during its removal", fix: "try again")
+            throw FileError(top, "a subdirectory was moved during removal", fix: "try again")
         }
         if unlinkat(current, level.entered, AT_REMOVEDIR) < 0 { noteFailure("rmdir", level.entered) }
     }

@@ -166,7 +166,7 @@ private final class AdminHandler: ChannelInboundHandler, RemovableChannelHandler
         case .GET: state.respond(AdminRequest(method: .get, path: path, body: body), answer)
         case .POST: state.respond(AdminRequest(method: .post, path: path, body: body), answer)
         default:
-            answer(.text(405, "\(head.method.rawValue) isn't a method of this socket; use GET or POST"))
+            answer(.text(405, "method \(head.method.rawValue) is not allowed; use GET or POST"))
         }
     }
 

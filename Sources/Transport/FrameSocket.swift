@@ -103,7 +103,7 @@ package final class FrameSocket {
             return
         }
         guard channel.isActive else {
-            didLose("\(path): closed at once")
+            didLose("\(path): connection closed immediately")
             return
         }
         state = .connected(channel)

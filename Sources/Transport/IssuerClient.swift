@@ -17,7 +17,7 @@ package enum IssuerClientError: Error, Equatable, Sendable, CustomStringConverti
         case .refused(let reason): reason
         case .unanswered(let problem):
             "no certificate from this host's issuer: \(problem); see `mesh check`"
-        case .malformed(let problem): "the issuer's answer can't be used: \(problem)"
+        case .malformed(let problem): "invalid response from the issuer: \(problem)"
         }
     }
 }
@@ -68,7 +68,7 @@ private final class IssuerExchange {
     private var socket: FrameSocket!
     private var timer: Scheduled<Void>?
     private var completion: IssuerClient.Completion?
-    private var problem = "it doesn't answer"
+    private var problem = "no response"
 
     init(path: String, request: IssuerRequest, key: SigningKeyPair, eventLoop: any EventLoop) {
         self.request = request
@@ -109,7 +109,7 @@ private final class IssuerExchange {
             let leaf = issued.chain.leaf.contents
             guard leaf.instance == request.instance, leaf.staticKey == request.staticKey,
                 leaf.signingKey == request.signingKey, leaf.subject == request.subject
-            else { return .failure(.malformed("the certificate is another's")) }
+            else { return .failure(.malformed("the certificate doesn't match the request")) }
             return .success(issued)
         }
     }

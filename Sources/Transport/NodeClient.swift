@@ -99,7 +99,7 @@ package final class NodeClient {
         case .disconnected(let reason): report(.disconnected(reason))
         case .frame(let body):
             do { handle(try NodeMessage(canonical: body)) } catch {
-                report(.refused("the node's message can't be read: \(error)"))
+                report(.refused("malformed message from the node: \(error)"))
             }
         }
     }
@@ -126,7 +126,7 @@ package final class NodeClient {
 
     private func announced(_ bytes: [UInt8]) {
         guard let announcement = try? Announcement(canonical: bytes) else {
-            return report(.refused("the node sent an announcement that can't be read"))
+            return report(.refused("the node sent a malformed announcement"))
         }
         let hash = announcement.certificateHash
         if let chain = chains[hash] { return report(.announcement(bytes, certificates: chain)) }

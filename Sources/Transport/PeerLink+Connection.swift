@@ -222,7 +222,7 @@ extension PeerLink {
         nextDial = nil
         tally.session = counters.session
         session = nil
-        let (reason, detail) = ending ?? (.sessionLost, "the connection is gone")
+        let (reason, detail) = ending ?? (.sessionLost, "the connection was lost")
         let unanswered = pings.values
         pings = [:]
         for ping in unanswered { ping.answered(nil) }

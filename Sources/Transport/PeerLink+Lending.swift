@@ -29,7 +29,7 @@ extension PeerLink {
 
     func borrow(for id: StreamID) {
         guard let descriptor = socket?.borrow() else {
-            return end(.protocolError, "a socket was announced, and didn't come")
+            return end(.protocolError, "an announced socket was not received")
         }
         if let stream = streams[id] {
             stream.end.receiveSocket(descriptor)

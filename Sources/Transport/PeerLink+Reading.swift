@@ -160,7 +160,7 @@ extension PeerLink: LinkSocketHandler {
         case .reset(let stream, let reason): lost(stream, reason)
         case .goodbye(let reason):
             delegate?.link(self, received: frame)
-            end(reason, "the peer said goodbye")
+            end(reason, "the peer closed the session")
         case .port(let stream, let port): streams[stream]?.end.datagramsFollow(ofPort: port)
         case .socket(let stream): borrow(for: stream)
         case .borrows(let hasRoom): isPeerBorrowing = hasRoom

@@ -157,7 +157,7 @@ extension PeerLink: TurnHandler {
         stateBytes += message.count
         serveState()
         guard stateBytes <= Limits.linkStateBytesMaximum else {
-            return end(.limit, "the peer doesn't read: \(stateBytes) bytes of its state wait for it")
+            return end(.limit, "the peer stopped reading: \(stateBytes) bytes of state are queued")
         }
         scheduleFlush()
     }
@@ -294,7 +294,7 @@ extension PeerLink: TurnHandler {
         output.clear()
         // A peer that sends and doesn't read would make our answers pile up.
         if socket.unsentByteCount > Limits.linkUnsentBytesMaximum {
-            end(.limit, "the peer doesn't read: \(socket.unsentByteCount) bytes wait for it")
+            end(.limit, "the peer stopped reading: \(socket.unsentByteCount) bytes are queued")
         }
         scheduleTrim()
     }

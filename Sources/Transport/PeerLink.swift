@@ -240,7 +240,7 @@ package final class PeerLink {
     /// Says goodbye and closes. The streams' ends are reset with `reason`; `linkClosed` follows.
     package func close(_ reason: CloseReason) {
         guard phase != .closing, phase != .closed else { return }
-        if ending == nil { ending = (reason, "closed here") }
+        if ending == nil { ending = (reason, "closed locally") }
         let wasEstablished = phase == .established
         if wasEstablished {
             session?.send(.goodbye(reason))

@@ -8,7 +8,7 @@ extension SecretBytes {
     static func random(count: Int) -> SecretBytes {
         SecretBytes(count: count) { out in
             // At most 256 bytes come at once, whole, as soon as the kernel has any (getentropy(3)).
-            precondition(getentropy(out.baseAddress!, out.count) == 0, "the kernel gives no random bytes")
+            precondition(getentropy(out.baseAddress!, out.count) == 0, "getentropy failed")
         }
     }
 }

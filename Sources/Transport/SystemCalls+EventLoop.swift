@@ -27,8 +27,8 @@ extension SystemCalls {
         SystemCall("recvfrom", SYS_recvfrom, because: "sockets"),
         SystemCall("sendmsg", SYS_sendmsg, because: "datagrams; descriptors to the launcher"),
         SystemCall("recvmsg", SYS_recvmsg, because: "datagrams; descriptors of namespaces and flows"),
-        SystemCall("sendmmsg", SYS_sendmmsg, because: "datagrams by the dozen; the resolver"),
-        SystemCall("recvmmsg", SYS_recvmmsg, because: "datagrams by the dozen"),
+        SystemCall("sendmmsg", SYS_sendmmsg, because: "batched datagrams; the resolver"),
+        SystemCall("recvmmsg", SYS_recvmmsg, because: "batched datagrams"),
         SystemCall("close", SYS_close, because: "descriptors"),
         SystemCall("fcntl", SYS_fcntl, because: "non-blocking, close-on-exec"),
         SystemCall(
@@ -43,7 +43,7 @@ extension SystemCalls {
         SystemCall("shutdown", SYS_shutdown, because: "half-close"),
         SystemCall("getsockname", SYS_getsockname, because: "addresses"),
         SystemCall("getpeername", SYS_getpeername, because: "addresses"),
-        SystemCall("getsockopt", SYS_getsockopt, because: "errors of connects; who is at the other end"),
+        SystemCall("getsockopt", SYS_getsockopt, because: "connect errors; peer credentials"),
         SystemCall("setsockopt", SYS_setsockopt, because: "no delay, resets, buffers"),
     ]
 
@@ -66,16 +66,16 @@ extension SystemCalls {
         SystemCall(
             "socket", SYS_socket, .is(0, AF_NETLINK), .is(2, 0), only: "NETLINK_ROUTE",
             because:
-                "getifaddrs and getaddrinfo ask for the host's addresses; the right to change them is gone"),
+                "getifaddrs and getaddrinfo read the host's addresses, but cannot change them"),
         SystemCall(
             "socket", SYS_socket, .is(0, AF_UNIX), .type(SOCK_DGRAM), only: "unix datagrams",
-            because: "if_nametoindex asks by one"),
+            because: "used by if_nametoindex"),
         SystemCall(
             "ioctl", SYS_ioctl, .is(1, 0x8933), only: "SIOCGIFINDEX",
-            because: "the host's addresses are listed"),
+            because: "listing the host's addresses"),
         SystemCall(
             "ioctl", SYS_ioctl, .is(1, 0x5411), only: "SIOCOUTQ",
-            because: "a reset waits for the bytes before it"),
+            because: "draining queued bytes before a reset"),
         SystemCall(
             "ioctl", SYS_ioctl, .is(1, 0x894B), only: "SIOCOUTQNSD",
             because: "the sidecar waits for its program's last bytes"),

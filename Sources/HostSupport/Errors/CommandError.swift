@@ -1,6 +1,7 @@
 /// Why a command failed: what, with which value, and what to do.
 package struct CommandError: Error, Equatable {
     package let what: String
+    /// The advice to the user; empty if there is none.
     package let fix: String
     package let exitCode: Int32
 
@@ -11,10 +12,10 @@ package struct CommandError: Error, Equatable {
     }
 
     package init(_ error: any Error) {
-        self = error as? CommandError ?? CommandError("\(error)", fix: "try again")
+        self = error as? CommandError ?? CommandError("\(error)", fix: "")
     }
 }
 
 extension CommandError: CustomStringConvertible {
-    package var description: String { Table.visible("\(what); \(fix)") }
+    package var description: String { Table.visible(fix.isEmpty ? what : "\(what); \(fix)") }
 }

@@ -58,7 +58,7 @@ package final class CopiedFile {
             filled = max(0, pread(descriptor, buffer.baseAddress, count, offset))
         }
         guard bytes.count == count else {
-            throw CommandError("\(path) can't be read whole", fix: "check its disk")
+            throw CommandError("cannot read all of \(path)", fix: "check the disk")
         }
         return bytes
     }

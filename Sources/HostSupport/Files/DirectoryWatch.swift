@@ -43,7 +43,7 @@ package final class DirectoryWatch {
         guard descriptor >= 0 else {
             throw Obstacle(
                 reason: CommandError(
-                    "its directories can't be watched: \(errorText(errno))",
+                    "cannot watch the volume's directories: \(errorText(errno))",
                     fix: "raise the sysctl fs.inotify.max_user_instances"))
         }
     }
@@ -60,8 +60,8 @@ package final class DirectoryWatch {
         guard number >= 0, nodes.count <= watchesMaximum else {
             throw Obstacle(
                 reason: CommandError(
-                    "no more than \(min(nodes.count, watchesMaximum)) of its directories can be watched",
-                    fix: "raise the sysctl fs.inotify.max_user_watches to twice their number"))
+                    "cannot watch more than \(min(nodes.count, watchesMaximum)) of the volume's directories",
+                    fix: "raise the sysctl fs.inotify.max_user_watches to twice the number of directories"))
         }
         return number
     }

@@ -8,8 +8,8 @@ package enum DiskSpace {
         guard let (free, spare) = measure(directory) else { throw failure(directory) }
         guard bytes > 0, free - bytes < spare else { return }
         throw CommandError(
-            "the disk has \(Amount.bytes(free)) free, and \(Amount.bytes(bytes + spare)) are needed",
-            fix: "make room at \(directory)")
+            "not enough disk space: \(Amount.bytes(free)) free, \(Amount.bytes(bytes + spare)) needed",
+            fix: "free disk space at \(directory)")
     }
 
     /// The most bytes that `need` grants; negative where the disk is fuller than that.
@@ -26,7 +26,7 @@ package enum DiskSpace {
 
     /// For the error in errno.
     package static func failure(_ path: String, code: Int32 = errno) -> CommandError {
-        CommandError("\(path) can't be written: \(errorText(code))", fix: "check the room on its disk")
+        CommandError("cannot write \(path): \(errorText(code))", fix: "check the free disk space")
     }
 
     /// Waits until everything that was written to the disk of this directory is on it.

@@ -7,7 +7,7 @@ package enum FileContent {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else {
             throw CommandError(
-                "\(path) can't be read: \(errorText(errno))", fix: "check its name and permissions",
+                "cannot read \(path): \(errorText(errno))", fix: "check the path and its permissions",
                 exitCode: 2)
         }
         defer { close(descriptor) }
@@ -24,7 +24,7 @@ package enum FileContent {
     {
         guard let content = FileBytes.read(descriptor, upTo: limit) else {
             throw CommandError(
-                "\(name) can't be read: \(errorText(errno))", fix: "give a plain file", exitCode: 2)
+                "cannot read \(name): \(errorText(errno))", fix: "specify a regular file", exitCode: 2)
         }
         return content
     }
@@ -32,7 +32,7 @@ package enum FileContent {
     package static func write(_ bytes: [UInt8], to path: String) throws(CommandError) {
         do { try FileBytes.overwrite(path, with: bytes) } catch {
             throw CommandError(
-                "\(path) can't be written: \(errorText(error.code))", fix: "check its directory")
+                "cannot write \(path): \(errorText(error.code))", fix: "check its directory")
         }
     }
 }
@@ -41,7 +41,7 @@ package enum StandardOutput {
     package static func write(_ bytes: [UInt8]) throws(CommandError) {
         guard FileBytes.write(bytes, to: STDOUT_FILENO) else {
             throw CommandError(
-                "standard output can't be written: \(errorText(errno))", fix: "check where it leads")
+                "cannot write to standard output: \(errorText(errno))", fix: "check the pipe or redirection")
         }
     }
 }

@@ -16,7 +16,7 @@ package final class InheritedFile {
         guard descriptor >= 0, FileBytes.write(bytes, to: descriptor), fcntl(descriptor, F_SETFD, 0) == 0
         else {
             throw CommandError(
-                "a file of \(bytes.count) bytes can't be made in memory: \(errorText(errno))",
+                "cannot create an in-memory file of \(bytes.count) bytes: \(errorText(errno))",
                 fix: "see mesh check for this host's limits")
         }
     }

@@ -29,15 +29,16 @@ package enum PrivateDirectory {
     private static func check(_ path: String) throws(CommandError) {
         let owner = geteuid()
         guard let status = FileStatus(path), status.isDirectory else {
-            throw CommandError("\(path) is no directory", fix: "remove it, or name another by MESH_STATE_DIR")
+            throw CommandError(
+                "\(path) is not a directory", fix: "remove it, or set MESH_STATE_DIR to another directory")
         }
         guard status.owner == owner else {
             throw CommandError(
-                "the directory \(path) is user \(status.owner)'s, and not user \(owner)'s",
-                fix: "run this as its owner, or name another by MESH_STATE_DIR")
+                "directory \(path) is owned by user \(status.owner), not by user \(owner)",
+                fix: "run this command as the owner, or set MESH_STATE_DIR to another directory")
         }
         guard status.permissions & 0o022 == 0 else {
-            throw CommandError("others may write to the directory \(path)", fix: "chmod go-w \(path)")
+            throw CommandError("directory \(path) is writable by other users", fix: "chmod go-w \(path)")
         }
     }
 }

@@ -30,13 +30,13 @@ package enum SecretSources {
     package static func output(of command: SecretCommand) throws(CommandError) -> [UInt8] {
         if let known = known(command) { return known }
         let (status, output) = try run(command)
-        let fix = "run it by hand, and see docs/guides/secrets.md"
+        let fix = "run the command manually, and see docs/guides/secrets.md"
         let problem: String? =
             if output.count > bytesMaximum {
-                "has printed more than \(bytesMaximum) bytes"
-            } else if status & 0x7F != 0 { "was ended by signal \(status & 0x7F)" } else if status != 0 {
-                "has failed with exit code \(status >> 8)"
-            } else if output.isEmpty { "has printed nothing" } else { nil }
+                "printed more than \(bytesMaximum) bytes"
+            } else if status & 0x7F != 0 { "was killed by signal \(status & 0x7F)" } else if status != 0 {
+                "failed with exit code \(status >> 8)"
+            } else if output.isEmpty { "printed nothing" } else { nil }
         if let problem {
             throw CommandError("\(command.subject): \(command.words[0]) \(problem)", fix: fix, exitCode: 2)
         }
@@ -50,12 +50,12 @@ package enum SecretSources {
         let search = getenv("PATH").map { String(cString: $0) } ?? ""
         guard ProgramSearch.find(program, directory: command.directory, searchPath: search) != nil else {
             throw CommandError(
-                "\(command.subject) needs the program \(program), which isn't here",
-                fix: "install it on this machine alone (docs/guides/secrets.md)", exitCode: 2)
+                "\(command.subject) needs the program \(program), which isn't installed",
+                fix: "install it; only this machine needs it (docs/guides/secrets.md)", exitCode: 2)
         }
         let words = ["/bin/sh", "-c", "cd \"$0\" && exec \"$@\"", command.directory] + command.words
         guard let (status, output) = ChildProcess(words).output(upTo: bytesMaximum + 1) else {
-            throw CommandError("/bin/sh can't be started: \(errorText(errno))", fix: "try again")
+            throw CommandError("cannot start /bin/sh: \(errorText(errno))", fix: "try again")
         }
         return (status, output)
     }

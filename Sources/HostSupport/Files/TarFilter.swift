@@ -72,7 +72,7 @@ package struct TarFilter {
 
     /// The blocks that end the stream.
     package func finish() throws(Refusal) -> [UInt8] {
-        guard hasEnded else { throw Refusal(reason: "the stream ends early") }
+        guard hasEnded else { throw Refusal(reason: "unexpected end of archive") }
         return TarHeader.end
     }
 
@@ -83,7 +83,7 @@ package struct TarFilter {
             return TarHeader.blockBytes
         }
         guard header.size <= TarHeader.extensionBytesMaximum else {
-            throw Refusal(reason: "a header is too long")
+            throw Refusal(reason: "a tar header is too long")
         }
         return TarHeader.blockBytes + TarHeader.padded(header.size)
     }
@@ -99,7 +99,8 @@ package struct TarFilter {
         header.apply(overrides)
         overrides = TarHeader.Overrides()
         let path: Path = try self.path(header.name)
-        let refusal = Refusal(reason: "\(TarFilter.text(header.name)) lies behind a link, or occurs twice")
+        let refusal = Refusal(
+            reason: "\(TarFilter.text(header.name)) is under a symbolic link, or occurs twice")
         guard path.isEmpty || directories[Array(path.dropLast())] != nil, !links.contains(path),
             header.kind == .directory || directories[path] == nil
         else { throw refusal }
@@ -115,7 +116,8 @@ package struct TarFilter {
             guard !exists else { return }
         case .link:
             guard !path.isEmpty || options.allowsTopLink(header.target) else {
-                throw Refusal(reason: "it is a link to the directory \(TarFilter.text(header.target))")
+                throw Refusal(
+                    reason: "the source is a link to the directory \(TarFilter.text(header.target))")
             }
             links.insert(path)
         case .hardLink:
@@ -125,7 +127,7 @@ package struct TarFilter {
             links.insert(path)
         case .device where options.dropsPrivileges: return skipped.append(TarFilter.text(header.name))
         case .device, .pipe: break
-        case nil: throw Refusal(reason: "\(TarFilter.text(header.name)) is of an unknown kind")
+        case nil: throw Refusal(reason: "\(TarFilter.text(header.name)) has an unknown file type")
         }
         header.name = name(of: path) + (header.kind == .directory ? [TarFilter.slash] : [])
         if options.dropsPrivileges, header.kind != .directory { header.mode &= 0o1777 }
@@ -147,7 +149,7 @@ package struct TarFilter {
         let top: Path = options.name.map { [$0] } ?? []
         guard name.first != TarFilter.slash, !name.contains(0), parts.starts(with: top),
             !parts.contains(TarFilter.dot + TarFilter.dot)
-        else { throw Refusal(reason: "\(TarFilter.text(name)) wasn't asked for") }
+        else { throw Refusal(reason: "\(TarFilter.text(name)) is outside the requested path") }
         return Array(parts.dropFirst(top.count))
     }
 

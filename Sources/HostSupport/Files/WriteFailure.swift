@@ -4,14 +4,15 @@ import Glibc
 package enum WriteFailure {
     package static func full(_ title: String) -> CommandError {
         CommandError(
-            "the disk is full, and \(title) isn't whole",
-            fix: "make room: mesh image prune removes unused images, and mesh image remove NAME others")
+            "the disk is full, so \(title) is incomplete",
+            fix: "free disk space: mesh image prune removes unused images, and mesh image"
+                + " remove NAME removes others")
     }
 
     /// The error for an errno value.
     package static func unwritable(_ path: String, code: Int32 = errno) -> CommandError {
         code == ENOSPC || code == EDQUOT
             ? full(path)
-            : CommandError("\(path) can't be written: \(errorText(code))", fix: "check its directory")
+            : CommandError("cannot write \(path): \(errorText(code))", fix: "check its directory")
     }
 }

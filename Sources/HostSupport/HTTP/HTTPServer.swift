@@ -67,7 +67,7 @@ package struct HTTPServer {
 
     private func refuse(_ connection: Int32) {
         HTTPServer.answer(connection) { (_: HTTPRequest) in
-            .text(.unavailable, "\(connectionsMaximum) connections are open, which is the limit; close one")
+            .text(.unavailable, "too many open connections (limit \(connectionsMaximum)); close a connection")
         }
     }
 
@@ -83,7 +83,8 @@ package struct HTTPServer {
         Socket.setSendTimeout(milliseconds: 30_000, on: connection)
         let request: Request? = try? Request(item: item)
         let response =
-            request.map(respond) ?? .text(.badRequest, "this is not HTTP/1, or its head has more than 64 KiB")
+            request.map(respond)
+            ?? .text(.badRequest, "the request is not HTTP/1, or its headers exceed 64 KiB")
         if let response, FileBytes.write(response.head(isStream: false), to: connection),
             request?.method != "HEAD"
         {

@@ -23,8 +23,8 @@ package struct FrameConnection: ~Copyable {
             let code = errno
             if [ENOENT, ECONNREFUSED, ENOTDIR].contains(code) { return nil }
             throw CommandError(
-                "the \(name) at \(path) can't be reached: \(errorText(code))",
-                fix: "run this as the user whose mesh it is")
+                "cannot connect to the \(name) at \(path): \(errorText(code))",
+                fix: "run this command as the user who runs mesh")
         }
         descriptor = socket
         self.frameBytesMaximum = frameBytesMaximum

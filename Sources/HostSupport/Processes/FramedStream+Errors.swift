@@ -8,7 +8,7 @@ extension FramedStream {
     package static func pair() throws -> (FramedStream, FramedStream) {
         guard let ends = Socket.pair(isBlocking: true) else {
             throw CommandError(
-                "no socket can be made: \(errorText(errno))", fix: "raise the limit of descriptors")
+                "cannot create a socket: \(errorText(errno))", fix: "raise the open file limit (ulimit -n)")
         }
         return (FramedStream(descriptor: ends.0), FramedStream(descriptor: ends.1))
     }
@@ -24,11 +24,11 @@ extension FramedStream {
     private static func explained(_ failure: Failure) -> CommandError {
         switch failure {
         case .timedOut: CommandError("it doesn't answer", fix: "see mesh hosts")
-        case .closed, .truncated: CommandError("the connection broke off", fix: "see mesh hosts")
+        case .closed, .truncated: CommandError("the connection was lost", fix: "see mesh hosts")
         case .tooLong(let frame):
             CommandError(
-                "a message has \(frame.byteCount) bytes, and \(frame.limit) is the limit",
-                fix: "install the same mesh everywhere")
+                "message too large: \(frame.byteCount) bytes (limit \(frame.limit))",
+                fix: "install the same version of mesh on all hosts")
         }
     }
 }

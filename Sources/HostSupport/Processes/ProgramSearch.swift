@@ -39,7 +39,8 @@ package enum ProgramSearch {
 
     package static func installed(_ name: String = "mesh") throws(CommandError) -> String {
         guard let program = ProgramSearch.own(name) else {
-            throw CommandError("\(name) isn't installed", fix: "install all of mesh together")
+            throw CommandError(
+                "\(name) isn't installed", fix: "install all mesh executables in the same directory")
         }
         return program
     }

@@ -71,7 +71,7 @@ package struct ToolRun {
     private static func missing(_ program: String, _ code: Int32) -> CommandError {
         guard code == ENOENT else {
             return CommandError(
-                "\(program) can't be started: \(errorText(code))", fix: "check its permissions")
+                "cannot start \(program): \(errorText(code))", fix: "check its permissions")
         }
         return CommandError(
             "images need \(program), which isn't installed", fix: "as root: apt install skopeo umoci")

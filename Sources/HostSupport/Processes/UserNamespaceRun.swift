@@ -10,7 +10,8 @@ package enum UserNamespaceRun {
     {
         guard let launcher = ProgramSearch.own("mesh-launch") else {
             throw CommandError(
-                "mesh-launch is neither beside mesh nor on the PATH", fix: "install all of mesh together")
+                "mesh-launch was not found next to mesh or in PATH",
+                fix: "install all mesh executables in the same directory")
         }
         return try ToolRun.run([launcher, "--inside-ids"] + words, through: pipe, hasStalled: hasStalled)
     }

@@ -34,7 +34,7 @@ extension WorkloadName {
                 namespace: parts.count == 2 ? parts[0] : "default", name: parts[parts.count - 1])
         else {
             throw CommandError(
-                "\"\(text)\" is not a workload's name", fix: "write NAME or NAMESPACE/NAME", exitCode: 64)
+                "\"\(text)\" is not a valid workload name", fix: "use NAME or NAMESPACE/NAME", exitCode: 64)
         }
         self = name
     }

@@ -12,15 +12,15 @@ package enum CertificateError: VersionedFieldsError, Equatable, Sendable, Custom
     package var description: String {
         switch self {
         case .tooLong(let count):
-            "the certificate has \(count) bytes, the limit is \(Limits.certificateBytesMaximum):"
-                + " use fewer or shorter labels"
+            "the certificate is too large (\(count) bytes, limit \(Limits.certificateBytesMaximum)): use"
+                + " fewer or shorter labels"
         case .malformed(let error): "the certificate isn't canonical CBOR: \(error)"
-        case .invalid(let field): "the certificate's \(field) is missing or impossible"
+        case .invalid(let field): "the certificate's \(field) is missing or invalid"
         case .unknownCriticalField(let key):
             "the certificate has the critical field \(key), which this version doesn't know: update mesh"
         case .needsReader(let version):
-            "the certificate needs a reader of version \(version), this is \(StructureVersion.current):"
-                + " update mesh"
+            "the certificate requires format version \(version), but this release supports"
+                + " \(StructureVersion.current): update mesh"
         }
     }
 }

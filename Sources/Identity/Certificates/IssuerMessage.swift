@@ -10,7 +10,7 @@ package enum IssuerMessageError: Error, Equatable, Sendable, CustomStringConvert
 
     package var description: String {
         switch self {
-        case .malformed(let error): "the issuer's message can't be read: \(error)"
+        case .malformed(let error): "cannot parse the issuer message: \(error)"
         case .unproven: "the request isn't signed by the key that it names"
         }
     }

@@ -84,7 +84,7 @@ package struct IssuerPolicy: Sendable {
             leaf = try contents(for: request, userID: userID, domain: domain, at: now, serial: serial)
                 .signed(by: domain.issuerKey)
         } catch {
-            return .refused("no certificate can be made for \(request.subject.spelling): \(error)")
+            return .refused("cannot issue a certificate for \(request.subject.spelling): \(error)")
         }
         if case .workload(let workload) = request.subject {
             var instance =
@@ -109,16 +109,18 @@ package struct IssuerPolicy: Sendable {
     ) -> String? {
         let issuer = domain.issuerCertificate
         guard now < issuer.notAfter, now >= issuer.notBefore else {
-            return "the issuer's certificate isn't valid at this time (\(now.seconds) s since 1970):"
-                + " check the clock, or renew it as `mesh check` says"
+            return
+                "the issuer's certificate isn't valid at the current time (Unix time \(now.seconds)): check"
+                + " the clock, or run `mesh check` to see how to renew it"
         }
         switch request.subject {
         case .host(let host):
             guard userID == ownUserID else {
-                return "user \(userID) may not ask for a certificate of host \(host)"
+                return "user \(userID) may not request a certificate for host \(host)"
             }
             guard issuer.subject == .host(host) else {
-                return "this issuer may not name the host \(host), only \(issuer.subject?.spelling ?? "none")"
+                return "this issuer may not issue a certificate for host \(host), only for"
+                    + " \(issuer.subject?.spelling ?? "none")"
             }
             return nil
         case .workload(let workload):
@@ -128,11 +130,11 @@ package struct IssuerPolicy: Sendable {
                     || userNames?.permits(workload, userID: userID) == true
             else {
                 if let userNames { return userNames.refusal(of: workload, userID: userID) }
-                return "user \(userID) may not be \(workload) here: start it with mesh-launch as root,"
-                    + " or use the mesh of that user"
+                return "user \(userID) may not run as \(workload) here: start it with mesh-launch as root, or"
+                    + " use that user's own mesh"
             }
             guard issuer.names.contains(where: { $0.matches(workload) }) else {
-                return "this host's issuer may not name \(workload)"
+                return "this host's issuer may not issue a certificate for \(workload)"
             }
             return conflict(of: request, workload)
         }
@@ -141,19 +143,20 @@ package struct IssuerPolicy: Sendable {
     private func conflict(of request: IssuerRequest, _ workload: WorkloadName) -> String? {
         guard let known = instances[request.instance] else {
             guard instances.count < instancesMaximum else {
-                return "\(instancesMaximum) instances run already, which is the maximum"
+                return "too many running instances (limit \(instancesMaximum))"
             }
             let other = instances.first {
                 $0.value.workload == workload && $0.value.configurationHash != request.configurationHash
                     && ($0.value.isSought || request.isSought) && !$0.value.hasJoined && !$0.value.isDraining
             }
             guard let other, !request.joins else { return nil }
-            return "\(workload) runs already with another configuration (instance"
-                + " \(other.key.bytes.prefix(8).hex)): stop it, start both from one configuration, or"
-                + " start this one with --join"
+            return "\(workload) is already running with a different configuration (instance"
+                + " \(other.key.bytes.prefix(8).hex)): stop that instance, use the same configuration"
+                + " for both, or start the new instance with --join"
         }
         guard known.workload == workload else {
-            return "instance \(request.instance) is \(known.workload), and can't become \(workload)"
+            return
+                "instance \(request.instance) belongs to \(known.workload) and cannot change to \(workload)"
         }
         return nil
     }
@@ -214,11 +217,13 @@ package struct IssuerPolicy: Sendable {
         _ grant: IssuerGrant, from process: Process, userID: UInt32
     ) -> String? {
         guard isSystem else {
-            return "only root's issuer gives names to other users"
+            return "only root's issuer can grant workload names to other users"
         }
-        guard userID == 0 else { return "only root may give \(grant.workload) to user \(grant.userID)" }
+        guard userID == 0 else {
+            return "only root may grant the name \(grant.workload) to user \(grant.userID)"
+        }
         guard grants[grant] != nil || grants.count < grantsMaximum else {
-            return "\(grantsMaximum) names are granted already, which is the maximum"
+            return "too many granted workload names (limit \(grantsMaximum))"
         }
         grants[grant, default: []].insert(process)
         return nil

@@ -74,10 +74,10 @@ extension IssuerDomain {
             return (.issuerCertificate, "isn't signed by a root of the trust bundle")
         }
         guard issuerCertificate.signingKey == issuerKey.publicKey else {
-            return (.issuerKey, "isn't the key that the issuer's certificate names")
+            return (.issuerKey, "doesn't match the issuer's certificate")
         }
         if let rootKey, !bundle.roots.contains(where: { $0.signingKey == rootKey.publicKey }) {
-            return (.rootKey, "isn't the key of a root of the trust bundle")
+            return (.rootKey, "doesn't match any root in the trust bundle")
         }
         return nil
     }

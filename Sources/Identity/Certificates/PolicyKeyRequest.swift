@@ -78,10 +78,10 @@ package struct PolicyKeyRequest: Hashable, Sendable {
         _ fields: CBORFields, of key: SigningPublicKey
     ) throws(CBORError) -> SigningPublicKey? {
         guard fields.has(Key.host) else { return nil }
-        let word = try SignedBytes(canonical: try fields.bytes(Key.word, "host's word"))
+        let word = try SignedBytes(canonical: try fields.bytes(Key.word, "host's signature"))
         guard let host = SigningPublicKey(try fields.bytes(Key.host, "host's key", count: 32)),
             word.body == key.bytes, word.isValid(context: .hostKey, signedBy: host)
-        else { throw .unexpected(field: "host's key or word") }
+        else { throw .unexpected(field: "host's key or signature") }
         return host
     }
 }

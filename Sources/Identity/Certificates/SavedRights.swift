@@ -54,8 +54,8 @@ package enum SavedRightsError: Error, Equatable, Sendable, CustomStringConvertib
     package var description: String {
         switch self {
         case .corrupt(let line):
-            "line \(line) isn't what an issuer wrote: names are free again, and users whom root gave one"
-                + " have to be started again"
+            "line \(line) is corrupt: all workload names are released, and workloads whose names root"
+                + " granted to other users must be restarted"
         }
     }
 }

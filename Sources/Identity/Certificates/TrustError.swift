@@ -19,28 +19,29 @@ package enum TrustError: Error, Equatable, Sendable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .wrongKind(let kind): "a \(kind) certificate can't stand here"
+        case .wrongKind(let kind): "unexpected certificate type: \(kind)"
         case .wrongDomain(let found, let expected):
-            "the certificate is of the trust domain \(found), not of \(expected)"
+            "the certificate belongs to trust domain \(found), not \(expected)"
         case .unknownRoot(let keyID):
-            "the issuer is signed by the root \(keyID.hex), which the trust bundle doesn't hold:"
-                + " install the domain's newest bundle"
+            "the issuer is signed by root \(keyID.hex), which is not in the trust bundle: install"
+                + " the latest trust bundle"
         case .removedRoot(let keyID):
-            "the issuer is signed by the root \(keyID.hex), whose host was removed: this issuer's host comes back by"
-                + " a new join token, and mesh join --leave"
-        case .wrongIssuer: "the certificate was signed by another issuer than the one sent with it"
-        case .badSignature(let kind): "the \(kind) certificate's signature is wrong"
+            "the issuer is signed by root \(keyID.hex), whose host was removed: run mesh join --leave with a"
+                + " new join token on the issuer's host"
+        case .wrongIssuer: "the certificate was not signed by the issuer sent with it"
+        case .badSignature(let kind): "the \(kind) certificate's signature is invalid"
         case .notYetValid(let kind, let milliseconds):
-            "the \(kind) certificate is valid only in \(TrustError.duration(milliseconds)): check the clocks"
+            "the \(kind) certificate is not valid for another"
+                + " \(TrustError.duration(milliseconds)): check the clocks"
         case .expired(let kind, let milliseconds):
             "the \(kind) certificate expired \(TrustError.duration(milliseconds)) ago:"
                 + (kind == .leaf || kind == .host
                     ? " its sidecar couldn't renew it, or the clocks differ"
                     : " renew it with `mesh trust request` and `mesh trust sign`")
-        case .issuerMayNotName(let identity): "the issuer has no right to name \(identity)"
-        case .issuerMayNotGrant(let topic): "the issuer has no right to grant the topic \(topic)"
+        case .issuerMayNotName(let identity): "the issuer is not authorized to certify \(identity)"
+        case .issuerMayNotGrant(let topic): "the issuer is not authorized to grant topic \(topic)"
         case .wrongStaticKey(let identity):
-            "the certificate of \(identity) doesn't name the handshake's static key"
+            "the certificate of \(identity) doesn't match the handshake's static key"
         }
     }
 

@@ -81,13 +81,15 @@ package struct TrustGrant: Hashable, Sendable {
 
     /// Nil where one of the bundle's roots vouches for the issuer, whose key is `key`, at `now`; otherwise what is wrong.
     package func objection(to key: SigningPublicKey, at now: WallTime) -> String? {
-        if issuer.kind != .issuer { return "it holds no issuer's certificate" }
-        if issuer.signingKey != key { return "it was made for another request" }
-        if issuer.trustDomain != bundle.trustDomain { return "its certificate is of another domain" }
-        guard let root = bundle.root(of: issuer) else {
-            return "no root of its bundle signed its certificate"
+        if issuer.kind != .issuer { return "the grant contains no issuer certificate" }
+        if issuer.signingKey != key { return "the grant was issued for another request" }
+        if issuer.trustDomain != bundle.trustDomain {
+            return "the grant's certificate belongs to another trust domain"
         }
-        if now >= issuer.notAfter || now >= root.notAfter { return "its certificate has ended" }
+        guard let root = bundle.root(of: issuer) else {
+            return "the grant's certificate isn't signed by a root in its trust bundle"
+        }
+        if now >= issuer.notAfter || now >= root.notAfter { return "the grant's certificate has expired" }
         return nil
     }
 }

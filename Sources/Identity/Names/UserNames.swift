@@ -63,11 +63,11 @@ package struct UserNames: Equatable, Sendable {
     package func refusal(of workload: WorkloadName, userID: UInt32) -> String {
         let name = accounts[userID]
         let own = name.map {
-            WorkloadName.isLabel($0) && $0 != "default" ? "call it \($0)/\(workload.name), or " : ""
+            WorkloadName.isLabel($0) && $0 != "default" ? "name it \($0)/\(workload.name), or " : ""
         }
         return
-            "user \(name ?? "\(userID)") may not be \(workload) on this host: \(own ?? "")have root add the line"
-            + " `\(name ?? "\(userID)") \(workload)` to \(UserNames.path)"
+            "user \(name ?? "\(userID)") may not run as \(workload) on this host: \(own ?? "")have root add"
+            + " the line `\(name ?? "\(userID)") \(workload)` to \(UserNames.path)"
     }
 
     package static let path = "/etc/mesh/users"
@@ -79,8 +79,8 @@ package struct UserNamesError: Error, Equatable, CustomStringConvertible {
     package let text: String
 
     package var description: String {
-        "\(UserNames.path):\(line): \"\(text.prefix(80))\" isn't USER WORKLOADS…, such as `ann shop/web tools/*`;"
-            + " no line of the file counts until it is corrected"
+        "\(UserNames.path):\(line): invalid line \"\(text.prefix(80))\": expected USER WORKLOADS…, such as"
+            + " `ann shop/web tools/*`; the whole file is ignored until this line is fixed"
     }
 }
 

@@ -198,7 +198,7 @@ package struct EdgeGraph {
             <rect width="100%" height="100%" fill="white"/>
 
             """
-        if edges.isEmpty { text += "<text x=\"40\" y=\"60\">No flow is on record.</text>\n" }
+        if edges.isEmpty { text += "<text x=\"40\" y=\"60\">No flows recorded.</text>\n" }
         var labels = LabelRows()
         var texts = ""
         var parallels: [String: Int] = [:]

@@ -27,14 +27,14 @@ package enum EdgesReport {
         var warning = ""
         if !unread.isEmpty {
             warning +=
-                "mesh: not read, for lack of permission or a bad disk: \(unread.joined(separator: ", "))\n"
+                "mesh: cannot read (permission denied or disk error): \(unread.joined(separator: ", "))\n"
         }
         if table.unreadable > 0 {
-            warning += "mesh: \(table.unreadable) lines aren't records; see mesh records verify\n"
+            warning += "mesh: \(table.unreadable) lines aren't valid records; run mesh records verify\n"
         }
         if table.omitted > 0 {
             warning +=
-                "mesh: \(table.omitted) records of more than \(EdgeTable.edgesMaximum) edges aren't shown\n"
+                "mesh: \(table.omitted) records omitted: more than \(EdgeTable.edgesMaximum) edges\n"
         }
         return view.completing(
             CommandOutput(
@@ -56,7 +56,7 @@ package enum EdgesReport {
         case .json:
             return "\(JSON.object(["edges": .list(edges.map(\.json)), "omitted": .number(table.omitted)]))\n"
         }
-        guard !edges.isEmpty else { return "No flow is on record.\n" }
+        guard !edges.isEmpty else { return "No flows recorded.\n" }
         var rows = Table([
             "FROM", "TO", "PORT", ">FLOWS", ">OPEN", ">TO CALLEE", ">TO CALLER", ">DENIED", ">REFUSED",
             "LAST",

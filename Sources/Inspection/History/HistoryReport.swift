@@ -42,11 +42,12 @@ package struct HistoryReport {
         let silent = Set(hosts).subtracting(history.events.map(\.recorder)).sorted()
         if !silent.isEmpty {
             notes.append(
-                "no history has come from \(silent.joined(separator: ", ")); hosts of earlier releases keep none"
+                "no history received from \(silent.joined(separator: ", ")); earlier"
+                    + " releases don't record history"
             )
         }
         if earlier > 0, last == nil {
-            notes.append("\(earlier) earlier entries are left out; see --since or --last all")
+            notes.append("\(earlier) earlier entries omitted; use --since or --last all")
         }
         let text =
             isJSON
@@ -76,9 +77,10 @@ package struct HistoryReport {
             }) {
                 let known = Set(all.compactMap { $0.entry.name.split(separator: "/").last.map(String.init) })
                 throw CommandError(
-                    "the history has nothing of the name \"\(name)\"",
+                    "no history for \"\(name)\"",
                     fix: Spelling.nearest(to: name, among: known.sorted()).map { "did you mean \($0)?" }
-                        ?? "it covers what mesh apply runs; see mesh history without a name")
+                        ?? "history covers only workloads started with mesh apply; run mesh"
+                        + " history without a name")
             }
         }
         return all.filter { event in
@@ -89,7 +91,7 @@ package struct HistoryReport {
     }
 
     private static func text(_ events: [StoredHistory.Event]) -> String {
-        guard !events.isEmpty else { return "Nothing is on record.\n" }
+        guard !events.isEmpty else { return "No history recorded.\n" }
         var table = Table(["TIME", "HOST", "WORKLOAD", "KIND", "EVENT"])
         for event in events {
             let entry = event.entry

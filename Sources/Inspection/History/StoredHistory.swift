@@ -30,8 +30,8 @@ package struct StoredHistory {
     package init(_ paths: MeshPaths, isWhole: Bool = true) throws(CommandError) {
         guard access(paths.historyDirectory, R_OK | X_OK) == 0 || errno == ENOENT else {
             throw CommandError(
-                "the history in \(paths.historyDirectory) can't be read: \(errorText(errno))",
-                fix: "run this as the user whose mesh it is")
+                "cannot read the history in \(paths.historyDirectory): \(errorText(errno))",
+                fix: "run this command as the user who runs mesh")
         }
         let own = ImageHost.name(paths)
         read(paths.ownHistoryDirectory, of: own, nil)

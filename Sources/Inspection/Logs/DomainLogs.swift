@@ -72,7 +72,7 @@ final class DomainLogs {
             receive(from: calls.open.filter { stream(of: $0).lines.isEmpty }, milliseconds: isIdle ? 500 : 50)
         }
         if own?.hasMissed == true || streams.contains(where: \.hasMissed) {
-            try output([], "mesh: some output was gone before it could be read\n")
+            try output([], "mesh: some output was discarded before it could be read\n")
         }
     }
 

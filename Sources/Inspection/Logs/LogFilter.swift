@@ -18,8 +18,9 @@ package final class LogFilter {
         var text = [CChar](repeating: 0, count: 128)
         regerror(code, &compiled, &text, text.count)
         throw CommandError(
-            "--grep \(pattern.prefix(80)) is no regular expression: \(String(decoding: text.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self))",
-            fix: "write it as for grep -E, with \\ before ( [ * + ? where they are meant as they are",
+            "--grep \(pattern.prefix(80)) is not a valid regular expression:"
+                + " \(String(decoding: text.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self))",
+            fix: "use grep -E syntax, and escape a literal ( [ * + ? with \\",
             exitCode: 64)
     }
 

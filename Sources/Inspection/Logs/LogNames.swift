@@ -36,7 +36,8 @@ struct LogNames {
             let found = called(here).count == 1 ? called(here) : called(known)
             guard found.count <= 1 else {
                 throw CommandError(
-                    "\"\(text)\" means several workloads", fix: "use one of: \(found.joined(separator: ", "))"
+                    "\"\(text)\" matches several workloads",
+                    fix: "use one of: \(found.joined(separator: ", "))"
                 )
             }
             if let workload = found.first {

@@ -63,11 +63,11 @@ package struct LogsReport {
         let name = wanted.patterns.joined(separator: " ")
         let program: String? = wanted.program
         if let workload = view.workloads(called: name).first, program == nil {
-            return CommandError("no host that was asked has a log of \(workload)", fix: "see mesh ps")
+            return CommandError("no logs for \(workload) on the queried hosts", fix: "see mesh ps")
         }
         guard !isGroup else {
             return CommandError(
-                "there is no log of \(name.isEmpty ? "any workload" : name)", fix: "mesh ps shows the names")
+                "no logs for \(name.isEmpty ? "any workload" : name)", fix: "run mesh ps to list workloads")
         }
         do {
             let programs = Set(
@@ -75,12 +75,12 @@ package struct LogsReport {
                     \.program)
             ).sorted()
             guard let program else {
-                return CommandError("there is no log of \"\(name)\"", fix: "mesh ps shows the instances")
+                return CommandError("no logs for \"\(name)\"", fix: "run mesh ps to list instances")
             }
             return CommandError(
-                "\(name) has no log of a program \"\(program)\"",
+                "\(name) has no logs for program \"\(program)\"",
                 fix: programs.isEmpty
-                    ? "leave --program out" : "use one of: \(programs.joined(separator: ", "))")
+                    ? "omit --program" : "use one of: \(programs.joined(separator: ", "))")
         } catch { return error }
     }
 
@@ -93,21 +93,23 @@ package struct LogsReport {
         let workloads = Set(found.map(\.workload)).sorted()
         guard workloads.count <= 1 else {
             throw CommandError(
-                "\"\(name)\" means several workloads", fix: "use one of: \(workloads.joined(separator: ", "))"
+                "\"\(name)\" matches several workloads",
+                fix: "use one of: \(workloads.joined(separator: ", "))"
             )
         }
         guard found.isEmpty else { return found }
         let instances = (try? Instance.all(in: paths)) ?? []
         if instances.contains(where: { $0.isCalled(name) }) {
             throw CommandError(
-                "\(name) keeps no log: its output goes to where it was started",
-                fix: "start it without a terminal and with --log 10mb, or log: 10mb in its file")
+                "\(name) has no log: its output goes to the terminal or process that started it",
+                fix: "start it without a terminal and with --log 10mb, or log: 10mb in its config file")
         }
         let near = Spelling.nearest(
             to: name, among: all.map { $0.workload.split(separator: "/").last.map(String.init) ?? "" })
         throw CommandError(
-            "there is no log of \"\(name)\"",
+            "no logs for \"\(name)\"",
             fix: near.map { "did you mean \($0)?" }
-                ?? "a workload without a terminal keeps one with --log 10mb, or log: 10mb in its file")
+                ?? "to enable logging, start the workload without a terminal and with --log 10mb, or log:"
+                + " 10mb in its config file")
     }
 }

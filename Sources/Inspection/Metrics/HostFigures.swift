@@ -64,31 +64,33 @@ package struct HostFigures {
         var text = MetricLines()
         let machine = json
         func value(_ key: String) -> Double? { machine[key].integer.map(Double.init) }
-        text.add("mesh_host_disk_bytes", "Size of the disk of the state directory.", value("disk_bytes"))
-        text.add("mesh_host_disk_free_bytes", "Room on that disk.", value("disk_free_bytes"))
-        text.add("mesh_host_memory_bytes", "Memory of the machine.", value("memory_bytes"))
+        text.add("mesh_host_disk_bytes", "Size of the state directory's disk.", value("disk_bytes"))
         text.add(
-            "mesh_host_memory_available_bytes", "Memory that programs can still get.",
+            "mesh_host_disk_free_bytes", "Free space on the state directory's disk.", value("disk_free_bytes")
+        )
+        text.add("mesh_host_memory_bytes", "Total memory of the host.", value("memory_bytes"))
+        text.add(
+            "mesh_host_memory_available_bytes", "Memory available to programs.",
             value("memory_available_bytes"))
         let issuer = ((try? TrustFiles(paths)) ?? nil)?.issuer
         text.add(
-            "mesh_host_certificate_end_timestamp_seconds", "When this host's certificate ends.",
+            "mesh_host_certificate_end_timestamp_seconds", "When this host's certificate expires.",
             issuer.map { Double($0.notAfter.seconds) })
         if let hosts = try? DomainHosts(runner) {
             for host in (try? hosts.all()) ?? [] {
                 text.add(
-                    "mesh_host_up", "Whether a host of the domain answers this one.", host.isAlive ? 1 : 0,
+                    "mesh_host_up", "Whether a host is reachable from this host.", host.isAlive ? 1 : 0,
                     ["host": host.hostStatus.host])
             }
             for work in (try? PendingWorkload.all(hosts)) ?? [] {
                 text.add(
-                    "mesh_workload_waiting", "A workload of the domain that no living host runs.", 1,
+                    "mesh_workload_waiting", "A workload that isn't running on any reachable host.", 1,
                     ["workload": "\(work.workload)"])
             }
         }
         for trouble in troubles where trouble.host == machine["host"].text {
             text.add(
-                "mesh_trouble", "A problem of this host, as alerts report it.", 1,
+                "mesh_trouble", "A problem on this host, as reported by alerts.", 1,
                 ["kind": trouble.kind.rawValue, "name": trouble.name])
         }
         for workload in kept where workload.state != .stopped { add(workload, to: &text) }
@@ -101,24 +103,26 @@ package struct HostFigures {
         // A job that has ended isn't down.
         let isUp = kept.state == .ended ? nil : kept.state == .running
         text.add(
-            "mesh_workload_up", "Whether an instance that is to run does.", isUp.map { $0 ? 1 : 0 }, labels)
+            "mesh_workload_up", "Whether an instance that should run is running.", isUp.map { $0 ? 1 : 0 },
+            labels)
         text.add(
-            "mesh_workload_restarts_total", "Starts after the first one.",
+            "mesh_workload_restarts_total", "Number of restarts.",
             kept.nextRun == nil ? Double(kept.restarts) : nil, labels)
         let health = kept.health.flatMap { $0.state == .starting ? nil : $0.state }
         text.add(
-            "mesh_workload_healthy", "Whether it passes its health check.",
+            "mesh_workload_healthy", "Whether the instance passes its health check.",
             health.map { $0 == .healthy ? 1 : 0 }, labels)
         text.add(
-            "mesh_workload_last_end_timestamp_seconds", "When its last run ended.",
+            "mesh_workload_last_end_timestamp_seconds", "When the instance last exited.",
             end.map { Double($0.time.seconds) }, labels)
         let code =
             end?.details["exit_code"].flatMap { Double($0) }
             ?? end?.details["signal"].flatMap { Double($0) }.map { 128 + $0 }
-        text.add("mesh_workload_last_exit_code", "Its exit code, or 128 and its signal.", code, labels)
+        text.add(
+            "mesh_workload_last_exit_code", "Last exit code, or 128 plus the signal number.", code, labels)
         guard let reason = end?.details["reason"] else { return }
         text.add(
-            "mesh_workload_last_end_reason", "Why its last run ended.", 1,
+            "mesh_workload_last_end_reason", "Why the instance last exited.", 1,
             ["workload": labels[0].value, "number": labels[1].value, "reason": reason])
     }
 }

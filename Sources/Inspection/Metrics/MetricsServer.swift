@@ -12,7 +12,7 @@ package struct MetricsServer {
 
     /// - Parameter address: `127.0.0.1:9464` or `[::1]:9464`.
     package init(_ address: String) throws(CommandError) {
-        let fix = "give an address and port such as 127.0.0.1:9464"
+        let fix = "specify an address and port such as 127.0.0.1:9464"
         let host: String
         let port: UInt16
         do throws(ConfigurationError) {
@@ -21,14 +21,14 @@ package struct MetricsServer {
             throw CommandError(error.what, fix: error.fix, exitCode: 64)
         }
         guard let found = try? ResolvedAddress.all(of: host, port: port, isNumeric: true).first else {
-            throw CommandError("\"\(host)\" is not an address", fix: fix, exitCode: 64)
+            throw CommandError("\"\(host)\" is not a valid IP address", fix: fix, exitCode: 64)
         }
         let socket = Socket.listening(at: found, backlog: 16, isBlocking: false) {
             Socket.set(.reuseAddress, on: $0)
         }
         guard let socket else {
             throw CommandError(
-                "\(address) can't be listened on: \(errorText(errno))", fix: "choose another port or address")
+                "cannot listen on \(address): \(errorText(errno))", fix: "choose another port or address")
         }
         listener = socket
         self.address = address
@@ -44,7 +44,7 @@ package struct MetricsServer {
     static func response(to request: HTTPRequest, _ metrics: () -> String?) -> HTTPResponse {
         guard request.isReading else { return .text(.notAllowed, "use GET") }
         guard request.path == ["metrics"] else { return .text(.notFound, "metrics are at /metrics") }
-        guard let body = metrics() else { return .text(.unavailable, "the instances can't be read") }
+        guard let body = metrics() else { return .text(.unavailable, "cannot list the instances") }
         return HTTPResponse(type: "text/plain; version=0.0.4; charset=utf-8", body: Array(body.utf8))
     }
 }

@@ -74,13 +74,15 @@ package struct ProgramFigures {
             json[key].integer.map { Double($0) / unit }
         }
         text.add(
-            "mesh_program_cpu_seconds_total", "Processor time of the program and its children.", processor)
+            "mesh_program_cpu_seconds_total", "CPU time of the program and its children.", processor)
         text.add(
-            "mesh_program_cpu_limit_ratio", "Its limit, in processors.", value("cpu_limit_milli", per: 1_000))
+            "mesh_program_cpu_limit_ratio", "CPU limit of the program, in cores.",
+            value("cpu_limit_milli", per: 1_000))
         text.add(
             "mesh_program_memory_bytes", "Memory of the program and its children, without cached files.",
             value("memory_bytes"))
-        text.add("mesh_program_memory_limit_bytes", "Its limit of memory.", value("memory_limit_bytes"))
+        text.add(
+            "mesh_program_memory_limit_bytes", "Memory limit of the program.", value("memory_limit_bytes"))
         return text.text
     }
 }

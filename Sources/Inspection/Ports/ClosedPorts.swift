@@ -199,13 +199,13 @@ package enum ClosedPorts {
             return witness.map {
                 .note(
                     subject, "\(place), but \($0) can't connect to it",
-                    fix: "open it in the firewall\(there) and in any between the hosts, for example: "
-                        + "sudo ufw allow \(port.port.port)/\(port.port.protocol)")
+                    fix: "open the port in the firewall\(there) and in any firewall between the hosts, for"
+                        + " example: sudo ufw allow \(port.port.port)/\(port.port.protocol)")
             }
         }
         let text: String =
             if obstacle.isCertain {
-                "but \(obstacle.name) keeps other hosts out"
+                "but \(obstacle.name) blocks other hosts"
             } else if let witness {
                 "but \(witness) can't connect to it, and \(obstacle.name) is active"
             } else {

@@ -22,8 +22,8 @@ package enum InstanceProcesses {
         let names = Set(query.details["workloads"].list.compactMap(\.text))
         guard names.allSatisfy(covers) else {
             throw CommandError(
-                "the caller has no operator's key for all of \(names.sorted().joined(separator: ", "))",
-                fix: "type this on a host that operates the domain (mesh hosts)")
+                "the caller has no operator key that covers all of \(names.sorted().joined(separator: ", "))",
+                fix: "run this command on a manager (see mesh hosts)")
         }
         let instances: [ManagedWorkload] = (try RunnerClient(paths)?.list() ?? []).filter {
             $0.process != 0 && names.contains($0.workload.description)

@@ -21,7 +21,7 @@ package enum PsReport {
             return CommandOutput(
                 text: isJSON
                     ? "\(JSON.object(["workloads": .list([])]))\n"
-                    : "No workload is managed here. mesh apply FILE keeps a program running.\n")
+                    : "No managed workloads. Run mesh apply FILE to deploy a workload.\n")
         }
         runner.keepAnswers()
         let domain = (try? DomainHosts(runner)) ?? nil

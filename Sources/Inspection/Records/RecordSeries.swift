@@ -83,8 +83,8 @@ package final class OpenSeries {
             for descriptor in opened where descriptor >= 0 { close(descriptor) }
             if let failed = zip(series.paths, opened).first(where: { $0.1 < 0 && access($0.0, F_OK) == 0 }) {
                 throw CommandError(
-                    "\(failed.0) can't be read: \(errorText(code))",
-                    fix: "run this as the user whose records they are", exitCode: 2)
+                    "cannot read \(failed.0): \(errorText(code))",
+                    fix: "run this command as the user who owns the records", exitCode: 2)
             }
         }
         throw CommandError("\(base) is rotated faster than it can be read", fix: "try again", exitCode: 2)
@@ -106,7 +106,7 @@ package final class OpenSeries {
             }
             guard code == 0 else {
                 throw CommandError(
-                    "\(series.paths[file]) can't be read: \(errorText(code))", fix: "check the disk",
+                    "cannot read \(series.paths[file]): \(errorText(code))", fix: "check the disk",
                     exitCode: 2)
             }
         }

@@ -76,15 +76,15 @@ package struct RecordSignatures {
         if isFirstLine, !mayLackBeginning, isAnybodyKnown {
             found(
                 .unsigned, file, number,
-                "the records don't begin with a signature: this isn't how a sidecar writes")
+                "the records don't start with a signature, as a sidecar's records always do")
         }
         guard RecordChain.split(line) != nil else { return }
         unsignedTail += 1
         if unsignedTail == Limits.recordSignatureLines + 1 {
             found(
                 .unsigned, file, number,
-                "no signature over the \(Limits.recordSignatureLines) lines before: it was taken out, or a "
-                    + "sidecar didn't write this")
+                "no signature covers the previous \(Limits.recordSignatureLines) lines: the signature was"
+                    + " removed, or the lines weren't written by a sidecar")
         }
         noteTeller(line)
     }
@@ -116,29 +116,30 @@ package struct RecordSignatures {
             lastTeller = []
         }
         guard let (statement, signature, texts) = RecordSignatures.read(line, after: chain) else {
-            return found(.badSignature, file, number, "the signature line can't be read")
+            return found(.badSignature, file, number, "the signature line is malformed")
         }
         let made: CertificateChain
         switch certificateChain(texts) {
         case .success(let chain): made = chain
-        case .failure(let error): return found(.badSignature, file, number, "its certificate: \(error)")
+        case .failure(let error):
+            return found(.badSignature, file, number, "invalid signing certificate: \(error)")
         }
         guard statement.isValid(signature: signature, by: made.leaf.signingKey) else {
             return found(
                 .badSignature, file, number,
-                "the signature isn't over these lines, or not by this certificate's key")
+                "the signature doesn't match these lines or the certificate's key")
         }
         guard isOwn(statement, made.leaf) else {
             return found(
                 .otherSigner, file, number,
-                "it is signed for instance \(made.leaf.instance?.description.prefix(16) ?? "-"), and these are "
-                    + "the records of \(instance.prefix(16))")
+                "the signature is for instance \(made.leaf.instance?.description.prefix(16) ?? "-"), but the"
+                    + " records belong to instance \(instance.prefix(16))")
         }
         guard let identity = judge(made, at: statement.time, file, number) else { return }
         for teller in tellers.sorted() where teller != identity {
             found(
                 .otherSigner, file, number,
-                "records before it are told by \(teller), and signed by \(identity)")
+                "the preceding records were reported by \(teller) but signed by \(identity)")
         }
         count += 1
         isEnded = statement.mark == .end
@@ -166,8 +167,8 @@ package struct RecordSignatures {
         }
         found(
             .untrusted, file, number,
-            "the signer isn't proved: \(failure.map { "\($0)" } ?? "no trust domain"); where the domain's roots "
-                + "have changed since, give the trust bundle of that time by --bundle")
+            "cannot verify the signer: \(failure.map { "\($0)" } ?? "no trust domain"); if the domain's"
+                + " roots have changed since, pass the trust bundle from that time with --bundle")
         return nil
     }
 

@@ -17,14 +17,14 @@ extension Instance {
         let policy = report["policy"]
         guard let mode = policy["mode"].text else {
             return policy["behind"].bool == true
-                ? "closed: the policy that its certificate names is missing" : nil
+                ? "closed: the policy required by its certificate is missing" : nil
         }
         var parts = [mode, "\(policy["rules"].integer ?? 0) rules"]
         if policy["conflict"].bool == true {
-            parts.append("two policies of this epoch: the stricter verdict holds")
+            parts.append("two policies have this epoch: the stricter verdict applies")
         }
         if policy["behind"].bool == true {
-            parts.append("closed: a newer one that its certificate names is missing")
+            parts.append("closed: a newer policy required by its certificate is missing")
         }
         if policy["revoked"].bool == true { parts.append("its own certificate is revoked") }
         if policy["freshness"].bool == true {

@@ -60,7 +60,7 @@ package enum StatusReport {
         facts.add(["policy", epochs.compactMap { $0 }.joined(separator: ", ")])
         if let state = instance.policyState { facts.add(["", state]) }
         if let address = report["address"].text {
-            facts.add(["address", "\(address), for workloads of the mesh alone"])
+            facts.add(["address", "\(address), reachable only from mesh workloads"])
         }
         let egress = report["egress"].list.compactMap(\.text)
         if !egress.isEmpty { facts.add(["may go out to", egress.joined(separator: ", ")]) }
@@ -106,7 +106,7 @@ package enum StatusReport {
     }
 
     private static func calls(_ calls: [JSON]) -> String {
-        guard !calls.isEmpty else { return "\nIts calls name nobody.\n" }
+        guard !calls.isEmpty else { return "\nNo calls are configured.\n" }
         var table = Table(["CALLS", "STATE", "PORTS"])
         for call in calls {
             let verdicts = call["verdicts"].list.map { verdict in

@@ -36,7 +36,7 @@ package struct TapLine {
             parts.append(record["rule"].text ?? "")
         }
         if !flow.id.isEmpty { parts.append("flow \(flow.id.prefix(12))") }
-        parts.append("told by \(workload)")
+        parts.append("reported by \(workload)")
         return Table.visible(parts.filter { !$0.isEmpty }.joined(separator: "  ")) + "\n"
     }
 

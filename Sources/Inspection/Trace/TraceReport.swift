@@ -60,14 +60,14 @@ package struct TraceReport {
                 entry.record["reason"].text ?? "",
             ])
         }
-        let more = trace.omitted == 0 ? "" : "and \(trace.omitted) more of each minute\n"
+        let more = trace.omitted == 0 ? "" : "and \(trace.omitted) more per-minute records\n"
         return table.text + more
     }
 
     private var verdict: String {
         var lines = trace.silent.map { side in
-            "The \(side.rawValue)'s records aren't among those here: it is on another host or another user's, "
-                + "its files were dropped, or it wrote nothing."
+            "The \(side.rawValue)'s records were not found: it runs on another host or as another user, its"
+                + " files were deleted, or it recorded nothing."
         }
         if !differences.isEmpty { lines.append("The two ends differ:") }
         for difference in differences {
@@ -75,7 +75,7 @@ package struct TraceReport {
                 "  \(difference.what): \(difference.caller) at the caller, \(difference.callee) at the callee"
             )
         }
-        if lines.isEmpty { lines.append("Both ends say the same.") }
+        if lines.isEmpty { lines.append("Both ends agree.") }
         return lines.map { Table.visible($0) + "\n" }.joined()
     }
 

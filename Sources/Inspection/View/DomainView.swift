@@ -64,7 +64,7 @@ package struct DomainView {
         let names = known.map(\.hostStatus.host).sorted()
         guard includesOwn || names.contains(host) else {
             throw CommandError(
-                "no host \"\(host)\" runs work of this domain",
+                "no host named \"\(host)\" runs workloads in this domain",
                 fix: names.isEmpty ? "see mesh hosts" : "use one of: \(names.joined(separator: ", "))")
         }
         known.removeAll { $0.hostStatus.host != host }
@@ -81,14 +81,14 @@ package struct DomainView {
         guard let domain else { return }
         let others = known.filter { $0.hostStatus.host != own }
         if known.isEmpty {
-            note("this host doesn't hear the others yet, so only its own part is shown; see mesh hosts")
+            note("no status from other hosts yet, so only this host is shown; see mesh hosts")
         }
         guard !others.isEmpty else { return }
         guard domain.key != nil, workloads.isEmpty || workloads.contains(where: domain.mayOperate) else {
             let subject = workloads.first.map { " for \($0)" } ?? ""
             let advice = OperatingHosts.advice(paths, or: "mesh trust operator-key")
             if !includesOwn { exitCode = 1 }
-            return note("other hosts aren't asked, since this one has no operator's key\(subject); \(advice)")
+            return note("cannot query other hosts: this host has no operator key\(subject); \(advice)")
         }
         for other in others {
             if other.hostStatus.details.instances == nil {
@@ -97,7 +97,8 @@ package struct DomainView {
                 }
                 if isConcerned {
                     note(
-                        "\(other.hostStatus.host) runs an earlier release, and can't be asked; type this there"
+                        "cannot query \(other.hostStatus.host), which runs an earlier release; run"
+                            + " this command on that host"
                     )
                 }
             } else if other.isAlive {
@@ -117,7 +118,7 @@ package struct DomainView {
         exitCode = 1
         note(
             failure == .silence
-                ? "\(host) doesn't answer, so its part is missing; \(failure.fix)" : "\(host): \(failure)"
+                ? "\(host) doesn't answer, so its results are missing; \(failure.fix)" : "\(host): \(failure)"
         )
     }
 

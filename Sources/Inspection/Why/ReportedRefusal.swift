@@ -50,7 +50,7 @@ package struct ReportedRefusal {
         return switch record.json["reason"].text ?? "" {
         case "workload-refused": Remedy.down
         case "unreachable": Remedy.notRunning
-        case "": "no reason is on record"
+        case "": "no reason recorded"
         case let reason: reason
         }
     }

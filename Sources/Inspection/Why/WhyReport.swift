@@ -50,7 +50,8 @@ package struct WhyReport {
             return view.completing(CommandOutput(text: "\(JSON.object(members))\n"))
         }
         let states = Table.visibleLines(reports.compactMap { $0.report["text"].text }.joined())
-        let none = Table.visible("No refusal\(workload.map { " of \($0)" } ?? "") is on record.") + "\n"
+        let none =
+            Table.visible("No refused connections recorded\(workload.map { " for \($0)" } ?? "").") + "\n"
         let now = WallClock.now()
         return view.completing(
             CommandOutput(

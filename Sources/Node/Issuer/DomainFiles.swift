@@ -60,7 +60,7 @@ enum DomainFiles {
         let bundle: TrustBundle
         do { bundle = try TrustBundle(canonical: bytes) } catch {
             throw FileError(
-                paths.trustBundleFile, "isn't a trust bundle (\(error))", fix: restoring(paths))
+                paths.trustBundleFile, "not a valid trust bundle (\(error))", fix: restoring(paths))
         }
         guard let key = try secret(paths.discoveryKeyFile, paths),
             let discoveryKey = DiscoveryKey(key.bytes)
@@ -120,8 +120,8 @@ enum DomainFiles {
             return
         }
         throw FileError(
-            shared.trustDirectory, "holds this host's domain, and mesh-system doesn't run",
-            fix: "systemctl start mesh-system; stopping it afterwards gives the domain back to root")
+            shared.trustDirectory, "contains this host's trust domain, but mesh-system is not running",
+            fix: "run systemctl start mesh-system; stopping it afterwards returns the domain to root")
     }
 
     private static func read(
@@ -156,7 +156,7 @@ extension DomainFiles {
         // With an issuer but no trust directory, a domain was here. A new one in its place would be another.
         guard access(paths.issuerCertificateFile, F_OK) != 0 else {
             throw FileError(
-                paths.trustDirectory, "missing, though \(paths.issuerDirectory) is there",
+                paths.trustDirectory, "missing, although \(paths.issuerDirectory) exists",
                 fix: "restore it from a backup, or move \(paths.issuerDirectory) away too to start over")
         }
         let root = SecretBytes.random()
@@ -176,7 +176,8 @@ extension DomainFiles {
         } catch let error as FileError {
             throw error
         } catch {
-            throw FileError(paths.trustDirectory, "no local domain: \(error)", fix: "check the clock")
+            throw FileError(
+                paths.trustDirectory, "cannot create a local trust domain: \(error)", fix: "check the clock")
         }
     }
 
@@ -240,7 +241,8 @@ extension DomainFiles {
         }
         defer { SecretMemory.wipe(&bytes) }
         guard bytes.count == 32 else {
-            throw FileError(path, "\(bytes.count) bytes, where a key has 32", fix: restoring(paths))
+            throw FileError(
+                path, "invalid key size: \(bytes.count) bytes, expected 32", fix: restoring(paths))
         }
         return SecretBytes(copying: bytes)
     }
@@ -258,8 +260,8 @@ extension DomainFiles {
     }
 
     private static func restoring(_ paths: MeshPaths) -> String {
-        "restore it from a backup, or move \(paths.trustDirectory) and \(paths.issuerDirectory) away to begin a"
-            + " new trust domain"
+        "restore it from a backup, or move \(paths.trustDirectory) and \(paths.issuerDirectory) away to"
+            + " create a new trust domain"
     }
 }
 

@@ -60,7 +60,7 @@ struct IssuedPolicyHead {
         if let bytes = try FileBytes.readPrivate(path, limit: Limits.savedPolicyHeadBytesMaximum) {
             do { saved = try SavedPolicyHead(canonical: bytes) } catch {
                 throw FileError(
-                    path, "isn't a policy head (\(error))",
+                    path, "not a valid policy head (\(error))",
                     fix: "restore it from a backup; without it, this host could be rolled back")
             }
         }
@@ -76,7 +76,7 @@ struct IssuedPolicyHead {
             try domain.bundle.verify(policy)
             return policy
         } catch {
-            NodeProgram.say("\(path) is left out: \(error)")
+            NodeProgram.say("ignoring \(path): \(error)")
             return nil
         }
     }
@@ -86,8 +86,8 @@ struct IssuedPolicyHead {
         let known = saved?.head
         guard policy.head.epoch >= known?.epoch ?? 0 else {
             NodeProgram.say(
-                "\(paths.policyFile) has epoch \(policy.head.epoch), and epoch \(known?.epoch ?? 0) was here:"
-                    + " it is left out")
+                "ignoring \(paths.policyFile): its epoch \(policy.head.epoch) is older than the last known"
+                    + " epoch \(known?.epoch ?? 0)")
             return
         }
         if policy.head.epoch > known?.epoch ?? 0 {

@@ -23,7 +23,7 @@ final class IssuerLog: ChannelInboundHandler {
                 }
             }
             .takingOwnershipOfDescriptor(input: pipe)
-            .whenFailure { logger.error("the issuer's log can't be read: \($0)") }
+            .whenFailure { logger.error("cannot read the issuer's log: \($0)") }
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {

@@ -14,7 +14,7 @@ enum IssuerProgram {
     /// Serves the listening socket that the node has left as descriptor 3, until the node ends.
     static func run() -> Int32 {
         guard Socket.value(.general(SO_ACCEPTCONN), of: IssuerProcess.listenerDescriptor) == 1 else {
-            NodeProgram.printError("the issuer is started by mesh-node, not by hand")
+            NodeProgram.printError("the issuer is started by mesh-node and cannot be run directly")
             return NodeProgram.failure
         }
         // Where the kernel has no such call (before 5.9), the issuer keeps what it inherits.
@@ -28,7 +28,7 @@ enum IssuerProgram {
         }
         let paths = MeshPaths.current()
         for failure in Confinement.enterAsIssuer() {
-            NodeProgram.say("less confined than it should be: can't \(failure)")
+            NodeProgram.say("not fully confined: cannot \(failure)")
         }
         let eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
         // A problem with the domain is reported to each client that asks, and checked again then.
@@ -51,7 +51,7 @@ enum IssuerProgram {
             return NIOLoopBound(server, eventLoop: eventLoop)
         }
         do { return try started.wait() } catch {
-            NodeProgram.printError("the issuer's socket can't be served: \(error)")
+            NodeProgram.printError("cannot listen on the issuer socket: \(error)")
             exit(NodeProgram.failure)
         }
     }

@@ -50,7 +50,7 @@ final class IssuerServer: ServerConnectionDelegate {
             eventLoop: eventLoop, connectionCountMaximum: Limits.nodeClientsMaximum, delegate: self)
         self.socket = socket
         socket.serve(listener).whenFailure { error in
-            NodeProgram.say("the socket can't be served: \(error)")
+            NodeProgram.say("cannot listen on the socket: \(error)")
             exit(NodeProgram.failure)
         }
     }
@@ -159,8 +159,9 @@ final class IssuerServer: ServerConnectionDelegate {
         warned = now.monotonic
         let hours = life.left(at: now.wall).milliseconds / 3_600_000
         NodeProgram.say(
-            "this issuer's certificate is at \(life.percentUsed(at: now.wall)) % of its life and isn't renewed;"
-                + " in \(hours) h no certificate is issued any more: mesh check names the command that helps")
+            "the issuer certificate is at \(life.percentUsed(at: now.wall)) % of its lifetime and has not"
+                + " been renewed; certificates can be issued for only \(hours) h more: run mesh check to see"
+                + " how to renew it")
     }
 
     /// The asking process, watched from now on.

@@ -25,10 +25,10 @@ struct RightsFile {
                 let bytes = try FileBytes.readPrivate(path, limit: Limits.issuerRightsBytesMaximum)
             else { return [] }
             let (rights, isTorn) = try SavedRights.read(log: bytes)
-            if isTorn { NodeProgram.say("\(path): the last line was cut off, and is left out") }
+            if isTorn { NodeProgram.say("\(path): ignoring the truncated last line") }
             return rights
         } catch {
-            NodeProgram.say("\(path) is refused, and started empty: \(error)")
+            NodeProgram.say("discarding the contents of \(path): \(error)")
             return []
         }
     }
@@ -42,7 +42,7 @@ struct RightsFile {
         do {
             try FileBytes.replace(path, with: bytes, isDurable: false)
         } catch {
-            return NodeProgram.say("rights aren't saved for the next issuer: \(error)")
+            return NodeProgram.say("cannot save the granted names for the next issuer: \(error)")
         }
         descriptor = open(path, O_WRONLY | O_APPEND | O_CLOEXEC | O_NOFOLLOW)
         byteCount = bytes.count

@@ -36,7 +36,7 @@ struct UserNamesFile {
     private static func read(_ path: String) -> String? {
         let file = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
         guard file >= 0 else {
-            if errno != ENOENT { NodeProgram.say("\(path) isn't read: \(String(cString: strerror(errno)))") }
+            if errno != ENOENT { NodeProgram.say("cannot read \(path): \(String(cString: strerror(errno)))") }
             return nil
         }
         defer { close(file) }
@@ -45,7 +45,7 @@ struct UserNamesFile {
             status.st_size <= Limits.userNamesBytesMaximum
         else {
             NodeProgram.say(
-                "\(path) isn't read: it has to be root's, writable by nobody else, and under 1 MiB")
+                "ignoring \(path): it must be owned by root, writable only by root, and under 1 MiB")
             return nil
         }
         var bytes = [UInt8](repeating: 0, count: Int(status.st_size))

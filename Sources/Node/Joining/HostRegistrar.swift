@@ -35,7 +35,9 @@ struct HostRegistrar {
         revokes: ([UInt8]) -> Bool, at now: Now
     ) -> HostReply {
         guard userID == geteuid() || userID == 0 else {
-            return .refused("user \(userID) may not ask this host's issuer about hosts; ask as its own user")
+            return .refused(
+                "user \(userID) may not manage hosts through this issuer; run the"
+                    + " command as the issuer's user")
         }
         do {
             return try answer(order, domain(), revokes, at: now)
@@ -162,13 +164,13 @@ struct HostRegistrar {
             return signer.isTurn(after: shown) ? .certificate(try signer.certificate(host).encoded) : .done
         }
         guard request.domain == signer.domain.bundle.id, let host = request.host else {
-            return .refused("it asks for another trust domain, or names no host")
+            return .refused("the request is for another trust domain, or has no host name")
         }
         try HostRegistrar.refuse([request.key, host], revokes)
         if request.kind == .root {
             guard let issuer = signer.trusted(shown, of: host), let root = request.former, root.kind == .root,
                 root.signingKey == request.key
-            else { return .refused("it offers a root that isn't its own") }
+            else { return .refused("the offered root doesn't belong to the requesting host") }
             let isInvited = register.hosts.contains { $0.key == host && $0.mayManage }
             try managers.consider(
                 ManagerRegistrar.Offer(root: root, issuer: issuer), isInvited: isInvited, signer.domain)
@@ -227,20 +229,23 @@ struct HostRegistrar {
         guard next.kind == .issuer, next.signingKey == domain.issuerKey.publicKey,
             next.subject == current.subject, next.trustDomain == domain.bundle.trustDomain,
             domain.bundle.isByActiveRoot(next)
-        else { throw FileError(certificatePath, "another host's was offered", fix: "nothing has changed") }
+        else {
+            throw FileError(
+                certificatePath, "the offered certificate is for another host", fix: "nothing has changed")
+        }
         // Several managers may answer one request, and the first answer is enough.
         guard next.notAfter > current.notAfter, next.notBefore > current.notBefore + .seconds(1) else {
             return
         }
         try FileBytes.replace(certificatePath, with: next.encoded)
-        NodeProgram.say("this issuer's certificate is renewed")
+        NodeProgram.say("renewed the issuer certificate")
     }
 
     private func read(at now: Now) throws -> HostRegister {
         var register = HostRegister()
         if let bytes = try FileBytes.readPrivate(path, limit: Limits.hostsFileBytesMaximum) {
             do { register = try HostRegister(canonical: bytes) } catch {
-                throw FileError(path, "isn't a register of hosts (\(error))", fix: "restore it from a backup")
+                throw FileError(path, "not a valid host register (\(error))", fix: "restore it from a backup")
             }
         }
         do {
@@ -249,7 +254,7 @@ struct HostRegistrar {
         } catch {
             // Join tokens can be made again; the hosts that have joined matter more.
             NodeProgram.say(
-                "\(invitationsPath) can't be read, and its join tokens are no longer valid: \(error)")
+                "cannot read \(invitationsPath), so its join tokens are no longer valid: \(error)")
         }
         return register
     }

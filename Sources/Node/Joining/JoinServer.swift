@@ -52,7 +52,7 @@ final class JoinServer {
             invitations[secret.place] = nil
             throw error
         }
-        logger.info("a host may join by an invitation, for \(duration.milliseconds / 1000) s")
+        logger.info("accepting a join token for \(duration.milliseconds / 1000) s")
     }
 
     /// No other host may join with this secret.
@@ -150,14 +150,14 @@ private final class JoinConnection: ChannelInboundHandler {
         do throws(SessionError) {
             messages = try session.receive(Array(unwrapInboundIn(data).readableBytesView))
         } catch {
-            logger.notice("a guest at \(name(context)) is refused: \(error)")
+            logger.notice("refused a join request from \(name(context)): \(error)")
             return context.close(promise: nil)
         }
         flush(context)
         guard let message = messages.first, question == nil else { return }
         let request: JoinRequest
         do { request = try JoinRequest(canonical: message) } catch {
-            logger.notice("a guest at \(name(context)) sent an unreadable request: \(error)")
+            logger.notice("malformed join request from \(name(context)): \(error)")
             return context.close(promise: nil)
         }
         ask(request, context)
@@ -183,15 +183,15 @@ private final class JoinConnection: ChannelInboundHandler {
             if isLast { guests.useUp(secret) }
         case .refused(let reason)?: answer = .refused(reason)
         case .done?, .request?, .certificate?, nil:
-            answer = .refused("the inviting host's issuer doesn't answer; see mesh check there")
+            answer = .refused("the inviting host's issuer is not responding; run mesh check on that host")
         }
         switch answer {
         case .admitted(let grant, _, _):
-            logger.notice("\(grant.issuer.identity?.description ?? "a host") joins, from \(name(context))")
-        case .refused(let reason): logger.notice("a guest at \(name(context)) is refused: \(reason)")
+            logger.notice("\(grant.issuer.identity?.description ?? "a host") joined from \(name(context))")
+        case .refused(let reason): logger.notice("refused a join request from \(name(context)): \(reason)")
         }
         do throws(SessionError) { try session.send(answer.encoded()) } catch {
-            logger.error("a guest's answer can't be sealed: \(error)")
+            logger.error("cannot encrypt the response to a join request: \(error)")
         }
         flush(context)
     }

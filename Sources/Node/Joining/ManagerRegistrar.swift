@@ -163,6 +163,6 @@ struct ManagerRegistrar {
         let mode: mode_t = RuntimeDirectory(paths: paths).isShared ? 0o644 : 0o600
         try FileBytes.replace(paths.trustBundleFile, with: next.encoded, mode: mode)
         let names = next.roster.managers.map(\.host).joined(separator: ", ")
-        NodeProgram.say("the trust bundle has the number \(next.sequence); managers: \(names)")
+        NodeProgram.say("trust bundle updated to version \(next.sequence); managers: \(names)")
     }
 }

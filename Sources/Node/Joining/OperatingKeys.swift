@@ -78,7 +78,9 @@ struct OperatingKeys {
             next.contents.hostKeyID == domain.issuerKey.publicKey.keyID,
             domain.bundle.isByActiveRoot(next)
         else {
-            throw FileError(location.certificate, "another host's was offered", fix: "nothing has changed")
+            throw FileError(
+                location.certificate, "the offered certificate is for another host",
+                fix: "nothing has changed")
         }
         if isNew, !Durable.rename(location.nextKey, to: location.key) {
             throw FileError(location.key, call: "rename")
@@ -107,7 +109,8 @@ struct OperatingKeys {
         guard var bytes = try FileBytes.readPrivate(path, limit: 4096, isSecret: true) else { return nil }
         defer { SecretMemory.wipe(&bytes) }
         guard bytes.count == 32 else {
-            throw FileError(path, "\(bytes.count) bytes, where a key has 32", fix: "restore it from a backup")
+            throw FileError(
+                path, "invalid key size: \(bytes.count) bytes, expected 32", fix: "restore it from a backup")
         }
         return SigningKeyPair(seed: SecretBytes(copying: bytes))
     }

@@ -78,7 +78,7 @@ final class HostCredential {
     }
 
     private func retry(_ problem: String) {
-        if problem != lastProblem { logger.notice("no certificate of this host: \(problem)") }
+        if problem != lastProblem { logger.notice("cannot get a host certificate: \(problem)") }
         lastProblem = problem
         later(delay, renew)
         delay = min(delay * 2, HostCredential.lookInterval)

@@ -116,7 +116,7 @@ final class NeighbourLink: ChannelInboundHandler {
     /// A neighbour that doesn't read in time gets the data again when it reconnects.
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         guard !context.channel.isWritable else { return }
-        close("the other node doesn't read")
+        close("the other node stopped reading")
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
@@ -146,8 +146,8 @@ final class NeighbourLink: ChannelInboundHandler {
     private var othersReason: String {
         wasEstablished
             ? "closed by the other node"
-            : "closed by the other node before the handshake was done: its node.log says why;"
-                + " it may be of another trust domain"
+            : "closed by the other node during the handshake: see its node.log; it may belong"
+                + " to another trust domain"
     }
 
     // MARK: The session

@@ -28,13 +28,13 @@ extension Neighbours {
         guard let link = links[neighbour] else { return }
         replacements += 1
         logger.warning(
-            "neighbour \(link.name) is replaced: \(fault); \(replacements) since this node's start")
+            "replacing neighbour \(link.name): \(fault); \(replacements) replaced since startup")
         perform(neighbourhood.avoid(neighbour, because: fault, at: MonotonicTime.current()))
     }
 
     // MARK: Removed hosts
 
-    private static let removal = "the policy in force has removed this host"
+    private static let removal = "the current policy has removed this host"
 
     /// Disconnects neighbours that the policy has removed, after giving them time to hear of it.
     func part(from revoked: Set<[UInt8]>) {
@@ -116,7 +116,7 @@ extension Neighbours {
         ask(.renew(request: request, shown: links[neighbour]?.session.peerIssuer?.encoded)) { reply in
             switch reply {
             case .certificate(let certificate)?: self.send(.renewed(certificate: certificate), to: neighbour)
-            case .refused(let reason)?: self.logger.info("a neighbour's issuer isn't renewed here: \(reason)")
+            case .refused(let reason)?: self.logger.info("cannot renew a neighbour's issuer: \(reason)")
             // A root that was offered may be in the bundle now.
             default: self.delegate.trustIsThere()
             }
@@ -126,7 +126,7 @@ extension Neighbours {
     func takeIssuer(_ certificate: [UInt8], then done: @escaping () -> Void) {
         ask(.take(certificate: certificate)) { reply in
             if case .refused(let reason)? = reply {
-                self.logger.warning("this host's issuer isn't renewed: \(reason)")
+                self.logger.warning("cannot renew this host's issuer: \(reason)")
             } else {
                 done()
                 // The certificates are requested one after the other.

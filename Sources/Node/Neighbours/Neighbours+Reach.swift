@@ -53,7 +53,7 @@ extension Neighbours {
             reach.seenAt = seenAt.address == link.localAddress ? nil : seenAt
         }
         if reach.isReachable != before {
-            logger.info("other hosts \(reach.isReachable == true ? "can" : "can't") connect to this one")
+            logger.info("other hosts \(reach.isReachable == true ? "can" : "can't") connect to this host")
         }
         chooseRelays()
         // A firewall may be opened, a router changed.

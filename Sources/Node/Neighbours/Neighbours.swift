@@ -158,7 +158,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         for (endpoint, listener) in listeners where !new.listen.contains(endpoint) {
             listeners[endpoint] = nil
             listener.close()
-            logger.info("other hosts' nodes may no longer connect to \(endpoint)")
+            logger.info("stopped listening for other hosts on \(endpoint)")
         }
         meet()
     }
@@ -188,7 +188,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
                 // Anybody may have left an address in the DHT.
                 let isFound =
                     internet?.hasFound(seed) == true && !configuration.seeds.contains(seed)
-                logger.log(level: isFound ? .debug : .notice, "\(seed): \(problem); it is tried again")
+                logger.log(level: isFound ? .debug : .notice, "\(seed): \(problem); retrying")
             }
         }
         internet?.note(isMissing: neighbourhood.isMissingHosts)
@@ -201,7 +201,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         }
     }
 
-    private static let unwanted = "nobody is looked for at this address any more"
+    private static let unwanted = "this address is no longer a seed"
 
     private func parted(_ neighbour: TopicTable.Neighbour?, from seed: String?, _ reason: String) {
         perform(
@@ -231,18 +231,18 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     private func listen(_ text: String) {
         guard configuration.listen.contains(text), listeners[text] == nil else { return }
         guard let endpoint = Neighbours.endpoint(text) else {
-            return logger.error("listen: \(text) isn't address:port")
+            return logger.error("listen: \(text) is not a valid address:port")
         }
         do throws(SystemError) {
             let listener = try NodeListener(at: endpoint, on: eventLoop, delegate: self)
             listeners[text] = listener
             listenProblems[text] = nil
             try listener.use(keys)
-            logger.info("other hosts' nodes may connect to \(text)")
+            logger.info("listening for other hosts on \(text)")
             lookAround()
         } catch {
             if listenProblems.updateValue("\(error)", forKey: text) != "\(error)" {
-                logger.error("\(error); it is tried again")
+                logger.error("\(error); retrying")
             }
             eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) { self.listen(text) }
         }
@@ -298,7 +298,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         let session = NodeSession(
             accepting: own, makeEphemeral: HostCredential.ephemeral, at: Now.current())
         let link = add(session, seed: nil)
-        if let old = handshakes.admit(link.neighbour) { links[old]?.close("others came meanwhile") }
+        if let old = handshakes.admit(link.neighbour) { links[old]?.close("too many pending handshakes") }
         let bound = NIOLoopBound(link, eventLoop: eventLoop)
         ClientBootstrap(group: eventLoop)
             .channelOption(.writeBufferWaterMark, value: Neighbours.waterMark)
@@ -369,10 +369,10 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         handshakes.leave(link.neighbour)
         if let seed = link.seed, !neighbourhood.isWanted(seed) { return link.close(Self.unwanted) }
         guard established.count < Limits.neighboursMaximum else {
-            return link.close("there are \(Limits.neighboursMaximum) neighbours already")
+            return link.close("too many neighbours (limit \(Limits.neighboursMaximum))")
         }
         if let host = link.hostName, neighbourhood.avoids(host, at: MonotonicTime.current()) {
-            return link.close("it was replaced for its faults not long ago")
+            return link.close("the neighbour was recently replaced for misbehaving")
         }
         established.insert(link.neighbour)
         if let seed = link.seed { forgetUnconnected(seed) }
@@ -421,7 +421,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             chooseRelays()
             tell(link, isLinked: false)
         } else if link.seed == nil {
-            refusals.note("a connection of \(link.name) is refused: \(reason)", logger)
+            refusals.note("refused a connection from \(link.name): \(reason)", logger)
         }
         learn(fromClosed: link)
         parted(link.neighbour, from: link.seed, reason)
@@ -454,7 +454,7 @@ private struct RefusalLog {
             more &+= 1
             return
         }
-        logger.notice("\(text())\(more > 0 ? ", as \(more) were before it" : "")")
+        logger.notice("\(text())\(more > 0 ? " (and \(more) earlier)" : "")")
         last = now
         more = 0
     }

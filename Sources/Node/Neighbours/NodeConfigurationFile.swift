@@ -20,17 +20,18 @@ enum NodeConfigurationFile {
     static func load(_ paths: MeshPaths) -> Outcome {
         let file = paths.nodeConfigurationFile
         guard access(file, F_OK) == 0 else { return .absent }
-        guard let mesh = beside() else { return .invalid("\(file): there is no mesh beside mesh-node") }
+        guard let mesh = beside() else { return .invalid("\(file): mesh was not found next to mesh-node") }
         guard let child = run([mesh, "config", "compile-node", file]) else {
-            return .invalid("\(file): \(mesh) can't be started: \(String(cString: strerror(errno)))")
+            return .invalid("\(file): cannot start \(mesh): \(String(cString: strerror(errno)))")
         }
         guard child.status == 0 else {
             let said = String(decoding: child.error.prefix(Limits.logLineBytesMaximum / 2), as: UTF8.self)
-            return .invalid(said.isEmpty ? "\(file): \(mesh) ended with \(child.status)" : said)
+            return .invalid(said.isEmpty ? "\(file): \(mesh) exited with status \(child.status)" : said)
         }
         do { return .read(try NodeConfiguration(canonical: child.output)) } catch {
             return .invalid(
-                "\(file): what \(mesh) made of it can't be read (\(error)); install both of one version")
+                "\(file): cannot parse the output of \(mesh) (\(error)); install the same version"
+                    + " of mesh and mesh-node")
         }
     }
 

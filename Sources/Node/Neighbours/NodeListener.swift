@@ -95,14 +95,14 @@ private final class RefusalGate: @unchecked Sendable {
         guard let before else { return nil }
         let why =
             switch Socket.firstFlight(on: socket)?.preamble.pattern {
-            case nil: "its first bytes aren't those of mesh/1"
-            case .invitation?: "it comes by an invitation that isn't open here"
+            case nil: "the peer is not using the mesh/1 protocol"
+            case .invitation?: "the peer's join token is not active on this host"
             case .xx?, .xk?, .called?:
-                "its handshake isn't for a key in use here: it calls a process that has ended, "
-                    + "is of another trust domain, or replays a recorded handshake"
+                "the handshake is for an unknown key: the peer is calling a process that has exited, belongs"
+                    + " to another trust domain, or is replaying a recorded handshake"
             }
-        let name = Socket.peerEndpoint(of: socket).map { "\($0)" } ?? "a peer that has gone"
+        let name = Socket.peerEndpoint(of: socket).map { "\($0)" } ?? "a disconnected peer"
         return
-            "a connection of \(name) is refused: \(why)\(before > 0 ? ", as \(before) were before it" : "")"
+            "refused a connection from \(name): \(why)\(before > 0 ? " (and \(before) earlier)" : "")"
     }
 }

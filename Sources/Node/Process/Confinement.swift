@@ -30,16 +30,16 @@ extension Confinement {
 extension SystemCalls {
     /// Waiting for the ends of processes (ProcessWatch).
     fileprivate static let processes: [SystemCall] = [
-        SystemCall("pidfd_open", SYS_pidfd_open, because: "the end of a launcher or sidecar is waited for"),
-        SystemCall("signalfd4", SYS_signalfd4, because: "signals are read"),
+        SystemCall("pidfd_open", SYS_pidfd_open, because: "waiting for a launcher or sidecar to exit"),
+        SystemCall("signalfd4", SYS_signalfd4, because: "reading signals"),
         SystemCall(
             "setpriority", SYS_setpriority, .is(0, 0), .is(1, 0), only: "the calling thread",
-            because: "an event loop ends on a thread of libdispatch's, which gives itself a priority"),
+            because: "an event loop shuts down on a libdispatch thread, which sets its priority"),
     ]
 
     /// Passing on what is between other hosts (Splicer).
     fileprivate static let relaying: [SystemCall] = [
-        SystemCall("splice", SYS_splice, because: "relayed calls, whose bytes this process never has")
+        SystemCall("splice", SYS_splice, because: "relaying connections without reading their data")
     ]
 
     /// Starting a program (NodePart, NodeConfigurationFile), and what it needs before its own list.
@@ -49,38 +49,38 @@ extension SystemCalls {
                 "clone", SYS_clone, .has(0, 0x0000_4100), .lacks(0, 0x7E02_0000), only: "posix_spawn",
                 because: "issuer, config compiler"),
             SystemCall("execve", SYS_execve, because: "issuer, config compiler"),
-            SystemCall("wait4", SYS_wait4, because: "their ends"),
+            SystemCall("wait4", SYS_wait4, because: "reaping child processes"),
             SystemCall(
-                "close_range", SYS_close_range, because: "what its parts would inherit and must not have"),
+                "close_range", SYS_close_range, because: "descriptors that children must not inherit"),
             SystemCall(
                 "kill", SYS_kill, .is(0, getpid()), only: "itself",
-                because: "a reload, asked for by a message"),
-            SystemCall("pipe2", SYS_pipe2, because: "what they say"),
-            SystemCall("set_tid_address", SYS_set_tid_address, because: "a program's start"),
+                because: "reloading on request"),
+            SystemCall("pipe2", SYS_pipe2, because: "output of child processes"),
+            SystemCall("set_tid_address", SYS_set_tid_address, because: "program startup"),
             SystemCall(
                 "prctl", SYS_prctl, .is(0, 1), only: "PR_SET_PDEATHSIG",
-                because: "an issuer ends with its node"),
+                because: "the issuer exits with its node"),
             SystemCall(
                 "prctl", SYS_prctl, .is(0, 4), .is(1, 0), only: "PR_SET_DUMPABLE to 0",
-                because: "the issuer closes itself in"),
+                because: "the issuer drops its privileges"),
             SystemCall(
                 "prctl", SYS_prctl, .is(0, 38), only: "PR_SET_NO_NEW_PRIVS",
-                because: "the issuer closes itself in"),
+                because: "the issuer drops its privileges"),
             SystemCall(
                 "prctl", SYS_prctl, .is(0, 24), only: "PR_CAPBSET_DROP",
-                because: "the issuer closes itself in"),
+                because: "the issuer drops its privileges"),
             SystemCall(
                 "prctl", SYS_prctl, .is(0, 47), .is(1, 4), only: "PR_CAP_AMBIENT_CLEAR_ALL",
-                because: "the issuer closes itself in"),
-            SystemCall("capget", SYS_capget, because: "the issuer closes itself in"),
-            SystemCall("capset", SYS_capset, because: "the issuer closes itself in"),
-            SystemCall("seccomp", SYS_seccomp, because: "the issuer closes itself in"),
+                because: "the issuer drops its privileges"),
+            SystemCall("capget", SYS_capget, because: "the issuer drops its privileges"),
+            SystemCall("capset", SYS_capset, because: "the issuer drops its privileges"),
+            SystemCall("seccomp", SYS_seccomp, because: "the issuer drops its privileges"),
         ] + oldPrograms
 
     #if arch(x86_64)
         private static let oldPrograms: [SystemCall] = [
-            SystemCall("arch_prctl", SYS_arch_prctl, because: "a program's start"),
-            SystemCall("pipe", SYS_pipe, because: "what they say"),
+            SystemCall("arch_prctl", SYS_arch_prctl, because: "program startup"),
+            SystemCall("pipe", SYS_pipe, because: "output of child processes"),
         ]
     #else
         private static let oldPrograms: [SystemCall] = []

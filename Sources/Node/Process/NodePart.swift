@@ -36,7 +36,7 @@ enum NodePart {
     /// - Parameter count: how many descriptors it may be handed.
     static func keepOnly(_ count: Int32) throws(SystemError) {
         guard mesh_close_range(UInt32(firstDescriptor + count), .max) == 0 else {
-            throw SystemError("close what a part of mesh-node inherits")
+            throw SystemError("close inherited file descriptors")
         }
     }
 }

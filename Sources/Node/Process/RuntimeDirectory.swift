@@ -48,8 +48,8 @@ struct RuntimeDirectory {
             usleep(claimIntervalMicroseconds)
         }
         throw FileError(
-            paths.nodeLock, "held by a node that doesn't answer on \(paths.topicsSocket)",
-            fix: "end that process (`mesh node stop`, or kill it)")
+            paths.nodeLock, "held by a node that is not responding on \(paths.topicsSocket)",
+            fix: "stop that process (`mesh node stop`, or kill it)")
     }
 
     /// Whether the lock is still this node's. Otherwise the directory was removed, and may be another node's by now.

@@ -27,10 +27,10 @@ enum WatchProblem: Error, Equatable, CustomStringConvertible {
 
     var description: String {
         switch self {
-        case .hasEnded: "has ended"
+        case .hasEnded: "has exited"
         case .lacks(let code):
-            "can't be watched by this host's node: \(String(cString: strerror(code))); end the node"
-                + " (`mesh node stop`), and start the next one where limits are higher (ulimit -n)"
+            "cannot be monitored by this host's node: \(String(cString: strerror(code))); stop the node"
+                + " (`mesh node stop`), and restart it with a higher open file limit (ulimit -n)"
         }
     }
 }
@@ -176,7 +176,7 @@ private final class ServerConnectionHandler: ChannelInboundHandler {
     /// A client that doesn't read what it asked for is closed, before its queue grows past the limit.
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         guard !context.channel.isWritable else { return }
-        reason = "the client doesn't read"
+        reason = "the client stopped reading"
         context.close(promise: nil)
     }
 

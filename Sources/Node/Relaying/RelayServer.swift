@@ -120,7 +120,7 @@ final class RelayServer {
     /// Holds a call until its callee connects, or a host that passes it on.
     private func hold(_ socket: Int32, for callee: InstanceID, tell neighbours: [TopicTable.Neighbour]) {
         guard waiting.count + count < capacity, let number = CallNumber(HostCredential.random(16)) else {
-            logger.notice("a call isn't relayed: \(capacity) are already")
+            logger.notice("relay is full: \(capacity) connections")
             return Socket.abort(socket)
         }
         let timer = eventLoop.assumeIsolated().scheduleTask(
@@ -149,7 +149,7 @@ final class RelayServer {
                 }
             }
             fetching += 1
-        } catch { logger.error("a call can't be fetched: \(error)") }
+        } catch { logger.error("cannot pick up a relayed connection: \(error)") }
     }
 
     /// Blocks. Nil where nobody answers there.
@@ -181,7 +181,7 @@ final class RelayServer {
             guard Socket.takeCalledFlight(from: socket) else { throw SystemError("recv", code: EPROTO) }
             splicer?.join(call.socket, socket)
         } catch {
-            logger.error("a call can't be relayed: \(error)")
+            logger.error("cannot relay a connection: \(error)")
             Socket.abort(call.socket)
             Socket.abort(socket)
         }

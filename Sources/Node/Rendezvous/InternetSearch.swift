@@ -101,7 +101,7 @@ final class InternetSearch {
         endpoints.met(address)
         met.insert(address)
         status.met = UInt64(met.count)
-        logger.info("\(address), found on the internet, is a host of this domain")
+        logger.info("discovered a host of this domain on the internet at \(address)")
     }
 
     func parted(_ address: String) {
@@ -149,7 +149,7 @@ final class InternetSearch {
             .whenComplete { result in
                 let found = (try? result.get()) ?? []
                 if found.isEmpty {
-                    self.fail("none of these names has an address: \(names.joined(separator: ", "))")
+                    self.fail("cannot resolve any of these names: \(names.joined(separator: ", "))")
                 } else {
                     self.ask(found.compactMap { DHTEndpoint($0) })
                 }
@@ -202,11 +202,11 @@ final class InternetSearch {
     private func end() {
         guard outcome.answered > 0 else {
             known = []
-            return fail("no DHT node answers; is UDP let out?")
+            return fail("no DHT node responded; check that outbound UDP is allowed")
         }
         if !status.problem.isEmpty || status.searches == 0 {
             logger.info(
-                "\(outcome.answered) nodes of BitTorrent's DHT answer; this host looks for others there"
+                "\(outcome.answered) BitTorrent DHT nodes responded; searching for other hosts"
             )
         }
         status.problem = ""
@@ -219,7 +219,7 @@ final class InternetSearch {
 
     private func fail(_ problem: String) {
         guard !isStopped else { return }
-        if status.problem != problem { logger.notice("hosts aren't looked for on the internet: \(problem)") }
+        if status.problem != problem { logger.notice("internet discovery failed: \(problem)") }
         status.problem = problem
         open = [:]
         plan.end(hasFailed: true, at: MonotonicTime.current())

@@ -92,7 +92,7 @@ final class RendezvousProcess {
     private func wait(for processID: pid_t) {
         connection = nil
         if let status = ChildProcess.reapIfEnded(processID) {
-            if !isEnding { ended("its process ended with status \(status)") }
+            if !isEnding { ended("the discovery process exited with status \(status)") }
             return
         }
         eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(100)) { self.wait(for: processID) }

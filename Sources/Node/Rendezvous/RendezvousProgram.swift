@@ -12,7 +12,7 @@ enum RendezvousProgram {
     /// UDP sockets, one for each family of addresses.
     static func run() -> Int32 {
         guard kind(of: RendezvousProcess.channel) == [AF_UNIX, Int32(SOCK_STREAM.rawValue)] else {
-            NodeProgram.printError("this process is started by mesh-node, not by hand")
+            NodeProgram.printError("this process is started by mesh-node and cannot be run directly")
             return NodeProgram.failure
         }
         var sockets: [(descriptor: Int32, isIPv4: Bool)] = []
@@ -29,7 +29,7 @@ enum RendezvousProgram {
         var numbers = SystemRandomNumberGenerator()
         var loop = RendezvousLoop(sockets, using: &numbers)
         for failure in Confinement.enterAsRendezvous() {
-            NodeProgram.printError("rendezvous is less confined than it should be: can't \(failure)")
+            NodeProgram.printError("rendezvous is not fully confined: cannot \(failure)")
         }
         close(STDERR_FILENO)
         loop.run(using: &numbers)

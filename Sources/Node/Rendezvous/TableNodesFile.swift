@@ -22,7 +22,7 @@ struct TableNodesFile {
             else { return [] }
             return [DHTEndpoint](fields[1], atMost: RendezvousLimits.entriesMaximum) ?? []
         } catch {
-            logger.notice("\(error); hosts are looked for by the usual nodes")
+            logger.notice("\(error); using the default DHT bootstrap nodes")
             return []
         }
     }

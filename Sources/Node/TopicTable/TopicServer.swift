@@ -70,7 +70,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             return NIOLoopBound(server, eventLoop: eventLoop)
         }
         do { return try started.wait() } catch {
-            logger.critical("the node can't serve: \(error)")
+            logger.critical("cannot start the node: \(error)")
             exit(NodeProgram.failure)
         }
     }
@@ -83,7 +83,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         let logger = logger
         // The channel's own descriptor: ours stays, to be asked at the end whether anyone waits.
         socket.serve(fcntl(sockets.topics, F_DUPFD_CLOEXEC, 0)).whenFailure { error in
-            logger.critical("the topics' socket can't be served: \(error)")
+            logger.critical("cannot listen on the topics socket: \(error)")
             exit(NodeProgram.failure)
         }
         considerIdleness()
@@ -97,8 +97,9 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case .invalid(let problem):
             configurationProblem = problem
             for line in problem.split(separator: "\n") { logger.error("\(line)") }
-            let instead = neighbours == nil ? "this node meets no other host's" : "the last one stays"
-            logger.error("the config file isn't in force: \(instead)")
+            let instead =
+                neighbours == nil ? "this node won't connect to other hosts" : "keeping the previous config"
+            logger.error("the config file was not applied: \(instead)")
         case .read(let configuration): meet(configuration)
         }
     }
@@ -124,7 +125,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     func reload(_ configuration: NodeConfigurationFile.Outcome) {
         meet(configuration)
-        if configurationProblem.isEmpty { logger.info("the config file is taken over") }
+        if configurationProblem.isEmpty { logger.info("reloaded the config file") }
         for client in waitingForReload {
             perform(.send(client, configurationProblem.isEmpty ? .status(table.status) : .refused(problem)))
         }
@@ -168,8 +169,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         let client = TopicTable.Client(number: connection.number)
         let message: ClientMessage
         do { message = try ClientMessage(canonical: frame) } catch {
-            logger.warning("process \(connection.peer.processID) sent an unreadable message: \(error)")
-            connection.send(NodeMessage.refused("the message can't be read: \(error)").encoded())
+            logger.warning("process \(connection.peer.processID) sent a malformed message: \(error)")
+            connection.send(NodeMessage.refused("malformed message: \(error)").encoded())
             connection.close()
             return
         }
@@ -198,7 +199,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private func watchProcess(of connection: ServerConnection, _ client: TopicTable.Client) {
         guard !watchedClients.contains(client) else { return }
         guard let pidfd = try? connection.openPidfd(), let token = watch.watch(pidfd: pidfd) else {
-            logger.warning("process \(connection.peer.processID) can't be watched")
+            logger.warning("cannot monitor process \(connection.peer.processID)")
             return
         }
         watched[token] = .client(client, process: connection.peer.processID)
@@ -250,7 +251,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             kill(getpid(), SIGHUP)
         case .invite(let client, let secret, let duration):
             guard let neighbours, neighbours.isListening else {
-                let why = "this node listens nowhere, so that no host could come; see mesh node status"
+                let why = "this node has no listen address, so no host can join; see mesh node status"
                 return perform(.send(client, .refused(why)))
             }
             do throws(FileError) { try neighbours.expect(secret, for: duration) } catch {
@@ -340,11 +341,11 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         do {
             guard let bytes = try memory.read() else { return }
             let (memories, isWhole) = try SavedMemory.list(bytes)
-            if !isWhole { logger.notice("the end of \(directory.paths.nodeMemoryFile) can't be read") }
+            if !isWhole { logger.notice("cannot read the end of \(directory.paths.nodeMemoryFile)") }
             handle(.saved(memories))
         } catch {
             // Losing the file revives at most entries that their time to live will end.
-            logger.error("\(directory.paths.nodeMemoryFile) is left out: \(error)")
+            logger.error("ignoring \(directory.paths.nodeMemoryFile): \(error)")
         }
     }
 
@@ -393,7 +394,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             try PolicyFiles.keep(replaced: table.replacedPolicies.map(\.encoded), directory.paths)
         } catch {
             // The issuer and the runner know revocations from these files alone.
-            if !isRetry { logger.error("the policy isn't saved yet: \(error)") }
+            if !isRetry { logger.error("cannot save the policy yet: \(error)") }
             policyRetry = eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { self.persistPolicies() }
         }
         neighbours?.part(from: table.revokedIssuers)
@@ -464,7 +465,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         ])
         guard isRetired else { return considerIdleness() }
         unlink(paths.callsSocket)
-        logger.info("node \(getpid()) ends: nobody needs it")
+        logger.info("node \(getpid()) exiting: idle")
         exit(0)
     }
 
@@ -479,7 +480,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         if directory.holdsLock {
             for socket in [paths.topicsSocket, paths.issuerSocket, paths.callsSocket] { unlink(socket) }
         }
-        logger.info("node \(getpid()) ends: \(reason)")
+        logger.info("node \(getpid()) exiting: \(reason)")
         exit(exitCode)
     }
 }

@@ -16,7 +16,7 @@ extension StateReplica {
             var record: [UInt8] = []
             record.appendBigEndian(hash)
             do { lastRecord = try log.append(record, type: RecordType.departure, isReserved: true) } catch {
-                return effects.append(.failed("a replica's departure can't be saved: \(error)"))
+                return effects.append(.failed("cannot save a replica's departure: \(error)"))
             }
         }
         keptDepartures = store.removed
@@ -81,11 +81,11 @@ extension StateReplica {
             var record = CompactWriter()
             name.encode(into: &record)
             do { lastRecord = try log.append(record.bytes, type: RecordType.end, isReserved: true) } catch {
-                return effects.append(.failed("a replica's end can't be saved: \(error)"))
+                return effects.append(.failed("cannot save a replica's shutdown: \(error)"))
             }
             effects.append(
                 .log(
-                    .info, "replica \(name) has ended in order, and is waited for no longer until it is back")
+                    .info, "replica \(name) shut down cleanly; not waiting for it until it returns")
             )
         }
     }
@@ -146,14 +146,14 @@ extension ReplicaFacts {
     /// - Returns: Why not; nil: it is done at the end of the turn.
     func forget(_ hash: UInt64) -> String? {
         guard let own = names.first, own.hash != hash else {
-            return "this is the replica itself: forget it on another, once it has ended"
+            return "a replica cannot forget itself: stop it, then run this command on another replica"
         }
         let name = ReplicaID(hash: hash, epoch: 0).description.dropLast(2)
         if connected.contains(where: { $0.hash == hash }) {
-            return "replica \(name) is connected: end it first, since it couldn't come back"
+            return "replica \(name) is connected: stop it first, because a forgotten replica cannot rejoin"
         }
         guard names.contains(where: { $0.hash == hash && $0 != ReplicaTable.nobody }) else {
-            return "no replica \(name) is known here: CRDT.REPLICAS lists them"
+            return "unknown replica \(name): see CRDT.REPLICAS"
         }
         leaving.append(hash)
         return nil

@@ -37,7 +37,8 @@ extension StateReplica {
         guard let record = restartRecord, durable >= record else { return }
         effects.append(
             .failed(
-                "other replicas know a later run of \(store.replica), so its disk was set back; it begins a new epoch"
+                "other replicas know a later run of \(store.replica), so its disk was rolled"
+                    + " back; starting a new epoch"
             ))
     }
 }

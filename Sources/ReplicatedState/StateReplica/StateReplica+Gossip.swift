@@ -32,7 +32,7 @@ extension StateReplica {
         switch kind {
         case Message.gossip, Message.farewell: hear(.message(from: peer, message), at: now)
         case Message.published: receive(published: message.dropFirst(), from: peer, at: now)
-        default: effects.append(.log(.info, "a message of kind \(kind) from replica \(peer), not known here"))
+        default: effects.append(.log(.info, "unknown message kind \(kind) from replica \(peer)"))
         }
         take(&effects)
     }
@@ -132,7 +132,7 @@ extension StateReplica {
         let message: [UInt8] = PublishedMessages.encoded(text, on: channel)
         guard message.count <= Limits.stateMessageBytesMaximum else {
             return effects.append(
-                .log(.info, "a published message of \(message.count) bytes stays on its replica"))
+                .log(.info, "a published message of \(message.count) bytes is too large to replicate"))
         }
         for peer in peers { effects.append(.send(message, to: peer)) }
     }

@@ -24,20 +24,20 @@ extension StateReplica {
             case .snapshotDone(let record):
                 facts.lastSnapshot = now.wall
                 if mergeKeeping == .inSnapshot { mergeKeeping = .kept }
-                effects.append(.log(.debug, "a snapshot stands for the \(record) records of the log so far"))
+                effects.append(.log(.debug, "saved a snapshot of the first \(record) log records"))
             case .snapshotFailed(let why):
                 server.keyspace.large.isSnapshotRunning = false
                 export = nil
                 if mergeKeeping == .inSnapshot { mergeKeeping = .wanted }
                 isSnapshotWanted = isSnapshotWanted || mergeKeeping == .wanted
-                effects.append(.log(.warning, "no snapshot: \(why)"))
+                effects.append(.log(.warning, "cannot create a snapshot: \(why)"))
             case .full:
                 server.writeRefusal =
                     "MISCONF the disk is full, writes are refused until there is space again"
                 effects.append(.log(.error, "the disk is full, writes are refused until there is space"))
             case .spaceReturned:
                 server.writeRefusal = nil
-                effects.append(.log(.notice, "there is space on the disk again"))
+                effects.append(.log(.notice, "disk space is available again"))
             case .closed:
                 phase = .ended
                 effects.append(.closed)
@@ -53,7 +53,7 @@ extension StateReplica {
         snapshot = nil
         do { try found.append(piece) } catch {
             // Each chunk has its checksum, so that these bytes were written as they are.
-            return effects.append(.failed("the snapshot can't be read: \(error); update mesh"))
+            return effects.append(.failed("cannot read the snapshot: \(error); update mesh"))
         }
         snapshot = found
     }
@@ -69,7 +69,7 @@ extension StateReplica {
             store.absentLogBytesMaximum = bound
             server.apply(store.shown(), now: now)
         } catch {
-            effects.append(.failed("the snapshot can't be restored: \(error)"))
+            effects.append(.failed("cannot restore the snapshot: \(error)"))
         }
     }
 
@@ -85,22 +85,22 @@ extension StateReplica {
                 server.apply(try store.join(delta, at: now), now: now)
                 store.joined.removeAll(keepingCapacity: true)
             } catch {
-                effects.append(.log(.error, "a record of the log can't be joined: \(error)"))
+                effects.append(.log(.error, "cannot merge a log record: \(error)"))
             }
         case RecordType.departure where payload.count == 8: recoverDeparture(payload)
         case RecordType.end:
             var reader = CompactReader(payload)
             if let name = try? ReplicaID(from: &reader) { store.recoverEnd(of: name) }
-        default: effects.append(.log(.warning, "a record of type \(type), of a later version, is skipped"))
+        default: effects.append(.log(.warning, "skipping a record of type \(type) from a later version"))
         }
     }
 
     /// Everything is read: a new epoch begins.
     private mutating func begin(_ opening: StateLogOpening, at now: Now) {
-        if let damage = opening.damage { effects.append(.log(.error, "given up: \(damage)")) }
+        if let damage = opening.damage { effects.append(.log(.error, "discarded damaged data: \(damage)")) }
         if opening.tornBytes > 0 {
             effects.append(
-                .log(.notice, "\(opening.tornBytes) bytes of an interrupted write are dropped from the log"))
+                .log(.notice, "dropped \(opening.tornBytes) bytes of an interrupted write from the log"))
         }
         restore(at: now)
         store.restored()
@@ -127,7 +127,7 @@ extension StateReplica {
             lastRecord = try log.append(record, type: RecordType.epoch, isReserved: true)
             return true
         } catch {
-            effects.append(.failed("the epoch can't be saved: \(error)"))
+            effects.append(.failed("cannot save the epoch: \(error)"))
             return false
         }
     }

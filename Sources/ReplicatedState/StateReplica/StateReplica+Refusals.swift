@@ -10,15 +10,18 @@ extension StateReplica {
                 counter: store.counter(of: origin), milliseconds: milliseconds)
         }
         guard let more = refusals.note(refusal, of: peer, at: now.monotonic) else { return }
-        let times = more > 0 ? " (\(more) more times since this was said last)" : ""
-        effects.append(.log(.warning, "what replica \(peer) said is refused: \(refusal.description)\(times)"))
+        let times = more > 0 ? " (repeated \(more) more times)" : ""
+        effects.append(
+            .log(.warning, "refused a message from replica \(peer): \(refusal.description)\(times)"))
     }
 
     /// Under `conditional: warn` each conditional command is reported once.
     mutating func noteConditionals() {
         for text in server.takeNotices() { effects.append(.log(.warning, text)) }
         for name in server.takeWarnings() {
-            let text = "\(name.uppercased()) is atomic on this replica only, and others may decide otherwise"
+            let text =
+                "\(name.uppercased()) is atomic on this replica only, and other replicas may"
+                + " get a different result"
             effects.append(.log(.warning, text + " (conditional: warn)"))
         }
     }
@@ -26,16 +29,17 @@ extension StateReplica {
     /// Notes that a peer refuses this replica's changes.
     mutating func noteRefusal(isPermanent: Bool, by peer: InstanceID, at now: Now) {
         guard let more = refusals.note(.refusedBy, of: peer, at: now.monotonic) else { return }
-        let times = more > 0 ? " (said \(more) more times)" : ""
+        let times = more > 0 ? " (repeated \(more) more times)" : ""
         let way =
             isPermanent
-            ? "mesh state export, and mesh state import --anew where the directory was, write again what is shown here"
-            : "its log says why; the next start of this workload begins a new epoch"
+            ? "rewrite this replica's data with mesh state export, then mesh state import --anew in"
+                + " place of its directory"
+            : "see that replica's log; restarting this workload starts a new epoch"
         effects.append(
             .log(
                 .error,
-                "replica \(peer) refuses this one, \(store.replica), as given up or not known to it: what is written "
-                    + "here stays here; if that goes on: \(way)\(times)"))
+                "replica \(peer) refuses this replica, \(store.replica), as removed or unknown: local writes"
+                    + " are not replicated; if this persists: \(way)\(times)"))
     }
 
     /// Stops reporting the clocks of replicas whose changes have since been accepted, or that are forgotten.

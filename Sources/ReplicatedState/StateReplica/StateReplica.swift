@@ -292,7 +292,7 @@ extension StateReplica {
             lastRecord = try log.append(delta, type: RecordType.delta, isReserved: true, checksum: checksum)
         } catch {
             // The store has it already, so that an answer would promise what a restart forgets.
-            effects.append(.failed("a change can't be saved: \(error)"))
+            effects.append(.failed("cannot save a change: \(error)"))
         }
     }
 }

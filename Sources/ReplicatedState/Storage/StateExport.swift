@@ -61,7 +61,7 @@ package struct StateExportReader: Sendable {
         package var offset: Int
         package var reason: String
 
-        package var description: String { "the export isn't whole: \(reason), at byte \(offset)" }
+        package var description: String { "the export is damaged: \(reason), at byte \(offset)" }
     }
 
     private var buffer: [UInt8] = []
@@ -85,7 +85,7 @@ package struct StateExportReader: Sendable {
     package mutating func next() throws(Malformed) -> Item? {
         guard let seed else { return try readHeader() }
         guard !isEnded else {
-            if used < buffer.count { throw Malformed(offset: offset, reason: "bytes follow its end") }
+            if used < buffer.count { throw Malformed(offset: offset, reason: "unexpected trailing data") }
             return nil
         }
         let parsed = buffer.withUnsafeBytes {
@@ -105,14 +105,14 @@ package struct StateExportReader: Sendable {
 
     /// To be called where the bytes end.
     package func finish() throws(Malformed) {
-        guard isEnded else { throw Malformed(offset: offset, reason: "it ends too early") }
-        if used < buffer.count { throw Malformed(offset: offset, reason: "bytes follow its end") }
+        guard isEnded else { throw Malformed(offset: offset, reason: "unexpected end of file") }
+        if used < buffer.count { throw Malformed(offset: offset, reason: "unexpected trailing data") }
     }
 
     private mutating func readHeader() throws(Malformed) -> Item? {
         guard buffer.count >= StateHeader.bytes else { return nil }
         guard let header = StateHeader(buffer), header.kind == .export else {
-            throw Malformed(offset: 0, reason: "it doesn't begin as an export of version 1 does")
+            throw Malformed(offset: 0, reason: "no version 1 export header")
         }
         seed = header.seed
         used = StateHeader.bytes
@@ -133,7 +133,7 @@ package struct StateExportReader: Sendable {
             isNext = sequence == nil || frame.sequence == sequence.map { $0 &+ 1 }
             sequence = frame.sequence
         }
-        guard isNext else { throw Malformed(offset: offset, reason: "frame \(frames) isn't the next") }
+        guard isNext else { throw Malformed(offset: offset, reason: "frame \(frames) is out of sequence") }
         switch frame.type {
         case StateFrame.chunkType: return .chunk(frame.payload)
         case StateFrame.endType:

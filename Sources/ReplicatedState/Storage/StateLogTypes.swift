@@ -133,21 +133,24 @@ package enum StateLogRefusal: Error, Hashable, Sendable, CustomStringConvertible
     package var description: String {
         switch self {
         case .damaged(let damage):
-            "\(damage); restore it from a replica or a backup, or give up what is behind the damage "
-                + "with `mesh state repair`"
+            "\(damage); restore it from a replica or a backup, or discard the data after the damage"
+                + " with `mesh state repair`"
         case .foreignGroup(let file, let group):
-            "what is in its directory belongs to another workload or trust domain, and stays as it is"
-                + " (\(file) is of the group \(group)): move the directory away, or name another MESH_STATE_DIR"
+            "the state directory belongs to another workload or trust domain and was not changed (\(file)"
+                + " belongs to group \(group)): move the directory away, or set MESH_STATE_DIR to another"
+                + " directory"
         case .disk(let failure) where failure.kind == .barred:
-            "\(failure.detail); nothing was changed. If another user restored the files, give them to this one with chown"
+            "\(failure.detail); nothing was changed. If another user restored the files, chown"
+                + " them to the current user"
         case .disk(let failure) where failure.kind == .exhausted:
-            "\(failure.detail); the files aren't at fault. Raise the limit of memory or of open files, and start it again"
+            "\(failure.detail); the files are not the cause. Raise the memory or open file limit,"
+                + " and restart the workload"
         case .disk(let failure): failure.detail
-        case .notOpen: "the state is still being read, or was closed"
+        case .notOpen: "the state is still loading, or was closed"
         case .full: "the disk is full; writes are refused until there is space again"
         case .tooLarge(let bytes):
-            "a record of \(bytes) bytes is larger than \(Limits.statePayloadBytesMaximum)"
-        case .backlog(let bytes): "the disk is \(bytes) bytes behind; try again"
+            "record too large: \(bytes) bytes (limit \(Limits.statePayloadBytesMaximum))"
+        case .backlog(let bytes): "\(bytes) bytes are waiting to be written to disk; try again"
         }
     }
 }
@@ -158,9 +161,9 @@ extension StateLogRefusal {
         guard case .foreignGroup(_, let group) = self, group == other else { return description }
         let found: StateContents.Kind = kind == .strong ? .eventual : .strong
         return
-            "its directory holds a state of `consistency: \(found.rawValue)`, and the config says \(kind.rawValue): take it "
-            + "over with `mesh state export WORKLOAD FILE`, move the directory away, and "
-            + "`mesh state import --consistency \(kind.rawValue) WORKLOAD FILE`"
+            "the state directory has `consistency: \(found.rawValue)`, but the config specifies"
+            + " \(kind.rawValue): to convert it, run `mesh state export WORKLOAD FILE`, move the"
+            + " directory away, and run `mesh state import --consistency \(kind.rawValue) WORKLOAD FILE`"
     }
 }
 

@@ -189,7 +189,7 @@ extension StateRecovery {
         guard let newest = snapshots.last else { return readLog(&effects) }
         let file = StateFile.snapshot(newest.sequence).name
         guard let header = newest.header else {
-            return giveUpSnapshot(0, "its header isn't valid", &effects)
+            return giveUpSnapshot(0, "invalid header", &effects)
         }
         let reader = FrameReader(
             file: file, seed: header.seed, from: StateHeader.bytes, to: sizes[file] ?? 0)
@@ -208,7 +208,7 @@ extension StateRecovery {
                 chunks += 1
             case .frame(let frame):
                 guard frame.type == StateFrame.endType, reader.offset == reader.end else {
-                    return giveUpSnapshot(reader.offset, "it doesn't end where it should", &effects)
+                    return giveUpSnapshot(reader.offset, "missing or misplaced end marker", &effects)
                 }
                 let sequence = snapshots.removeLast().sequence
                 found.snapshot = sequence
@@ -251,7 +251,7 @@ extension StateRecovery {
             }
             let entry = entries[index]
             guard let segment = entry.segment else {
-                return giveUp(entry.file, 0, found.next, "its header isn't valid")
+                return giveUp(entry.file, 0, found.next, "invalid header")
             }
             guard segment.first <= found.next else {
                 return giveUp(entry.file, 0, found.next, "the records before \(segment.first) are missing")
@@ -273,7 +273,7 @@ extension StateRecovery {
         if isLast, let marker {
             guard marker.number == segment.number, Int(clamping: marker.size) <= end else {
                 return giveUp(
-                    segment.file, end, found.next, "the log went on to segment \(marker.number) once")
+                    segment.file, end, found.next, "the log previously extended to segment \(marker.number)")
             }
             end = Int(clamping: marker.size)
         }
@@ -321,7 +321,7 @@ extension StateRecovery {
     ) -> Next {
         guard index == entries.count - 1 else {
             if entries[index + 1].segment == nil {
-                return giveUp(entries[index + 1].file, 0, cursor, "its header isn't valid")
+                return giveUp(entries[index + 1].file, 0, cursor, "invalid header")
             }
             return giveUp(reader.file, reader.offset, cursor, "the record isn't valid")
         }
@@ -330,7 +330,7 @@ extension StateRecovery {
             guard marker.sequence == cursor &- 1, reader.offset == reader.end else {
                 return giveUp(
                     reader.file, reader.offset, cursor,
-                    "the log was closed in order, with record \(marker.sequence) as its last")
+                    "the log was closed cleanly after record \(marker.sequence)")
             }
             return finish()
         }
@@ -353,7 +353,8 @@ extension StateRecovery {
         case .corrupt(let frame, let offset):
             return giveUp(
                 scan.file, scan.from, scan.missing,
-                "record \(frame.sequence), at byte \(offset), was written when it was durable")
+                "record \(frame.sequence), at byte \(offset), was written after the"
+                    + " damaged record was synced")
         case .torn(let deadEnd):
             tornBytes = deadEnd - scan.from
             // Zero the invalid frame too, so that it can't turn valid later, as it could after a faulty read.

@@ -69,7 +69,7 @@ package struct StateVerifier {
         let report: StateReport
         do { report = try StateVerifier.report(perform) } catch { throw .disk(error) }
         guard let group = report.group else {
-            throw .disk(DiskFailure(.failed, detail: "there is no state in it"))
+            throw .disk(DiskFailure(.failed, detail: "the directory contains no state"))
         }
         var (verifier, contents) = (StateVerifier(perform), StateContents(group: group))
         verifier.rehearse(group) { effect in
@@ -109,7 +109,7 @@ package struct StateVerifier {
         var result = StateReport.File(name: file.name, bytes: file.size)
         defer { report.files.append(result) }
         guard let header = header(of: file.name), isOwn(header) else {
-            result.fault = "its header isn't valid"
+            result.fault = "invalid header"
             return
         }
         report.group = report.group ?? header.group
@@ -130,7 +130,7 @@ package struct StateVerifier {
                     _ = reader.add(bytes)
                     continue
                 }
-                result.fault = "it can't be read at byte \(reader.offset)"
+                result.fault = "read error at byte \(reader.offset)"
             case .invalid, .end: break
             }
             break
@@ -154,7 +154,7 @@ package struct StateVerifier {
             switch scan.next() {
             case .needsMore:
                 guard case .bytes(let bytes)? = try? perform(scan.read) else {
-                    return "it can't be read behind byte \(reader.offset)"
+                    return "read error after byte \(reader.offset)"
                 }
                 scan.add(bytes)
             case .corrupt(let frame, let offset):
@@ -163,7 +163,7 @@ package struct StateVerifier {
             case .torn(let deadEnd):
                 return deadEnd == reader.offset
                     ? nil
-                    : "nothing is valid from byte \(reader.offset) on, as an interrupted write leaves it"
+                    : "no valid data from byte \(reader.offset) on, consistent with an interrupted write"
             }
         }
     }

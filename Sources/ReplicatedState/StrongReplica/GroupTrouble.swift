@@ -48,8 +48,8 @@ package struct GroupTrouble: Hashable, Sendable {
 
 extension GroupTrouble {
     fileprivate static let pair = GroupTrouble(
-        kind: .pair, text: "the state has two replicas, and stops while one of them is away",
-        fix: "start a third, or on a third machine a witness (--consistency witness)")
+        kind: .pair, text: "the state has two replicas, and is unavailable if either is down",
+        fix: "start a third replica, or a witness (--consistency witness) on a third machine")
 }
 
 extension StrongReplica {
@@ -88,10 +88,11 @@ extension StrongReplica {
             return GroupTrouble(
                 kind: .outdated,
                 text:
-                    "its directory is older than its messages to other replicas, as after a disk was restored",
+                    "this replica's directory is older than the messages it has sent,"
+                    + " as after a disk restore",
                 fix:
-                    "end it, move \(settings.directory) away and start it again: it comes back with all that the "
-                    + "others have")
+                    "stop this replica, move \(settings.directory) away and restart it: it will resync"
+                    + " from the other replicas")
         }
         guard core.leader == nil else { return isPair(core.members) ? .pair : nil }
         let members = core.members
@@ -103,37 +104,38 @@ extension StrongReplica {
         if !hasOthers, peers.contains(where: \.isForeign) {
             return GroupTrouble(
                 kind: .divided,
-                text: "the state waits: the replicas that are there belong to another group, as after "
-                    + "`mesh state recover`",
+                text: "the state is unavailable: the reachable replicas belong to another group, as"
+                    + " after `mesh state recover`",
                 fix:
-                    "end this one, move \(settings.directory) away and start it again: it joins them, and has "
-                    + "what they have")
+                    "stop this replica, move \(settings.directory) away and restart it: it will join that"
+                    + " group and use its data")
         }
         if members.voters.isEmpty || settings.core.isWitness && !hasOthers {
             return GroupTrouble(
-                kind: .alone, text: "the state waits: no replica that has it is there",
-                fix: "start one that has it; if there never was one, say "
-                    + "`mesh state init \(settings.workload)` on one host")
+                kind: .alone, text: "the state is unavailable: no replica with the data is reachable",
+                fix: "start a replica that has the data; for a new state, run `mesh state init"
+                    + " \(settings.workload)` on one host")
         }
-        let recover = "end this one and say `mesh state recover \(settings.workload)`"
+        let recover = "stop this replica and run `mesh state recover \(settings.workload)`"
         if !isKnown {
             return GroupTrouble(
                 kind: .copied,
                 text:
-                    "the state waits: this replica's directory was copied or restored from a backup, so its "
-                    + "group doesn't know it, and no other replica of that group is there",
-                fix: "start one of them; if they are gone, \(recover)")
+                    "the state is unavailable: this replica's directory was copied or restored from a"
+                    + " backup, so its group doesn't recognize it, and no other replica of that group is"
+                    + " reachable",
+                fix: "start another replica of that group; if all are lost, \(recover)")
         }
         let needed = electors.count / 2 + 1
-        let there = "\(count) of \(electors.count) replicas that vote \(count == 1 ? "is" : "are") there"
+        let there = "\(count) of \(electors.count) voting replicas \(count == 1 ? "is" : "are") reachable"
         guard count < needed else {
             return GroupTrouble(
-                kind: .leaderless, text: "the state waits: \(there), and none leads",
-                fix: "see their logs (mesh status \(settings.workload) names the directories)")
+                kind: .leaderless, text: "the state is unavailable: \(there), but there is no leader",
+                fix: "see the replicas' logs (mesh status \(settings.workload) shows the directories)")
         }
         return GroupTrouble(
-            kind: .minority, text: "the state waits: \(there), and it takes \(needed)",
-            fix: "start the others again; if they are permanently lost, \(recover)")
+            kind: .minority, text: "the state is unavailable: \(there), but a quorum needs \(needed)",
+            fix: "restart the other replicas; if they are permanently lost, \(recover)")
     }
 
     private func isPair(_ members: RaftMembership) -> Bool {

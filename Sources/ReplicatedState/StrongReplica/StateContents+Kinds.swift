@@ -78,7 +78,7 @@ extension StateContents {
             chunks.isEmpty ? PersistentState() : try PersistentState(encoded: chunks.flatMap { $0 })
         for record in records {
             guard persistentState.add(try RaftRecord(type: record.type, record.payload)) else {
-                throw StateUnreadable(description: "its records don't fit together")
+                throw StateUnreadable(description: "the log's records are inconsistent")
             }
         }
         return persistentState

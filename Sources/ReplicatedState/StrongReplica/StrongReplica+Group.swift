@@ -133,15 +133,16 @@ extension StrongReplica {
         let instance = peers[peerIndex].instance
         if hello.node == core.id {
             return refuse(
-                peerIndex, "it goes by this replica's name: one of their directories is a copy of the other's"
+                peerIndex, "it has the same name as this replica: one directory is a copy of the other"
             )
         }
         if hello.group != 0, core.hardState.group != 0, hello.group != core.hardState.group {
             peers[peerIndex].isForeign = true
             return refuse(
                 peerIndex,
-                "it belongs to another group of this workload (\(hexadecimal(hello.group)), here "
-                    + "\(hexadecimal(core.hardState.group))): export the state of one, move its directory away and start it again"
+                "it belongs to another group of this workload (\(hexadecimal(hello.group)), local group"
+                    + " \(hexadecimal(core.hardState.group))): export the state of either replica, move its"
+                    + " directory away and restart it"
             )
         }
         guard hello.known <= core.hardState.incarnation else {
@@ -175,7 +176,7 @@ extension StrongReplica {
         if core.hardState.group == 0, hello.group != 0 {
             self.core?.join(hello.group)
             effects.append(
-                .log(.notice, "this replica joins the state's group \(hexadecimal(hello.group))"))
+                .log(.notice, "this replica joined state group \(hexadecimal(hello.group))"))
             for peer in peers { sendHello(peer.instance) }
         } else if isNew {
             sendHello(instance)
@@ -208,7 +209,7 @@ extension StrongReplica {
 
     private mutating func refuse(_ peerIndex: Int, _ why: String) {
         peers[peerIndex].node = nil
-        effects.append(.log(.error, "replica \(peers[peerIndex].instance) isn't listened to: \(why)"))
+        effects.append(.log(.error, "ignoring replica \(peers[peerIndex].instance): \(why)"))
         facts.refused += 1
     }
 

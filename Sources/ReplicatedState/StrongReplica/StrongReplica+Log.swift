@@ -33,7 +33,7 @@ extension StrongReplica {
             installing = snapshot
             storage.install(snapshot)
         case .fault(let text):
-            effects.append(.log(.error, "another replica sent an impossible message: \(text)"))
+            effects.append(.log(.error, "another replica sent an invalid message: \(text)"))
         }
     }
 
@@ -45,7 +45,7 @@ extension StrongReplica {
             server.apply(changes.mutations, now: clock.now(now))
         } catch {
             // Continuing would diverge from the other replicas.
-            effects.append(.failed("an entry of the log can't be read: \(error); update mesh"))
+            effects.append(.failed("cannot read a log entry: \(error); update mesh"))
         }
     }
 
@@ -55,7 +55,7 @@ extension StrongReplica {
         facts.leader = core?.id
         catchUp(to: core?.last.index ?? 0, at: now)
         effects.append(.leads(true))
-        effects.append(.log(.info, "this replica leads the state's group, in term \(term)"))
+        effects.append(.log(.info, "this replica became the leader in term \(term)"))
     }
 
     /// Applies the log entries that the keyspace doesn't have yet.
@@ -85,7 +85,7 @@ extension StrongReplica {
         case .opened(let persistentState, let records): opened(persistentState, records, at: now)
         case .refused(let refusal):
             effects.append(.failed(refusal.description(in: .strong, other: settings.otherFiles)))
-        case .gapped: effects.append(.failed("the log's records don't fit together: see `mesh state verify`"))
+        case .gapped: effects.append(.failed("the log's records are inconsistent: run `mesh state verify`"))
         case .persisted(let record): core?.persisted(through: record, at: now.monotonic)
         case .saveWanted: isSaveWanted = true
         case .saved(let index):
@@ -109,7 +109,9 @@ extension StrongReplica {
             server.writeRefusal =
                 isFull ? "MISCONF the disk is full, writes are refused until there is space again" : nil
             let text =
-                isFull ? "the disk is full, writes are refused until there is space" : "there is space again"
+                isFull
+                ? "the disk is full, writes are refused until there is space"
+                : "disk space is available again"
             effects.append(.log(isFull ? .error : .notice, text))
             // Another replica may have disk space.
             if isFull { core?.transferLeadership(at: now.monotonic) }
@@ -138,7 +140,7 @@ extension StrongReplica {
             server.apply(try GroupChanges(encoded: snapshot.state).mutations, now: clock.now(now))
             return true
         } catch {
-            effects.append(.failed("the snapshot can't be read: \(error); update mesh"))
+            effects.append(.failed("cannot read the snapshot: \(error); update mesh"))
             return false
         }
     }
@@ -184,7 +186,7 @@ extension StrongReplica {
         phase = .reopening
         endPulse()
         effects.append(
-            .log(.notice, "this replica ran requests that its group never heard of: it reads its log again"))
+            .log(.notice, "this replica ran requests that its group never received: reloading the log"))
         storing(at: now) { storage, found in storage.close(at: now.monotonic, &found) }
     }
 

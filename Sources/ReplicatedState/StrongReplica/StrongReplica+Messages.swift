@@ -58,11 +58,12 @@ extension StrongReplica {
                 effects.append(
                     .log(
                         .error,
-                        "replica \(instance) says `consistency: eventual`, and this one strong: they share nothing"
+                        "replica \(instance) uses `consistency: eventual`, but this replica uses"
+                            + " strong: they share no data"
                     ))
             }
         default:
-            effects.append(.log(.info, "a message of kind \(kind) from replica \(instance), not known here"))
+            effects.append(.log(.info, "unknown message kind \(kind) from replica \(instance)"))
         }
         if isServing { turn(at: now) }
         take(&out)
@@ -109,16 +110,16 @@ extension StrongReplica {
     }
 
     private mutating func warnOfEndless(_ peerIndex: Int) {
-        effects.append(.log(.error, "replica \(peers[peerIndex].instance) sends a message without an end"))
+        effects.append(.log(.error, "replica \(peers[peerIndex].instance) sent an unterminated message"))
     }
 
     private mutating func warn(of error: CompactError, from node: RaftNodeID) {
         let text =
             if case .unknown = error {
-                "a message of replica \(node.text) can't be read: \(error); update mesh"
+                "cannot parse a message from replica \(node.text): \(error); update mesh"
             } else {
                 // A session that broke took the rest along.
-                "a message of replica \(node.text) came in part, and is asked for again: \(error)"
+                "incomplete message from replica \(node.text), requesting it again: \(error)"
             }
         effects.append(.log(.error, text))
     }
@@ -199,7 +200,7 @@ extension StrongReplica {
             let message: [UInt8] = PublishedMessages.encoded(text.bytes, on: channel)
             guard message.count <= Limits.stateMessageBytesMaximum else {
                 effects.append(
-                    .log(.info, "a published message of \(message.count) bytes stays on its replica"))
+                    .log(.info, "a published message of \(message.count) bytes is too large to replicate"))
                 continue
             }
             for peer in peers where peer.node != nil { effects.append(.send(message, to: peer.instance)) }

@@ -106,8 +106,8 @@ extension StrongReplica {
             // The request has changed this keyspace and no other.
             hasDiverged = true
             let text =
-                "ERR the request changes, or answers, more than \(Limits.groupEntryBytesMaximum) bytes at once: "
-                + "ask for less at once, in several requests"
+                "ERR the request changes or returns more than \(Limits.groupEntryBytesMaximum) bytes: split"
+                + " it into several requests"
             let refusals = answers.map { answer in
                 GroupAnswer(
                     database: answer.database, replies: answer.replies.map { _ in Array("-\(text)\r\n".utf8) }

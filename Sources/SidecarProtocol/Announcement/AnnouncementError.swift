@@ -19,17 +19,17 @@ package enum AnnouncementError: VersionedFieldsError, Equatable, Sendable, Custo
 
     package var description: String {
         switch self {
-        case .tooLong(let count, let maximum): "it has \(count) bytes, the limit is \(maximum)"
-        case .malformed(let error): "it isn't canonical CBOR: \(error)"
-        case .invalid(let field): "its \(field) is missing or impossible"
+        case .tooLong(let count, let maximum): "too large: \(count) bytes (limit \(maximum))"
+        case .malformed(let error): "not canonical CBOR: \(error)"
+        case .invalid(let field): "missing or invalid \(field)"
         case .unknownCriticalField(let key):
-            "it has the critical field \(key), which this version doesn't know: update mesh"
-        case .needsReader(let version): "it needs a reader of version \(version): update mesh"
-        case .wrongCertificate: "it names another certificate, or its certificate names somebody else"
-        case .wrongStaticKey: "its static key isn't its certificate's"
-        case .topicNotGranted(let topic): "its certificate has no right to the topic \(topic)"
-        case .certificateOver: "its certificate has ended"
-        case .badSignature: "its signature is wrong"
+            "unknown critical field \(key): update mesh"
+        case .needsReader(let version): "requires format version \(version): update mesh"
+        case .wrongCertificate: "certificate or identity mismatch"
+        case .wrongStaticKey: "the static key doesn't match the certificate"
+        case .topicNotGranted(let topic): "the certificate doesn't grant topic \(topic)"
+        case .certificateOver: "the certificate has expired"
+        case .badSignature: "invalid signature"
         }
     }
 }

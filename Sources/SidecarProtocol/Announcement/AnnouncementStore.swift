@@ -169,10 +169,10 @@ package enum StoreRefusal: Error, Equatable, Sendable, CustomStringConvertible {
         switch self {
         case .certificate(let error): "\(error)"
         case .untrusted(let error): "\(error)"
-        case .announcement(let error): "the announcement is refused: \(error)"
-        case .replaced(let incarnation): "incarnation \(incarnation) of the instance has taken its place"
-        case .buried(let incarnation): "incarnation \(incarnation) of the instance has ended"
-        case .full(let what, let limit): "the node holds its maximum of \(limit) \(what)"
+        case .announcement(let error): "announcement refused: \(error)"
+        case .replaced(let incarnation): "superseded by incarnation \(incarnation) of the instance"
+        case .buried(let incarnation): "incarnation \(incarnation) of the instance has exited"
+        case .full(let what, let limit): "the node has reached its limit of \(limit) \(what)"
         }
     }
 }

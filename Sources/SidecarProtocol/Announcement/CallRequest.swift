@@ -92,7 +92,7 @@ package struct CallRequest: Hashable, Sendable {
             verified = try bundle.verify(chain, at: now)
         } catch { throw .untrusted("\(error)") }
         guard signed.isValid(context: .callRequest, signedBy: verified.certificate.signingKey) else {
-            throw .untrusted("its signature is wrong")
+            throw .untrusted("invalid signature")
         }
         return (request, verified)
     }
@@ -143,18 +143,18 @@ package enum CallRefusal: Error, Equatable, Sendable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .unreadable: "it can't be read, or isn't for this sidecar"
-        case .untrusted(let why): "its caller isn't trusted: \(why)"
-        case .otherCallee: "it is for another instance"
+        case .unreadable: "the request is malformed, or is for another sidecar"
+        case .untrusted(let why): "the caller isn't trusted: \(why)"
+        case .otherCallee: "the request is for another instance"
         case .otherTime(let milliseconds):
-            "it is \(milliseconds.magnitude / 1000) s \(milliseconds < 0 ? "old" : "from the future")"
-        case .repeated: "it came before"
+            "the request is \(milliseconds.magnitude / 1000) s \(milliseconds < 0 ? "old" : "in the future")"
+        case .repeated: "duplicate request"
         case .notAccepted(let name): "\(name) isn't accepted here"
         case .revoked(let name): "the certificate of \(name) is revoked"
         case .near(let endpoint):
-            "\(endpoint) is this host's own, or a link's, and nobody is called back there"
+            "cannot call back to \(endpoint): the address is this host's or link-local"
         case .foreign(let endpoint): "\(endpoint) isn't an address of the caller's host"
-        case .tooOften: "more of them come than are looked at"
+        case .tooOften: "too many callback requests"
         }
     }
 }

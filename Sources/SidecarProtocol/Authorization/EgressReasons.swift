@@ -19,15 +19,15 @@ extension EgressPolicy {
     package static func advice(
         _ host: String, leadsTo address: IPAddress, _ ports: ClosedRange<UInt16>
     ) -> ConfigurationError {
-        let what = "egress names \(host), which leads to the inward address \(address)"
+        let what = "egress host \(host) resolves to the internal address \(address)"
         guard address.v4.map({ AddressReach(IPv4Address(number: $0)) }) == .inward else {
             return ConfigurationError(
                 what + " of the host itself",
-                fix: "run that server as a workload, and name it in calls")
+                fix: "run that server as a workload, and list it in calls")
         }
         let line = WorkloadConfiguration.Egress(.host("\(address)"), ports).spelling
         return ConfigurationError(
-            what, fix: "add \"\(line)\" to egress, since a name alone may not lead there")
+            what, fix: "add \"\(line)\" to egress: a host name alone doesn't allow internal addresses")
     }
 
     /// Why a flow to `endpoint` was refused.

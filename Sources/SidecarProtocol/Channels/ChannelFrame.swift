@@ -128,8 +128,8 @@ package enum ChannelFrameError: Error, Hashable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .length(let count): "a frame of \(count) bytes on a channel"
-        case .malformed(let kind): "a malformed frame of kind \(kind) on a channel"
+        case .length(let count): "invalid channel frame length: \(count) bytes"
+        case .malformed(let kind): "malformed channel frame of kind \(kind)"
         }
     }
 }

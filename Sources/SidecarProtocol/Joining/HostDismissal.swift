@@ -34,21 +34,23 @@ package enum HostDismissal: Hashable, Sendable {
 
     package var what: String {
         switch self {
-        case .removed: "this host was removed from its domain, so it runs nothing and keeps its data"
-        case .replaced: "this host was restored from its backup on another machine, which has taken its place"
+        case .removed: "this host was removed from its domain, so it runs no workloads; its data is preserved"
+        case .replaced: "this host was replaced by another machine that was restored from its backup"
         case .clone:
-            "this machine has a copy of the disk of a host that runs, so it runs nothing and keeps its data"
+            "this machine's disk is a clone of a running host's, so it runs no workloads;"
+                + " its data is preserved"
         }
     }
 
     package var fix: String {
         switch self {
-        case .removed: "to add it again: mesh invite on a manager, and mesh join --leave TOKEN here"
+        case .removed: "to add it again, run mesh invite on a manager, then mesh join --leave TOKEN here"
         case .replaced:
-            "switch this one off, or add it as a further host: mesh invite there, and mesh join --leave here"
+            "shut down this machine, or add it as a new host: run mesh invite on the other machine, then"
+                + " mesh join --leave here"
         case .clone(let file):
-            "\(HostDismissal.replaced.fix); if the other one is permanently lost, delete \(file), and run mesh hosts"
-                + " uncordon with this host's name"
+            "\(HostDismissal.replaced.fix); if the other machine is permanently lost, delete \(file), and"
+                + " run mesh hosts uncordon with this host's name"
         }
     }
 }

@@ -234,38 +234,43 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .unknown: "the inviting host has forgotten this token; make a new one there: mesh invite"
+        case .unknown:
+            "the inviting host no longer recognizes this token; create a new token there with mesh invite"
         case .used(let host):
-            "this token has been used, by the host \(host); make a new one: mesh invite, with --hosts for several"
-        case .late: "this token has expired; make a new one on the inviting host: mesh invite"
-        case .joined: "a host with this key has joined already; see mesh hosts"
+            "this token was already used by host \(host); create a new token with mesh invite (add"
+                + " --hosts for several hosts)"
+        case .late: "this token has expired; create a new token on the inviting host with mesh invite"
+        case .joined: "a host with this key has already joined; see mesh hosts"
         case .tooManyInvitations:
-            "\(Limits.invitationsMaximum) invitations are open; wait until one is over, ten minutes at most, or"
-                + " end them all: mesh invite --cancel"
+            "too many active join tokens (limit \(Limits.invitationsMaximum)); wait up to ten minutes for a"
+                + " token to expire, or cancel all tokens with mesh invite --cancel"
         case .tooManyHosts:
-            "the domain has \(Limits.registeredHostsMaximum) hosts, which is the maximum; remove those that are"
-                + " gone: mesh hosts remove"
+            "the domain has reached its limit of \(Limits.registeredHostsMaximum) hosts; remove unused hosts"
+                + " with mesh hosts remove"
         case .unregistered(let host):
-            "the host \(host) wasn't let in by an invitation, or was removed; have its issuer signed by mesh"
-                + " trust request and sign, or let it join again"
-        case .removed: "the policy in force has removed this host; let it join again: mesh join --leave"
+            "host \(host) didn't join with a token, or was removed; renew its issuer with mesh trust request"
+                + " and mesh trust sign, or join it again"
+        case .removed: "the current policy has removed this host; rejoin with mesh join --leave"
         case .notRenewable:
-            "no root of the inviting host's domain vouches for this host's expired certificate; join it as a new host:"
-                + " mesh join --leave"
+            "this host's expired certificate isn't signed by a root of the inviting host's domain; join as a"
+                + " new host with mesh join --leave"
         case .nameTaken(let host):
-            "another host has the name \(host) now; remove that one, or join as a new host: mesh join --leave"
-        case .noManager: "this host is no manager, and has no root's key; do it on one that mesh hosts shows"
+            "another host is now named \(host); remove that host, or join as a new host"
+                + " with mesh join --leave"
+        case .noManager:
+            "this host is not a manager and has no root key; run this command on a manager (see mesh hosts)"
         case .tooManyManagers:
-            "the domain has \(Limits.managersMaximum) managers, which is the maximum; remove one first: mesh hosts remove"
+            "the domain has reached its limit of \(Limits.managersMaximum) managers; remove a manager first"
+                + " with mesh hosts remove"
         case .rosterFull:
-            "the trust bundle has no room for this change; remove hosts that are gone first: mesh hosts remove"
+            "the trust bundle is full; remove unused hosts first with mesh hosts remove"
         case .mayNotOperate(let host):
-            "the host \(host) wasn't invited to run everything, and so gets no operator's key; see mesh trust"
-                + " operator-key"
+            "host \(host) wasn't invited to run all workloads, so it gets no operator key; see"
+                + " mesh trust operator-key"
         case .otherClock(let milliseconds):
-            "this host's clock is \(JoinRefusal.duration(milliseconds)) \(milliseconds < 0 ? "behind" : "ahead of")"
-                + " the inviting host's; set the one that is wrong (timedatectl set-ntp true), and use the"
-                + " same token again"
+            "this host's clock is \(JoinRefusal.duration(milliseconds))"
+                + " \(milliseconds < 0 ? "behind" : "ahead of") the inviting host's; fix the wrong clock"
+                + " (timedatectl set-ntp true), and use the same token again"
         }
     }
 

@@ -113,7 +113,7 @@ extension PolicyDocument {
         if revocations.count > Limits.policyRevocationsMaximum { return "number of revocations" }
         if locks.count > Limits.policyLocksMaximum { return "number of locks" }
         if ledger?.turns.count ?? 0 > Limits.policyRevocationsMaximum {
-            return "number of what was taken back"
+            return "number of withdrawn entries"
         }
         if freshnessKeys.count > Limits.policyFreshnessKeysMaximum { return "number of freshness keys" }
         if settles.count > Limits.policySettlesMaximum { return "number of settled heads" }

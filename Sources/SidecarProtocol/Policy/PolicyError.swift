@@ -38,26 +38,26 @@ package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStrin
     package var description: String {
         switch self {
         case .tooLarge(let bytes):
-            "the policy has \(bytes) bytes, the limit is \(Limits.policyBytesMaximum): use fewer rules, or"
-                + " patterns and labels in place of names"
+            "the policy is too large (\(bytes) bytes, limit \(Limits.policyBytesMaximum)): use fewer rules,"
+                + " or patterns and labels instead of names"
         case .malformed(let error): "the policy isn't canonical CBOR: \(error)"
-        case .invalid(let field): "the policy's \(field) is missing, impossible or past its limit"
+        case .invalid(let field): "the policy's \(field) is missing, invalid or over its limit"
         case .unknownCriticalField(let key):
             "the policy has the critical field \(key), which this version doesn't know: update mesh"
         case .needsReader(let version):
-            "the policy needs a reader of version \(version), this is \(StructureVersion.current):"
-                + " update mesh"
+            "the policy requires format version \(version), but this release supports"
+                + " \(StructureVersion.current): update mesh"
         case .problems(let first, let count):
             count == 1 ? "\(first)" : "\(first); \(count - 1) more"
         case .wrongDomain(let found, let expected):
-            "the policy is of the trust domain \(found), not of \(expected)"
+            "the policy belongs to trust domain \(found), not \(expected)"
         case .wrongCertificate:
-            "the certificate beside the policy isn't a policy key's of this trust domain"
-        case .badCertificate(let error): "the policy key's certificate can't be read: \(error)"
+            "the policy's certificate is not a policy key certificate of this trust domain"
+        case .badCertificate(let error): "cannot parse the policy key's certificate: \(error)"
         case .unknownRoot(let keyID):
-            "the policy key is certified by the root \(keyID.hex), which the trust bundle doesn't hold"
-        case .badCertificateSignature: "the signature of the policy key's certificate is wrong"
-        case .badSignature: "the policy's signature is wrong"
+            "the policy key is certified by root \(keyID.hex), which is not in the trust bundle"
+        case .badCertificateSignature: "the policy key's certificate has an invalid signature"
+        case .badSignature: "the policy's signature is invalid"
         case .signedOutsideCertificate:
             "the policy was issued when its key's certificate wasn't valid: renew the policy key"
         default: descriptionOfState
@@ -68,18 +68,19 @@ package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStrin
     private var descriptionOfState: String {
         switch self {
         case .notYetIssued(let milliseconds):
-            "it was issued \(milliseconds) ms from now: check the clocks"
-        case .olderEpoch(let epoch, let held): "the policy has epoch \(epoch), the one in force \(held)"
+            "the issue time is \(milliseconds) ms in the future: check the clocks"
+        case .olderEpoch(let epoch, let held):
+            "the policy has epoch \(epoch), but the current policy has epoch \(held)"
         case .frozen(let epoch):
-            "two policies of epoch \(epoch) conflict, so none is taken that doesn't settle"
-                + " both: sign one with `mesh policy apply --settle`"
-        case .revokedKey(let keyID): "the policy in force revokes the policy key \(keyID.hex)"
+            "two policies of epoch \(epoch) conflict, and the next policy must resolve the conflict: run"
+                + " `mesh policy apply --settle`"
+        case .revokedKey(let keyID): "the current policy revokes the policy key \(keyID.hex)"
         case .wrongHead(let found, let expected):
-            "the policy that came is \(found), \(expected) was asked for"
+            "received policy \(found), expected \(expected)"
         case .unknownFreshnessKey(let keyID):
-            "the beacon's key \(keyID.hex) isn't one that the policy names"
-        case .staleBeacon(let milliseconds): "the beacon is \(milliseconds) ms past the lease"
-        case .repeatedBeacon: "the beacon is no newer than the one at hand"
+            "the beacon's key \(keyID.hex) isn't listed in the policy"
+        case .staleBeacon(let milliseconds): "the beacon's lease expired \(milliseconds) ms ago"
+        case .repeatedBeacon: "the beacon is not newer than the current beacon"
         default: "the policy is refused"
         }
     }

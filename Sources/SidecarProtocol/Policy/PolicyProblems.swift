@@ -33,13 +33,13 @@ package struct PolicyProblem: Hashable, Sendable, CustomStringConvertible {
     package var description: String {
         switch kind {
         case .emptyList(let list):
-            "\(location) can never match: its \(list) name nothing; leave them out for any"
-        case .emptyWindow: "\(location) can never match: its window ends before it begins"
-        case .alreadyOver: "\(location) can never match: it was over when the policy was issued"
-        case .duplicate(let other): "\(location) says the same as rule \(other): remove one"
+            "\(location) can never match: its \(list) list is empty; omit the list to match anything"
+        case .emptyWindow: "\(location) can never match: its window ends before it starts"
+        case .alreadyOver: "\(location) can never match: it expired before the policy was issued"
+        case .duplicate(let other): "\(location) duplicates rule \(other): remove one of them"
         case .covered(let other):
             "\(location) can never allow anything: the deny rule \(other) covers all of it, and deny wins"
-        case .impossible(let field): "\(location) has an impossible \(field)"
+        case .impossible(let field): "\(location) has an invalid \(field)"
         }
     }
 }

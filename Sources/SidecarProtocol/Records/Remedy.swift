@@ -95,7 +95,8 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         let accept = ("accept", spell(source, from: name))
         guard let callee = refusal.callee else {
             return add([serve], to: name)
-                + (port.protocol == .udp ? "" : "; if it has no serves, its program didn't listen there")
+                + (port.protocol == .udp
+                    ? "" : "; if serves isn't set, the program wasn't listening on that port")
         }
         let isAccepted = callee.accepts.contains {
             $0.from.matches(source) && ($0.ports.isEmpty || $0.ports.contains(port.port))
@@ -105,11 +106,11 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             || callee.serves.isEmpty && port.protocol == .tcp
         let lines = (isFound || callee.serves.contains(port) ? [] : [serve]) + (isAccepted ? [] : [accept])
         guard lines.isEmpty else { return add(lines, to: name) }
-        guard isFound, !callee.serves.contains(port) else { return "\(name.name) serves this port by now" }
+        guard isFound, !callee.serves.contains(port) else { return "\(name.name) now serves this port" }
         // A first line in `serves` ends the search for other ports.
         let others = callee.serves.isEmpty ? " and its other ports" : ""
-        return "\(name.name) serves the ports on which it listens, and didn't listen on \(port) then; "
-            + "a port on 127.0.0.1 alone needs --serve \(refusal.served)\(others)"
+        return "\(name.name) serves the ports it listens on, but wasn't listening on \(port) at the time; a"
+            + " port bound only to 127.0.0.1 needs --serve \(refusal.served)\(others)"
     }
 
     /// - Parameter rule: `policy 3 locks[0] shop/web: a reason`, `policy 3 deny[1] "a name"` and their like.
@@ -121,10 +122,11 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             // The rule may be a peer's text.
             let text = String(words[3].prefix { $0 != ":" })
             let pattern = try? IdentityPattern(parsing: text, namespace: to.namespace, trustDomain: nil)
-            return pattern.map { "end the lock by mesh policy unlock '\($0)'" }
+            return pattern.map { "remove the lock with mesh policy unlock '\($0)'" }
         }
         if words[2].hasPrefix("deny[") {
-            return "no line of a config allows it; change that rule of the policy, and run mesh policy apply"
+            return "a workload's config cannot override the policy; change that policy rule, and"
+                + " run mesh policy apply"
         }
         guard words.dropFirst(2).joined(separator: " ") == unmatched else { return nil }
         return
@@ -138,7 +140,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             if let futility = try WorkloadConfiguration.Egress(parsing: line).futility { throw futility }
         } catch {
             if !WorkloadName.isLabel(MeshNames.dashed(refusal.address)) {
-                return "no line of egress can allow it; \(error.fix)"
+                return "no egress rule can allow it; \(error.fix)"
             }
         }
         guard refusal.port == 0 else {
@@ -146,9 +148,10 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         }
         let name = MeshNames.dashed(refusal.address)
         if WorkloadName.isLabel(name) {
-            return "add --call \(name) for a workload, or --egress \(refusal.address):443 for a host outside"
+            return
+                "add --call \(name) for a workload, or --egress \(refusal.address):443 for an external host"
         }
-        return "add --egress \(line) (or its other port), or egress: [\"\(line)\"] to its file"
+        return "add --egress \(line) (adjust the port if needed), or egress: [\"\(line)\"] to its file"
     }
 
     /// As a configuration of `owner`'s namespace names it.
@@ -164,7 +167,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
     package static let noMulticast = "multicast and broadcast aren't carried"
     package static let noDiscovery = "mDNS and SSDP aren't relayed"
     private static let ofMulticast = [
-        noMulticast: "give the program its peers by their names, such as web.mesh",
+        noMulticast: "configure the program with its peers' names, such as web.mesh",
         noDiscovery: "add --lan discover, or lan: discover to its file",
     ]
     package static let notServed = "callee doesn't serve this port"

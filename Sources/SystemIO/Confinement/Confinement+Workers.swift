@@ -34,10 +34,10 @@ extension SystemCalls {
         [
             SystemCall("read", SYS_read, because: "its open descriptors"),
             SystemCall("write", SYS_write, because: "its open descriptors"),
-            SystemCall("writev", SYS_writev, because: "the text of a crash"),
+            SystemCall("writev", SYS_writev, because: "crash messages"),
             SystemCall("recvfrom", SYS_recvfrom, because: "its open sockets"),
             SystemCall("sendto", SYS_sendto, because: "its open sockets"),
-            SystemCall("ppoll", SYS_ppoll, because: "waiting for them"),
+            SystemCall("ppoll", SYS_ppoll, because: "waiting for open descriptors"),
             SystemCall("close", SYS_close, because: "descriptors"),
         ] + oldOpenSockets
 
@@ -47,11 +47,14 @@ extension SystemCalls {
             SystemCall("getcwd", SYS_getcwd, because: "the real path of a volume"),
             SystemCall("recvmsg", SYS_recvmsg, because: "each snapshot's stream and lock"),
             SystemCall(
-                "inotify_init1", SYS_inotify_init1, because: "the changes in a volume with many files"),
-            SystemCall("inotify_add_watch", SYS_inotify_add_watch, because: "a directory of such a volume"),
-            SystemCall("inotify_rm_watch", SYS_inotify_rm_watch, because: "a directory that has left it"),
+                "inotify_init1", SYS_inotify_init1, because: "watching a volume with many files for changes"),
+            SystemCall("inotify_add_watch", SYS_inotify_add_watch, because: "watching a volume's directory"),
             SystemCall(
-                "ioctl", SYS_ioctl, .is(1, 0x4004_9409), only: "FICLONE", because: "a large file, in a pause"),
+                "inotify_rm_watch", SYS_inotify_rm_watch,
+                because: "a directory that was moved out of a volume"),
+            SystemCall(
+                "ioctl", SYS_ioctl, .is(1, 0x4004_9409), only: "FICLONE",
+                because: "cloning a large file during a pause"),
             SystemCall("flistxattr", SYS_flistxattr, because: "a snapshot has extended attributes"),
             SystemCall("fgetxattr", SYS_fgetxattr, because: "a snapshot has extended attributes"),
             SystemCall("lsetxattr", SYS_lsetxattr, because: "unpacking: extended attributes"),
@@ -65,7 +68,7 @@ extension SystemCalls {
 
     #if arch(x86_64)
         private static let oldOpenSockets: [SystemCall] = [
-            SystemCall("poll", SYS_poll, because: "waiting for them")
+            SystemCall("poll", SYS_poll, because: "waiting for open descriptors")
         ]
         private static let oldVolumeTrees: [SystemCall] = [
             SystemCall("link", SYS_link, because: "unpacking: files"),

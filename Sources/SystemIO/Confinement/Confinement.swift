@@ -23,10 +23,10 @@ package enum Confinement {
         func attempt(_ stage: String, _ result: Int32) {
             if result != 0 { failures.append(SystemError(stage)) }
         }
-        attempt("forbid tracing", mesh_set_dumpable(0))
+        attempt("disable tracing", mesh_set_dumpable(0))
         var none = rlimit(rlim_cur: 0, rlim_max: 0)
-        attempt("forbid core files", setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &none))
-        attempt("give capabilities up", mesh_keep_capabilities(capabilities))
+        attempt("disable core dumps", setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &none))
+        attempt("drop capabilities", mesh_keep_capabilities(capabilities))
         attempt("forbid new privileges", mesh_set_no_new_privileges())
         attempt("filter system calls", filter(calls))
         return failures

@@ -13,7 +13,7 @@ extension SystemCalls {
             SystemCall("futex", SYS_futex, because: "locks"),
             SystemCall("getpid", SYS_getpid, because: "abort raises its own signal"),
             SystemCall("gettid", SYS_gettid, because: "abort raises its own signal"),
-            SystemCall("exit_group", SYS_exit_group, because: "the process's end"),
+            SystemCall("exit_group", SYS_exit_group, because: "process exit"),
         ]
 
     private static let keysAndLibraries: [SystemCall] = [
@@ -34,7 +34,8 @@ extension SystemCalls {
             because: "malloc, guard pages, relocations of a loaded library"),
         SystemCall("munmap", SYS_munmap, because: "malloc, stacks of threads"),
         SystemCall("mremap", SYS_mremap, because: "realloc"),
-        SystemCall("madvise", SYS_madvise, because: "malloc, stacks of ended threads, memory without dumps"),
+        SystemCall(
+            "madvise", SYS_madvise, because: "malloc, stacks of exited threads, excluding memory from dumps"),
         SystemCall("getrandom", SYS_getrandom, because: "keys, hash seeds"),
     ]
 
@@ -49,26 +50,26 @@ extension SystemCalls {
             "clone", SYS_clone, .has(0, threadFlags), .lacks(0, namespaceFlags), only: "threads",
             because: "threads"),
         SystemCall("futex", SYS_futex, because: "locks"),
-        SystemCall("set_robust_list", SYS_set_robust_list, because: "a thread's start"),
-        SystemCall("rseq", SYS_rseq, because: "a thread's start"),
+        SystemCall("set_robust_list", SYS_set_robust_list, because: "thread startup"),
+        SystemCall("rseq", SYS_rseq, because: "thread startup"),
         SystemCall("sched_getaffinity", SYS_sched_getaffinity, because: "the number of processors"),
         SystemCall("sched_yield", SYS_sched_yield, because: "locks, busy polling"),
-        SystemCall("gettid", SYS_gettid, because: "a thread's number"),
+        SystemCall("gettid", SYS_gettid, because: "thread ID"),
         SystemCall(
             "prctl", SYS_prctl, .is(0, 15), only: "PR_SET_NAME", because: "names of threads"),
-        SystemCall("exit", SYS_exit, because: "a thread's end"),
-        SystemCall("exit_group", SYS_exit_group, because: "the process's end"),
+        SystemCall("exit", SYS_exit, because: "thread exit"),
+        SystemCall("exit_group", SYS_exit_group, because: "process exit"),
     ]
 
     private static let signals: [SystemCall] = [
         SystemCall("rt_sigaction", SYS_rt_sigaction, because: "signals that are ignored"),
         SystemCall(
             "rt_sigprocmask", SYS_rt_sigprocmask, because: "signals are blocked while a thread starts"),
-        SystemCall("rt_sigreturn", SYS_rt_sigreturn, because: "the end of a handler"),
-        SystemCall("sigaltstack", SYS_sigaltstack, because: "a stack for the handler of a crash"),
+        SystemCall("rt_sigreturn", SYS_rt_sigreturn, because: "returning from a signal handler"),
+        SystemCall("sigaltstack", SYS_sigaltstack, because: "the crash handler's stack"),
         SystemCall(
             "tgkill", SYS_tgkill, .is(0, getpid()), only: "itself", because: "abort raises its own signal"),
-        SystemCall("restart_syscall", SYS_restart_syscall, because: "a wait goes on after a stop"),
+        SystemCall("restart_syscall", SYS_restart_syscall, because: "resuming a wait after a stop signal"),
     ]
 
     /// The vDSO serves clocks mostly.
@@ -76,25 +77,25 @@ extension SystemCalls {
         SystemCall("clock_gettime", SYS_clock_gettime, because: "clocks"),
         SystemCall("clock_getres", SYS_clock_getres, because: "clocks"),
         SystemCall("gettimeofday", SYS_gettimeofday, because: "clocks"),
-        SystemCall("clock_nanosleep", SYS_clock_nanosleep, because: "a pause"),
-        SystemCall("nanosleep", SYS_nanosleep, because: "a pause"),
+        SystemCall("clock_nanosleep", SYS_clock_nanosleep, because: "sleeping"),
+        SystemCall("nanosleep", SYS_nanosleep, because: "sleeping"),
     ]
 
     private static let itself: [SystemCall] = [
-        SystemCall("getpid", SYS_getpid, because: "its number, for status and peers on unix sockets"),
-        SystemCall("getppid", SYS_getppid, because: "its parent's number"),
-        SystemCall("getuid", SYS_getuid, because: "its user"),
-        SystemCall("geteuid", SYS_geteuid, because: "its user"),
-        SystemCall("getgid", SYS_getgid, because: "its group"),
-        SystemCall("getegid", SYS_getegid, because: "its group"),
+        SystemCall("getpid", SYS_getpid, because: "process ID, for status and peers on unix sockets"),
+        SystemCall("getppid", SYS_getppid, because: "parent process ID"),
+        SystemCall("getuid", SYS_getuid, because: "user ID"),
+        SystemCall("geteuid", SYS_geteuid, because: "user ID"),
+        SystemCall("getgid", SYS_getgid, because: "group ID"),
+        SystemCall("getegid", SYS_getegid, because: "group ID"),
         SystemCall("uname", SYS_uname, because: "the host's name"),
-        SystemCall("sysinfo", SYS_sysinfo, because: "the size of memory, by which libc tunes itself"),
+        SystemCall("sysinfo", SYS_sysinfo, because: "memory size, which libc uses to tune itself"),
         SystemCall(
             "ioctl", SYS_ioctl, .is(1, 0x5401), only: "TCGETS",
             because: "stdio asks whether it writes to a terminal"),
         SystemCall("getrusage", SYS_getrusage, because: "metrics"),
         SystemCall(
             "prlimit64", SYS_prlimit64, .is(0, 0), only: "itself",
-            because: "the size of stacks, and how many descriptors and bytes of locked memory it may have"),
+            because: "limits on stack size, open files and locked memory"),
     ]
 }

@@ -72,7 +72,7 @@ final class LinkSocket: SocketHandler {
     /// Watches the socket from now on.
     func begin() {
         if !events.watchAll(SocketEvents.input, of: descriptor, for: self) {
-            close("it can't be watched: \(SystemError("epoll_ctl"))")
+            close("cannot poll the socket: \(SystemError("epoll_ctl"))")
         }
     }
 
@@ -100,7 +100,7 @@ final class LinkSocket: SocketHandler {
     /// A copy of it leaves with the next bytes, or before.
     func lend(_ other: Int32) {
         let copy = fcntl(other, F_DUPFD_CLOEXEC, 0)
-        guard copy >= 0 else { return close("\(SystemError("a workload's connection can't be handed on"))") }
+        guard copy >= 0 else { return close("\(SystemError("cannot pass on a workload's connection"))") }
         lent.append(copy)
     }
 
@@ -205,7 +205,7 @@ final class LinkSocket: SocketHandler {
     }
 
     /// Closes at once, and drops unsent bytes.
-    func close(_ why: String = "closed here") {
+    func close(_ why: String = "closed locally") {
         guard descriptor >= 0 else { return }
         events.forget(descriptor)
         Glibc.close(descriptor)

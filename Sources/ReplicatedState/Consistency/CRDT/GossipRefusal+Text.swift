@@ -5,13 +5,13 @@ import Primitives
 extension GossipRefusal: CustomStringConvertible {
     package var description: String {
         switch self {
-        case .malformed(let error): "its message can't be read, \(error)"
+        case .malformed(let error): "malformed message: \(error)"
         case .join(let error): error.description
         case .unknownPeer: "no replica with this name is connected"
-        case .tooManyPeers(let maximum): "\(maximum) replicas are connected already, which is the most"
+        case .tooManyPeers(let maximum): "too many connected replicas (limit \(maximum))"
         case .otherGroup(let group, let own):
-            "it is of another workload or trust domain (group \(group?.description ?? "none"), here "
-                + "\(own?.description ?? "none"))"
+            "the replica belongs to another workload or trust domain (group \(group?.description ?? "none"),"
+                + " local group \(own?.description ?? "none"))"
         }
     }
 }
@@ -19,27 +19,27 @@ extension GossipRefusal: CustomStringConvertible {
 extension JoinError: CustomStringConvertible {
     package var description: String {
         switch self {
-        case .malformed(let error): "a change can't be read, \(error)"
+        case .malformed(let error): "malformed change: \(error)"
         case .clock(.ahead(let milliseconds, let bound), let origin):
-            "the changes of replica \(origin) lie \(milliseconds) ms ahead of this host's clock, of which \(bound) ms "
-                + "are followed: check the clocks of both hosts; what it has changed waits there, and comes once the "
-                + "clock here is close enough"
+            "changes from replica \(origin) are \(milliseconds) ms ahead of this host's clock (limit"
+                + " \(bound) ms): check the clocks of both hosts; the changes will be delivered once this"
+                + " host's clock is close enough"
         case .early(let origin, let from):
-            "change \(from) of replica \(origin) follows on others that aren't here; it will be sent again"
+            "change \(from) of replica \(origin) depends on missing changes; it will be sent again"
         case .tooManyReplicas(let replica):
-            "with replica \(replica) more than \(Limits.storeReplicasMaximum) would be kept: name those that are "
-                + "gone to CRDT.FORGET"
+            "replica \(replica) would exceed the limit of \(Limits.storeReplicasMaximum) replicas: remove"
+                + " lost replicas with CRDT.FORGET"
         case .impostor(let replica):
-            "it has the name of this replica, \(replica), or changes of it that are unknown here: where there is a copy "
-                + "of this directory, remove the file `replica` from one of the two, which then gets a name of its own; "
-                + "a replica whose disk was set back begins a new epoch by itself"
+            "the peer has this replica's name, \(replica), or has changes under that name that are unknown"
+                + " here: if this directory was copied, remove the file `replica` from one copy to give it a"
+                + " new name; a replica whose disk was rolled back starts a new epoch automatically"
         case .sealed(let replica):
-            "replica \(replica) was given up, and what comes now isn't what the others agreed on: start it again, "
-                + "which begins a new epoch"
+            "replica \(replica) was removed, and its changes differ from those the other replicas agreed on:"
+                + " restart it to start a new epoch"
         case .gone(let replica):
-            "replica \(replica) was given up, or may be one that was: what of its changes has been removed since is "
-                + "forgotten here; if that stays so, mesh state export there and mesh state import --anew write what "
-                + "it shows again"
+            "replica \(replica) was or may have been removed, and this replica no longer knows which of its"
+                + " changes were deleted since; if this persists, rewrite its data with mesh state export on"
+                + " its host and mesh state import --anew"
         }
     }
 }
@@ -48,7 +48,7 @@ extension ClockError: CustomStringConvertible {
     package var description: String {
         switch self {
         case .ahead(let milliseconds, let bound):
-            "a time \(milliseconds) ms ahead of this clock, of which \(bound) ms are followed: set the clock right"
+            "a timestamp is \(milliseconds) ms ahead of this host's clock (limit \(bound) ms): fix the clock"
         }
     }
 }
@@ -56,10 +56,10 @@ extension ClockError: CustomStringConvertible {
 extension CompactError: CustomStringConvertible {
     package var description: String {
         switch self {
-        case .truncated(let offset): "it breaks off at byte \(offset)"
-        case .notCanonical(let offset): "byte \(offset) isn't what is written there"
-        case .unknown(let what, let value): "its \(what) \(value) is unknown here"
-        case .tooLarge(let what, let count): "its \(what) would be \(count), which is too much"
+        case .truncated(let offset): "truncated at byte \(offset)"
+        case .notCanonical(let offset): "non-canonical encoding at byte \(offset)"
+        case .unknown(let what, let value): "unknown \(what) \(value)"
+        case .tooLarge(let what, let count): "\(what) too large: \(count)"
         }
     }
 }

@@ -34,7 +34,7 @@ extension RaftCore {
             if let term = log.term(at: index) {
                 if term == entry.term { continue }
                 guard index > commitIndex else {
-                    return emit(.fault("entry \(index) is committed otherwise"))
+                    return emit(.fault("entry \(index) conflicts with a committed entry"))
                 }
                 truncate(from: index)
             }

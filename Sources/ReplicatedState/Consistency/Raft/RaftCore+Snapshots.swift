@@ -114,7 +114,7 @@ extension RaftCore {
         incomingSnapshot = nil
         guard CRC32C.checksum(bytes) == id.checksum, let snapshot = try? RaftSnapshot(encoded: bytes),
             snapshot.lastIncluded == id.lastIncluded
-        else { return emit(.fault("an image that isn't what it says")) }
+        else { return emit(.fault("a snapshot doesn't match its metadata")) }
         installing = snapshot
         candidacy = nil
         emit(.install(snapshot))

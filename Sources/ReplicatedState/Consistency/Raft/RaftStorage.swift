@@ -66,7 +66,7 @@ package struct RaftStorage: Sendable {
         do {
             _ = try log.append(record.encoded(), type: record.type, isReserved: true)
         } catch {
-            effects.append(.crash("a record can't be saved: \(error)"))
+            effects.append(.crash("cannot save a record: \(error)"))
         }
     }
 

@@ -24,13 +24,13 @@ extension StateServer {
         guard name.isAccessName else {
             throw RedisError("Usernames can't contain spaces or null characters")
         }
-        guard 1...256 ~= name.count else { throw RedisError("a user's name has 1 to 256 bytes") }
+        guard 1...256 ~= name.count else { throw RedisError("a user name must be 1 to 256 bytes long") }
         let isDefault = name == AccessUser.defaultName
-        let tooLong = RedisError("a user's rules have at most \(Limits.stateUserRulesBytesMaximum) bytes")
+        let tooLong = RedisError("a user's rules cannot exceed \(Limits.stateUserRulesBytesMaximum) bytes")
         guard Array(words).spaced.count <= Limits.stateUserRulesBytesMaximum else { throw tooLong }
         guard administration.users[name] != nil || administration.users.count < Limits.stateUsersMaximum
         else {
-            throw RedisError("there are \(Limits.stateUsersMaximum) users: use ACL DELUSER")
+            throw RedisError("too many users (limit \(Limits.stateUsersMaximum)): use ACL DELUSER")
         }
         var user = administration.users[name] ?? (isDefault ? .unrestricted : AccessUser())
         try user.apply(words)
@@ -115,7 +115,7 @@ extension StateServer {
             )
         }
         guard let next = configuration.system.secretNumber else {
-            throw RedisError("this server has no random numbers")
+            throw RedisError("this server has no source of random numbers")
         }
         keyspace.reply.bulk(ByteString((0..<(bits + 3) / 4).map { _ in Hex.digit(UInt8(next() & 15)) }))
     }

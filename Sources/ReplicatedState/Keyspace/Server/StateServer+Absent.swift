@@ -12,7 +12,8 @@ extension StateServer {
     /// REPLICAOF NO ONE succeeds, since it changes nothing.
     mutating func replicate() throws(RedisError) {
         guard keyspace.arguments[1].isWord("no"), keyspace.arguments[2].isWord("one") else {
-            throw RedisError("this server follows no master: its replicas are the workload's instances")
+            throw RedisError(
+                "this server cannot replicate from a master: its replicas are the workload's instances")
         }
         keyspace.reply.ok()
     }

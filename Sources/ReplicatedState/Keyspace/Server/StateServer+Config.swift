@@ -140,7 +140,7 @@ extension StateServer {
             let bytes = asked == 0 ? memoryGranted : asked
             guard memoryGranted == 0 || 1...memoryGranted ~= bytes else {
                 throw refusal(
-                    label, " - the workload's config grants \(memoryGranted) bytes (`memory`), and no more")
+                    label, " - the workload's config allows at most \(memoryGranted) bytes (`memory`)")
             }
             configuration.memoryMaximum = bytes
         case "notify-keyspace-events":
@@ -155,7 +155,7 @@ extension StateServer {
             let isSame = configuration.remembered[index].value.lowercased == value.lowercased
             if StateConfiguration.fixed.contains(name), !isSame {
                 throw refusal(
-                    label, " - this server knows only '\(configuration.remembered[index].value.text)'")
+                    label, " - this server supports only '\(configuration.remembered[index].value.text)'")
             }
             configuration.remembered[index].value = value
         }

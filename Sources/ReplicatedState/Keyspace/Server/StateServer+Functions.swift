@@ -69,7 +69,8 @@ extension StateServer {
             all[library.name] = library
         }
         guard added.isEmpty || all.count <= Limits.stateLibrariesMaximum else {
-            throw RedisError("there are \(Limits.stateLibrariesMaximum) libraries: use FUNCTION DELETE")
+            throw RedisError(
+                "too many libraries (limit \(Limits.stateLibrariesMaximum)): use FUNCTION DELETE")
         }
         for library in sortedLibraries where all[library.name] == nil {
             keyspace.setCatalog(.library, library.name, nil)
@@ -112,7 +113,7 @@ extension StateServer {
         }
         guard let codes = try? DumpPayload.libraries(payload, limits: keyspace.settings) else {
             throw RedisError(
-                "the payload holds something else than up to \(Limits.stateLibrariesMaximum) libraries")
+                "the payload must contain only libraries, at most \(Limits.stateLibrariesMaximum)")
         }
         var added: [ScriptLibrary] = []
         for code in codes {

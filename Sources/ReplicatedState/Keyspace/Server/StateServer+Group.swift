@@ -261,7 +261,7 @@ extension StateServer {
 
     private mutating func giveUp(on client: StateClient) {
         notices.append(
-            "a client's requests were answered in part, and it is disconnected: update all replicas")
+            "disconnected a client whose requests were only partly answered: update all replicas")
         closeSoon(client)
     }
 
@@ -344,7 +344,7 @@ extension StateServer {
                 let command = try commandOfCall()
                 if isOfConnection(command) {
                     throw RedisError(
-                        "\(command.name) can't be in a transaction under `consistency: strong`")
+                        "\(command.name) is not allowed in a transaction under `consistency: strong`")
                 }
                 guest.transaction?.calls.append((command, keyspace.arguments))
             } catch {

@@ -47,7 +47,7 @@ extension StateServer {
         let word = keyspace.arguments[1].text
         let digits = word.prefix { $0 != "." }
         guard digits.utf8.count == 16, let hash = UInt64(digits, radix: 16) else {
-            throw RedisError("'\(word)' is no replica's name: CRDT.REPLICAS lists them")
+            throw RedisError("'\(word)' is not a valid replica name: see CRDT.REPLICAS")
         }
         if let refusal = forget(hash) { throw RedisError(refusal) }
         keyspace.reply.ok()

@@ -27,7 +27,7 @@ extension StateServer {
             if !has {
                 guard current.subscriptions < Limits.stateSubscriptionsMaximum else {
                     throw RedisError(
-                        "a client subscribes to at most \(Limits.stateSubscriptionsMaximum) channels")
+                        "a client can subscribe to at most \(Limits.stateSubscriptionsMaximum) channels")
                 }
                 if isPattern { current.patterns.append(name) } else { current.channels.append(name) }
                 addSubscriber(current.id, to: name, isPattern: isPattern)

@@ -117,7 +117,7 @@ extension StateServer {
         keyspace.reply.isTooLong = false
         keyspace.reply.bytes = Array(keyspace.reply.bytes.prefix(start))
         keyspace.reply.error(
-            "ERR the reply is longer than \(keyspace.reply.bytesMaximum) bytes: ask for less at once"
+            "ERR the reply is longer than \(keyspace.reply.bytesMaximum) bytes: request less data"
                 + (keyspace.isInScript ? "" : ", or raise `memory` in the workload's config"))
     }
 
@@ -161,8 +161,8 @@ extension StateServer {
         guard now.monotonic >= nextNotice else { return }
         nextNotice = now.monotonic + Limits.stateNoticeInterval
         notices.append(
-            "the client at \(current.address) sent an HTTP request and is disconnected: a program of this workload "
-                + "may have been made to fetch a URL of its state")
+            "the client at \(current.address) sent an HTTP request and was disconnected: a program of this"
+                + " workload may have been tricked into fetching a URL that points to its state store")
     }
 
     /// The command isn't run; a transaction that it belongs to won't be either.

@@ -20,14 +20,14 @@ extension StateServer {
     }
 
     private func beginSnapshot() throws(RedisError) {
-        guard let begin = hooks.beginSnapshot else { throw RedisError("this state is kept on no disk") }
+        guard let begin = hooks.beginSnapshot else { throw RedisError("this state is not stored on disk") }
         begin()
     }
 
     mutating func save() throws(RedisError) {
         throw RedisError(
-            "SAVE would stop every client: what is written is in the log as `fsync` says, and BGSAVE makes a "
-                + "snapshot")
+            "SAVE would block all clients: writes are already logged according to `fsync`; use"
+                + " BGSAVE to create a snapshot")
     }
 
     /// Without a snapshot, replies with the start time, as Redis does.

@@ -54,7 +54,7 @@ package struct ScriptCache {
 extension StateServer {
     func engine() throws(RedisError) -> any ScriptEngine {
         guard let engine = hooks.scriptEngine else {
-            throw RedisError("this server runs no scripts")
+            throw RedisError("scripting is not available on this server")
         }
         return engine
     }
@@ -81,7 +81,7 @@ extension StateServer {
 
     private mutating func keep(_ script: ByteString, _ digest: ByteString) throws(RedisError) {
         guard scripts.count < Limits.stateScriptsMaximum else {
-            throw RedisError("there are \(Limits.stateScriptsMaximum) scripts: use SCRIPT FLUSH")
+            throw RedisError("too many scripts (limit \(Limits.stateScriptsMaximum)): use SCRIPT FLUSH")
         }
         scripts.add(script, digest)
     }

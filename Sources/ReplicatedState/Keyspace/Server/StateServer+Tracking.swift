@@ -87,7 +87,7 @@ extension StateServer {
 
     private func checkPrefixes(_ added: [ByteString], _ old: [ByteString]) throws(RedisError) {
         guard added.count + old.count <= Limits.trackedPrefixesMaximum else {
-            throw RedisError("a client tracks at most \(Limits.trackedPrefixesMaximum) prefixes")
+            throw RedisError("a client can track at most \(Limits.trackedPrefixesMaximum) prefixes")
         }
         func overlap(_ a: ByteString, _ b: ByteString) -> Bool {
             zip(a.bytes, b.bytes).allSatisfy { $0 == $1 }

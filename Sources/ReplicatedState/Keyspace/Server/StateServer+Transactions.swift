@@ -27,7 +27,7 @@ extension StateServer {
         guard total <= Limits.stateTransactionBytesMaximum else {
             current.transaction?.hasFailed = true
             current.transaction?.calls = []
-            return keyspace.reply.error("ERR the transaction is longer than this server keeps")
+            return keyspace.reply.error("ERR the transaction exceeds this server's size limit")
         }
         current.transaction?.bytes = total
         if current.transaction?.hasFailed == false {
@@ -71,7 +71,7 @@ extension StateServer {
             let key = keyspace.arguments[index]
             if current.watched.contains(where: { $0.database == database && $0.key == key }) { continue }
             guard current.watched.count < Limits.stateWatchedKeysMaximum else {
-                throw RedisError("a client watches at most \(Limits.stateWatchedKeysMaximum) keys")
+                throw RedisError("a client can watch at most \(Limits.stateWatchedKeysMaximum) keys")
             }
             current.watched.append((database, key))
             var watches = keyspace.databases[database].watched[key] ?? []

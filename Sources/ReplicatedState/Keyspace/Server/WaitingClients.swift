@@ -7,7 +7,7 @@ package struct WaitingClients {
     /// The client whose replies the keyspace has.
     fileprivate let current: ClientID
 
-    package static let refusal = "BUSY a script is running, and ends within seconds: send the request again"
+    package static let refusal = "BUSY a script is running and will finish within seconds: retry the request"
 
     /// Whether the client's next request is the next that gets a reply, and stands outside a transaction.
     package func isQuiet(_ id: ClientID) -> Bool {

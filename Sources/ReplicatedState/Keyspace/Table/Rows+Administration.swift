@@ -34,36 +34,37 @@ extension CommandTable {
                 .server { s throws(RedisError) in try s.listCategories() }),
             .admin(
                 "acl|deluser", -3, "6.0.0", [.noscript, .writesCatalog],
-                "Remove users and end their connections"
+                "Remove users and close their connections"
             ) {
                 s throws(RedisError) in try s.deleteUsers()
             },
             .admin(
-                "acl|dryrun", -4, "7.0.0", [.noscript, .readsCatalog], "Tell whether a user may make a call"
+                "acl|dryrun", -4, "7.0.0", [.noscript, .readsCatalog],
+                "Check whether a user may run a command"
             ) {
                 s throws(RedisError) in try s.dryRun()
             },
             RedisCommand(
                 "acl|genpass", -2, .server, "6.0.0", [.noscript, .loading, .stale], acl: "slow",
-                "Make a random password", .server { s throws(RedisError) in try s.generatePassword() }),
+                "Generate a random password", .server { s throws(RedisError) in try s.generatePassword() }),
             .admin("acl|getuser", 3, "6.0.0", [.noscript, .readsCatalog], "Describe a user") {
                 s throws(RedisError) in s.describeUser()
             },
             .admin("acl|list", 2, "6.0.0", [.noscript, .readsCatalog], "List the users with their rules") {
                 s throws(RedisError) in s.listUsers(withRules: true)
             },
-            .admin("acl|load", 2, "6.0.0", [.noscript], "Answered with an error: there is no file of users") {
+            .admin("acl|load", 2, "6.0.0", [.noscript], "Returns an error: there is no ACL file") {
                 s throws(RedisError) in try s.refuseUserFile()
             },
             .admin(
-                "acl|log", -2, "6.0.0", [.noscript], "List the calls and passwords that this replica refused"
+                "acl|log", -2, "6.0.0", [.noscript], "List the commands and logins that this replica denied"
             ) {
                 s throws(RedisError) in try s.listDenials()
             },
-            .admin("acl|save", 2, "6.0.0", [.noscript], "Answered with an error: users are stored at once") {
+            .admin("acl|save", 2, "6.0.0", [.noscript], "Returns an error: users are saved immediately") {
                 s throws(RedisError) in try s.refuseUserFile()
             },
-            .admin("acl|setuser", -3, "6.0.0", [.noscript, .writesCatalog], "Make or change a user") {
+            .admin("acl|setuser", -3, "6.0.0", [.noscript, .writesCatalog], "Create or modify a user") {
                 s throws(RedisError) in try s.setUser()
             },
             .admin("acl|users", 2, "6.0.0", [.noscript, .readsCatalog], "List the users' names") {
@@ -71,7 +72,7 @@ extension CommandTable {
             },
             RedisCommand(
                 "acl|whoami", 2, .server, "6.0.0", [.noscript, .loading, .stale], acl: "slow",
-                "Tell the connection's user", .server { s throws(RedisError) in s.whoAmI() }),
+                "Return the connection's user name", .server { s throws(RedisError) in s.whoAmI() }),
         ])
 
     static let observers: [RedisCommand] = [
@@ -79,7 +80,8 @@ extension CommandTable {
             "latency", .server, "2.8.13", "Commands that took `latency-monitor-threshold` or longer",
             [
                 .admin(
-                    "latency|history", 3, "2.8.13", [.noscript], "List an event's longest time of each second"
+                    "latency|history", 3, "2.8.13", [.noscript],
+                    "List an event's highest latency in each second"
                 ) {
                     s throws(RedisError) in s.listLatencyHistory()
                 },
@@ -88,7 +90,7 @@ extension CommandTable {
                 ) {
                     s throws(RedisError) in s.listLatencies()
                 },
-                .admin("latency|reset", -2, "2.8.13", [.noscript], "Forget events") {
+                .admin("latency|reset", -2, "2.8.13", [.noscript], "Reset latency events") {
                     s throws(RedisError) in s.resetLatencies()
                 },
             ]),
@@ -104,7 +106,7 @@ extension CommandTable {
                 .admin("slowlog|len", 2, "2.2.12", [], "Count the slow commands") {
                     s throws(RedisError) in s.countSlowCalls()
                 },
-                .admin("slowlog|reset", 2, "2.2.12", [], "Forget the slow commands") {
+                .admin("slowlog|reset", 2, "2.2.12", [], "Clear the slow log") {
                     s throws(RedisError) in s.resetSlowCalls()
                 },
             ]),
@@ -142,7 +144,7 @@ extension CommandTable {
                     .server { s throws(RedisError) in try s.flushFunctions() }),
                 RedisCommand(
                     "function|kill", 2, .scripting, "7.0.0", [.noscript, .allowBusy], acl: "slow scripting",
-                    "Answered with NOTBUSY: a function ends at its limits",
+                    "Returns NOTBUSY: a function is stopped when it reaches its limits",
                     .server { s throws(RedisError) in try s.killScript() }),
                 RedisCommand(
                     "function|list", -2, .scripting, "7.0.0", [.noscript, .readsCatalog],

@@ -4,19 +4,19 @@ extension CommandTable {
     static let clusters: [RedisCommand] = [
         RedisCommand(
             "asking", 1, .cluster, "3.0.0", [.fast], acl: "fast connection",
-            "Answered with an error: there is no cluster",
+            "Returns an error: cluster mode is not supported",
             .server { s throws(RedisError) in try s.refuseCluster() }),
         RedisCommand(
             "cluster", -2, .cluster, "3.0.0", [.stale, .noscript], acl: "slow",
-            "Answered with an error: there is no cluster",
+            "Returns an error: cluster mode is not supported",
             .server { s throws(RedisError) in try s.refuseCluster() }),
         RedisCommand(
             "readonly", 1, .cluster, "3.0.0", [.loading, .stale, .fast], acl: "fast connection",
-            "Answered with an error: there is no cluster",
+            "Returns an error: cluster mode is not supported",
             .server { s throws(RedisError) in try s.refuseCluster() }),
         RedisCommand(
             "readwrite", 1, .cluster, "3.0.0", [.loading, .stale, .fast], acl: "fast connection",
-            "Answered with an error: there is no cluster",
+            "Returns an error: cluster mode is not supported",
             .server { s throws(RedisError) in try s.refuseCluster() }),
     ]
 }

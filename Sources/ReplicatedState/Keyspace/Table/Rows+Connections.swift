@@ -53,7 +53,7 @@ extension CommandTable {
                 RedisCommand(
                     "client|pause", -3, .connection, "2.9.50", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous connection",
-                    "Hold the commands of this replica's clients for a time",
+                    "Pause the commands of this replica's clients",
                     .server { s throws(RedisError) in try s.pauseClients() }),
                 RedisCommand(
                     "client|reply", 3, .connection, "3.2.0", [.noscript, .loading, .stale],
@@ -84,7 +84,7 @@ extension CommandTable {
                     .server { s throws(RedisError) in try s.unblockClient() }),
                 RedisCommand(
                     "client|unpause", 2, .connection, "6.2.0", [.admin, .noscript, .loading, .stale],
-                    acl: "admin slow dangerous connection", "End the pause",
+                    acl: "admin slow dangerous connection", "Resume paused clients",
                     .server { s throws(RedisError) in s.unpauseClients() }),
             ]),
         RedisCommand(

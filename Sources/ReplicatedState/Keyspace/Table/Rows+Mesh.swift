@@ -5,22 +5,22 @@ extension CommandTable {
         RedisCommand(
             "crdt.forget", 2, .mesh, "mesh", [.admin, .noscript], acl: "admin slow dangerous",
             modes: .eventual,
-            "Say that a replica won't come back, whose directory is gone; it is refused if it does",
+            "Permanently remove a replica whose directory is lost; it is refused if it returns",
             .server { s throws(RedisError) in try s.forgetReplica() }),
         RedisCommand(
             "crdt.info", 1, .mesh, "mesh", [.admin, .noscript], acl: "admin slow dangerous",
             tips: "nondeterministic_output", modes: .eventual,
-            "Get what INFO says of this replica and its gossip, as a map",
+            "Get the INFO fields about this replica and its gossip, as a map",
             .server { s throws(RedisError) in try s.replicaInfo() }),
         RedisCommand(
             "crdt.replicas", 1, .mesh, "mesh", [.admin, .noscript], acl: "admin slow dangerous",
             tips: "nondeterministic_output", modes: .eventual,
-            "List the replicas, how many changes of each have come here, and what each has seen itself",
+            "List the replicas, the changes received from each, and the changes each has seen",
             .server { s throws(RedisError) in try s.listReplicas() }),
         RedisCommand(
             "mesh.digest", 1, .mesh, "mesh", [.readonly, .admin, .noscript],
             acl: "keyspace read admin slow dangerous",
-            "Get a digest of all keys in all databases; replicas that hold the same have the same",
+            "Get a digest of all keys in all databases; equal data gives equal digests",
             .data { k throws(RedisError) in k.reply.bulk(ByteString(k.digest())) }),
     ]
 }

@@ -104,7 +104,7 @@ extension CommandTable {
             .server { s throws(RedisError) in s.lastSave() }),
         RedisCommand(
             "lolwut", -1, .server, "5.0.0", [.readonly, .fast], acl: "read fast",
-            "Tell the version, without a picture",
+            "Return the version, without the artwork",
             .server { s throws(RedisError) in s.tellVersion() }),
         RedisCommand(
             "memory", -2, .server, "4.0.0", [], acl: "slow", "A container for memory diagnostics commands",
@@ -116,10 +116,10 @@ extension CommandTable {
                     .server { s throws(RedisError) in s.help("memory") }),
                 RedisCommand(
                     "memory|malloc-stats", 2, .server, "4.0.0", [], acl: "slow",
-                    "Tell that the allocator keeps none",
+                    "Report that allocator statistics are not supported",
                     .server { s throws(RedisError) in s.describeAllocator() }),
                 RedisCommand(
-                    "memory|stats", 2, .server, "4.0.0", [], acl: "slow", "Tell what the memory is used for",
+                    "memory|stats", 2, .server, "4.0.0", [], acl: "slow", "Show memory usage details",
                     .server { s throws(RedisError) in s.describeMemory() }),
                 RedisCommand(
                     "memory|usage", -3, .server, "4.0.0", [.readonly], keys: (2, 2, 1), specs: "RO @2 0:1:0",
@@ -140,7 +140,7 @@ extension CommandTable {
             ]),
         RedisCommand(
             "replicaof", 3, .server, "5.0.0", [.admin, .noscript, .stale], acl: "admin slow dangerous",
-            "Takes NO ONE alone: there is no master", .server { s throws(RedisError) in try s.replicate() }),
+            "Accepts only NO ONE: there is no master", .server { s throws(RedisError) in try s.replicate() }),
         RedisCommand(
             "role", 1, .server, "2.8.12", [.noscript, .loading, .stale, .fast],
             acl: "admin fast dangerous", "Return the role of the instance in the context of replication",

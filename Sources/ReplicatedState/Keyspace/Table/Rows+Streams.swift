@@ -59,7 +59,7 @@ extension CommandTable {
                 RedisCommand(
                     "xgroup|setid", -5, .stream, "5.0.0", [.write], keys: (2, 2, 1),
                     specs: "RW update @2 0:1:0", acl: "write stream slow",
-                    "Set the id behind which a group delivers",
+                    "Set a consumer group's last delivered ID",
                     .data { k throws(RedisError) in try k.placeGroup(creates: false) }),
             ]),
         RedisCommand(
@@ -109,7 +109,7 @@ extension CommandTable {
         RedisCommand(
             "xreadgroup", -7, .stream, "5.0.0", [.write, .blocking, .movableKeys],
             specs: "RO access @STREAMS:4 -1:1:2", acl: "write stream slow blocking", conditional: .always,
-            "Read new entries, or the own pending ones, as a consumer of a group. Can block.",
+            "Read new entries, or the consumer's pending entries, in a consumer group. Can block.",
             .data { k throws(RedisError) in try k.readStreams(asGroup: true) }),
         RedisCommand(
             "xrevrange", -4, .stream, "5.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
