@@ -35,14 +35,14 @@ package enum Sidecar {
         MultiThreadedEventLoopGroup.withCurrentThreadAsEventLoop { loop in
             let events: SocketEvents
             do throws(SystemError) { events = try SocketEvents(eventLoop: loop) } catch {
-                refuse("the workload's sockets can't be watched: \(error)")
+                refuse("cannot poll the workload's sockets: \(error)")
             }
             // All that can be done without the launcher's first message is done: its plan takes about as long.
             let driver = driver(on: loop)
             driver.counters.descriptorsMaximum = descriptors
             driver.counters.confinementFailures = failures.count
             for failure in failures {
-                driver.logger.critical("less confined than it should be: can't \(failure)")
+                driver.logger.critical("the sidecar is not fully sandboxed: cannot \(failure)")
             }
             driver.socketEvents = events
             let bound = NIOLoopBound(driver, eventLoop: loop)
@@ -61,7 +61,7 @@ package enum Sidecar {
             return Driver(
                 launch: launch, configuration: configuration, loop: loop, logger: logger(for: launch))
         } catch {
-            refuse("the configuration can't be read: \(error)")
+            refuse("cannot read the configuration: \(error)")
         }
     }
 
@@ -83,7 +83,7 @@ package enum Sidecar {
             return nil
         }
         guard case .start(let start)? = try? LauncherMessage(canonical: bytes)
-        else { refuse("the first message of mesh-launch isn't `start`: are both of one version?") }
+        else { refuse("expected a start message from mesh-launch; check that both are the same version") }
         // A launcher that is stopped mustn't stop the workload's flows.
         _ = fcntl(launcherSocket, F_SETFL, O_RDWR | O_NONBLOCK)
         return start

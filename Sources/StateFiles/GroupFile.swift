@@ -93,7 +93,7 @@ package enum GroupFile {
             group = UInt64(first, radix: 16)
             guard words.count == 2, group != nil else {
                 throw StateDirectoryError(
-                    "\(path) isn't as mesh has written it: restore it, or move the directory away",
+                    "\(path) is corrupt; restore it, or move the directory away",
                     code: EINVAL)
             }
         }

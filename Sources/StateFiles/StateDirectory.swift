@@ -85,7 +85,7 @@ package final class StateDirectory {
         guard fstat(directory, &status) == 0 else { throw StateDirectoryError("stat(\(path))") }
         guard status.st_uid == geteuid() else {
             throw StateDirectoryError(
-                "\(path) belongs to user \(status.st_uid); give it to \(geteuid())", code: EPERM)
+                "\(path) belongs to user \(status.st_uid); chown it to \(geteuid())", code: EPERM)
         }
         guard status.st_mode & 0o077 == 0 || fchmod(directory, 0o700) == 0 else {
             throw StateDirectoryError("chmod(\(path), 0700)")

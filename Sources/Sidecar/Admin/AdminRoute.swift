@@ -30,7 +30,7 @@ enum AdminRoute: String, CaseIterable {
     static func refusal(of request: AdminRequest) -> AdminResponse {
         let other: String = request.method == .get ? "POST" : "GET"
         guard AdminRoute(rawValue: "\(other) \(request.path)") == nil else {
-            return .text(405, "\(request.path) takes \(other)")
+            return .text(405, "\(request.path) requires \(other)")
         }
         let routes: String = allCases.map(\.rawValue).joined(separator: ", ")
         return .text(404, "\(request.path) isn't a route of this socket; use one of: \(routes)")

@@ -102,13 +102,13 @@ final class AdminServer {
             let read = try WorkloadConfiguration(canonical: body)
             new = driver.isGateway ? read.withoutRelay : read
         } catch {
-            return .text(400, "the body isn't a configuration in canonical form: \(error)")
+            return .text(400, "request body is not a configuration in canonical form: \(error)")
         }
         let old = driver.core.configuration
         // Channels need a state, and a sidecar that has one keeps it while no key asks for it.
         let fixed = old.fixedKeysChanged(in: new, keepsState: driver.replica.hasSlot)
         guard fixed.isEmpty else {
-            return .text(409, "\(fixed.joined(separator: ", ")): only a new start can change this")
+            return .text(409, "\(fixed.joined(separator: ", ")): cannot be changed without a restart")
         }
         if let problem = driver.ports.reloadError(new) { return .text(409, problem) }
         let changed = old.liveKeysChanged(in: new)
@@ -129,7 +129,7 @@ final class AdminServer {
     private func cutCalls(_ body: [UInt8]) -> AdminResponse {
         let text = String(decoding: body, as: UTF8.self)
         guard let call = driver.core.configuration.calls.first(where: { $0.spelling == text }) else {
-            return .text(404, "the body is no line of calls")
+            return .text(404, "request body matches no entry in calls")
         }
         driver.feed(.cutCalls(call.target, call.port))
         return .text(200, "cut")
@@ -139,7 +139,7 @@ final class AdminServer {
     private func setReadiness(_ body: [UInt8]) -> AdminResponse {
         let word = String(decoding: body, as: UTF8.self)
         guard ["ready", "unready"].contains(word) else {
-            return .text(400, "the body is neither \"ready\" nor \"unready\"")
+            return .text(400, "request body must be \"ready\" or \"unready\"")
         }
         driver.feed(.readiness(word == "ready"))
         return .text(200, word)
@@ -150,7 +150,7 @@ final class AdminServer {
     private func shutDown() -> AdminResponse {
         let launcher = getppid()
         guard launcher > 1, kill(launcher, SIGTERM) == 0 else {
-            return .text(500, "mesh-launch can't be told: \(SystemError("kill(\(launcher))"))")
+            return .text(500, "cannot signal mesh-launch: \(SystemError("kill(\(launcher))"))")
         }
         return .json { $0.member("launcher_pid", launcher) }
     }

@@ -20,7 +20,7 @@ final class DrillHandler {
             return answer(
                 .text(400, "\"\(text.prefix(20))\" isn't a number from 1 to \(Limits.drillSamplesMaximum)"))
         }
-        guard drill == nil else { return answer(.text(409, "a drill is under way")) }
+        guard drill == nil else { return answer(.text(409, "a drill is already running")) }
         guard driver.stage == .ready else { return answer(.text(409, "\(driver.workload) isn't ready")) }
         let epoch = driver.core.decisionEpoch.number
         do {
@@ -31,7 +31,7 @@ final class DrillHandler {
             driver.logger.info("drill: \(samples) cuts of canary flows")
             drill?.start()
         } catch {
-            answer(.text(500, "the drill can't begin: \(error)"))
+            answer(.text(500, "cannot start the drill: \(error)"))
         }
     }
 

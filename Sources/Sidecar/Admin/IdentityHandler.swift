@@ -12,7 +12,7 @@ struct IdentityHandler {
 
     func response() -> AdminResponse {
         guard let source = driver.identity.credentials else {
-            return .text(503, "there is no certificate yet")
+            return .text(503, "no certificate has been issued yet")
         }
         let credential = source.current
         let now = Now.current()
@@ -99,7 +99,7 @@ struct IdentityHandler {
     /// `POST /renew`: begins a renewal. The client then sees a new serial in `/identity`.
     func renew() -> AdminResponse {
         guard let serial = driver.identity.credentials?.current.certificate.serial else {
-            return .text(503, "there is no certificate yet")
+            return .text(503, "no certificate has been issued yet")
         }
         driver.identity.requestCredential()
         return .json {

@@ -44,8 +44,8 @@ struct MetricsHandler {
         family("tcp_open_total", .counter, "Flows opened.") { $0.opened }
         family("tcp_close_total", .counter, "Flows closed.") { $0.closed }
         family("tcp_open_connections", .gauge, "Flows open now.") { $0.opened &- $0.closed }
-        family("tcp_read_bytes_total", .counter, "Payload bytes that came from the peer.") { $0.received }
-        family("tcp_write_bytes_total", .counter, "Payload bytes that went to the peer.") { $0.sent }
+        family("tcp_read_bytes_total", .counter, "Payload bytes received from the peer.") { $0.received }
+        family("tcp_write_bytes_total", .counter, "Payload bytes sent to the peer.") { $0.sent }
     }
 
     /// Uses Istio's metric names: requests count as received and responses as sent, on both sides.
@@ -90,7 +90,7 @@ struct MetricsHandler {
             driver.counters.handshakes)
         text.single(
             "mesh_handshakes_failed_total", .counter,
-            "Handshakes of callers that knew this sidecar's key, and failed.",
+            "Failed handshakes from callers that knew this sidecar's key.",
             driver.counters.failedHandshakes)
         writeChannels(to: &text)
         writeInstances(to: &text)
@@ -98,29 +98,30 @@ struct MetricsHandler {
             "mesh_sessions", .gauge, "Sessions with peers, dials included.", driver.sessions.links.count)
         text.single(
             "mesh_call_requests_refused_total", .counter,
-            "Requests to connect to a caller that weren't followed.", driver.core.refusedCalls)
+            "Callback requests that were refused.", driver.core.refusedCalls)
         text.single(
-            "mesh_decision_epoch", .gauge, "Raised whenever a decision may change.",
+            "mesh_decision_epoch", .gauge, "Incremented whenever an authorization decision may change.",
             driver.core.decisionEpoch.number)
         writePolicyMetrics(to: &text)
         writeIdentity(to: &text)
         if let certificate = driver.identity.credentials?.current.certificate {
             text.single(
-                "mesh_certificate_not_after_seconds", .gauge, "When the certificate ends, as Unix time.",
+                "mesh_certificate_not_after_seconds", .gauge, "Certificate expiry, as Unix time.",
                 certificate.notAfter.seconds)
         }
         text.single(
-            "mesh_certificate_renewal_failures_total", .counter, "Certificates that weren't renewed.",
+            "mesh_certificate_renewal_failures_total", .counter, "Failed certificate renewals.",
             driver.counters.renewalFailures)
         Self.writeReasons(
-            "mesh_flows_cut_total", "Open flows that a sidecar ended.", driver.recorder.metrics.cuts,
+            "mesh_flows_cut_total", "Open flows cut by a sidecar.", driver.recorder.metrics.cuts,
             to: &text)
         Self.writeReasons(
             "mesh_flows_refused_total", "Flows that never opened.", driver.recorder.metrics.refused, to: &text
         )
         text.single("mesh_denied_total", .counter, "Ports that were denied.", driver.recorder.metrics.denied)
         text.single(
-            "mesh_names_refused_total", .counter, "Names asked for that neither calls nor egress has.",
+            "mesh_names_refused_total", .counter,
+            "Name lookups refused because the name is in neither calls nor egress.",
             driver.recorder.metrics.names)
         text.single(
             "mesh_connections_refused_total", .counter, "Connections refused at a limit.",
@@ -131,13 +132,14 @@ struct MetricsHandler {
         text.single(
             "mesh_records_signatures_total", .counter, "Signatures over records.", own.signatures)
         text.single(
-            "mesh_records_gaps_total", .counter, "Gaps on record: lines that say how many were lost.",
+            "mesh_records_gaps_total", .counter, "Gap markers written in place of lost records.",
             own.gaps)
         text.single(
             "mesh_records_pressed", .gauge,
-            "1 while records can't be written or the queue is nearly full; with records: required, no flow opens.",
+            "1 while records can't be written or the queue is nearly full; "
+                + "with records: required, no flow opens.",
             driver.core.isRecordingPressed ? 1 : 0)
-        text.family("mesh_queue_drops_total", .counter, "Lines that a full queue or disk refused.") {
+        text.family("mesh_queue_drops_total", .counter, "Entries dropped by a full queue or disk.") {
             family in
             family.sample([("queue", "records")], own.dropped)
             family.sample([("queue", "disk")], own.failed)
@@ -148,7 +150,7 @@ struct MetricsHandler {
         }
         if let spans = driver.recorder.spans {
             text.single(
-                "mesh_spans_sent_total", .counter, "Spans that the collector took.", spans.queue.sentCount)
+                "mesh_spans_sent_total", .counter, "Spans accepted by the collector.", spans.queue.sentCount)
         }
     }
 
@@ -179,7 +181,7 @@ struct MetricsHandler {
     private func writeState(to text: inout MetricsText) {
         guard let state = driver.replica.state else { return }
         text.single(
-            "mesh_state_restarts_total", .counter, "Ends of the state's process under this sidecar.",
+            "mesh_state_restarts_total", .counter, "Exits of the state process since this sidecar started.",
             state.restarts)
         var clock = clockid_t()
         guard let process = state.processID, let resident = Self.residentBytes(of: String(process)),
@@ -198,7 +200,7 @@ struct MetricsHandler {
             text.single("process_resident_memory_bytes", .gauge, "Resident memory.", resident)
         }
         let secrets = SecretMemory.pages
-        text.family("mesh_secret_memory_bytes", .gauge, "Pages of keys, by whether they are locked.") {
+        text.family("mesh_secret_memory_bytes", .gauge, "Key memory, by whether it is locked.") {
             family in
             family.sample([("locked", "yes")], secrets.locked)
             family.sample([("locked", "no")], secrets.unlocked)
@@ -213,7 +215,8 @@ struct MetricsHandler {
             "process_start_time_seconds", .gauge, "When the sidecar started, as Unix time.",
             driver.startedAt.wall.seconds)
         text.single(
-            "process_max_fds", .gauge, "Descriptors that it may have.", driver.counters.descriptorsMaximum)
+            "process_max_fds", .gauge, "Maximum number of open file descriptors.",
+            driver.counters.descriptorsMaximum)
     }
 
     private func writeChannels(to text: inout MetricsText) {
@@ -221,20 +224,20 @@ struct MetricsHandler {
         let counts = driver.channels.counts
         text.single(
             "mesh_channel_messages_sent_total", .counter,
-            "Messages on channels that went to other workloads, once for each instance.", counts.published)
+            "Channel messages sent to other workloads, counted once per instance.", counts.published)
         text.single(
             "mesh_channel_messages_received_total", .counter,
-            "Messages on channels of other workloads.", counts.heard)
+            "Channel messages received from other workloads.", counts.heard)
         text.single(
             "mesh_channel_messages_missed_total", .counter,
-            "Messages that other workloads missed, since they didn't keep up or the messages are too long.",
+            "Outgoing channel messages dropped because they were too long or the subscriber was too slow.",
             counts.missed)
         text.single(
             "mesh_channel_messages_unheard_total", .counter,
-            "Messages of other workloads that were missed here.", counts.unheard)
+            "Channel messages from other workloads that this instance missed.", counts.unheard)
         text.single(
             "mesh_channel_messages_denied_total", .counter,
-            "Messages on channels that the domain's policy didn't let through here.", counts.denied)
+            "Channel messages that this sidecar denied under the domain's policy.", counts.denied)
     }
 
     // MARK: Metrics
@@ -253,32 +256,34 @@ struct MetricsHandler {
         }
         text.family(
             "mesh_callee_instance_latency_seconds", .gauge,
-            "How long an instance of a callee takes to accept and to answer, as this caller sees it."
+            "Time for a callee instance to accept and respond, as measured by this caller."
         ) { family in
             for (callee, known) in exported {
                 guard let latency = known.latency else { continue }
                 family.sample(Self.labels(callee, known), seconds: latency.seconds)
             }
         }
-        family("mesh_callee_instance_flows_total", .counter, "Flows that an instance of a callee was given.")
-        {
+        family("mesh_callee_instance_flows_total", .counter, "Flows sent to a callee instance.") {
             $0.taken
         }
         family(
             "mesh_callee_instance_failures_total", .counter,
-            "Those that it refused, reset or left unanswered."
+            "Flows that a callee instance refused, reset or left unanswered."
         ) {
             $0.failed
         }
         family(
-            "mesh_callee_instance_left_out", .gauge, "1 while it is left out since several failed in a row."
+            "mesh_callee_instance_left_out", .gauge,
+            "1 while a callee instance is ejected after consecutive failures."
         ) {
             $0.leftOut == nil ? 0 : 1
         }
-        family("mesh_callee_instance_left_out_total", .counter, "How often that began.") { $0.pauses }
+        family("mesh_callee_instance_left_out_total", .counter, "Ejections of a callee instance.") {
+            $0.pauses
+        }
         text.single(
             "mesh_callee_instances_untold", .gauge,
-            "Instances of callees beyond \(Limits.instanceSeriesMaximum), of which these metrics say nothing.",
+            "Callee instances omitted from these metrics (limit: \(Limits.instanceSeriesMaximum)).",
             all.count - exported.count)
     }
 
@@ -300,11 +305,12 @@ struct MetricsHandler {
             "mesh_policy_conflict", .gauge, "1 while two policies of one epoch conflict.",
             status?.isFrozen == true ? 1 : 0)
         text.single(
-            "mesh_policy_behind", .gauge, "1 while a policy is missing that the own certificate names.",
+            "mesh_policy_behind", .gauge,
+            "1 while the policy named in this sidecar's certificate is missing.",
             status?.isBehind == true ? 1 : 0)
         if status?.asksForBeacons == true {
             let left = status?.freshUntil.map { ($0 - MonotonicTime.current()).seconds } ?? 0
-            text.family("mesh_policy_fresh_seconds", .gauge, "For how long the newest beacon counts.") {
+            text.family("mesh_policy_fresh_seconds", .gauge, "Time until the newest beacon expires.") {
                 $0.sample([], seconds: left)
             }
         }
@@ -318,13 +324,13 @@ struct MetricsHandler {
         let chain = IdentityHandler.chain(of: credential)
         text.family(
             "mesh_identity_cert_expiration_timestamp_seconds", .gauge,
-            "When a certificate of the chain ends, as Unix time."
+            "Expiry of each certificate in the chain, as Unix time."
         ) { family in
             for one in chain { family.sample([("certificate", "\(one.kind)")], one.notAfter.seconds) }
         }
         text.family(
             "mesh_identity_renewal_overdue", .gauge,
-            "1 where a certificate has passed 66 % of its life and isn't renewed."
+            "1 if a certificate has passed 66% of its lifetime without renewal."
         ) { family in
             for one in chain where one.kind != .root {
                 let isOverdue = CertificateLifetime(of: one).isAlarming(at: now)

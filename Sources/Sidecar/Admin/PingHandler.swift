@@ -21,7 +21,7 @@ final class PingHandler {
     func ping(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
         guard let name = Self.name(in: body, answer) else { return }
         guard driver.stage == .ready, let view = driver.core.view(of: name, at: Now.current()) else {
-            return answer(.text(409, "\(driver.workload) can't ping \(name): it is itself, or isn't ready"))
+            return answer(.text(409, "\(driver.workload) cannot ping \(name): same workload, or not ready"))
         }
         guard view.isCalled || view.session != nil else {
             return answer(

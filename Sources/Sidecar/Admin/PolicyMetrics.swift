@@ -32,7 +32,7 @@ struct CutLatencies {
     func write(to text: inout MetricsText) {
         text.family(
             "mesh_authz_cut_latency_seconds", .histogram,
-            "From the end of a permission to the cut of its flow."
+            "Time from a flow losing its permission until the flow is cut."
         ) { family in
             for (reason, histogram) in histograms.sorted(by: { $0.key.rawValue < $1.key.rawValue }) {
                 var buckets: [(bound: String, count: UInt64)] = []

@@ -48,11 +48,11 @@ final class ReplaceHandler {
     /// `POST`: starts the replacement. The body is the drain timeout for callers' connections, in seconds.
     func replace(_ body: [UInt8]) -> AdminResponse {
         guard let seconds = UInt16(String(decoding: body, as: UTF8.self)) else {
-            return .text(400, "the body is no number of seconds from 0 to 65535")
+            return .text(400, "request body must be a number of seconds from 0 to 65535")
         }
         guard !isReplacing, !driver.isShuttingDown else { return .text(200, "ending") }
         isReplacing = true
-        driver.logger.info("making way for the next sidecar")
+        driver.logger.info("handing over to a replacement sidecar")
         let deadline = NIODeadline.now() + .seconds(Int64(seconds))
         // Runs after the answer is sent.
         driver.loop.assumeIsolated().scheduleTask(in: .milliseconds(1)) { [self] in

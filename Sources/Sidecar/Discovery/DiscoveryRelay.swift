@@ -170,7 +170,7 @@ final class DiscoveryRelay {
             {
                 searches.removeValue(forKey: oldest.key)?.close()
             }
-            do { searches[asker] = try make() } catch { logOnce("a search isn't relayed: \(error)") }
+            do { searches[asker] = try make() } catch { logOnce("cannot relay a search: \(error)") }
         }
         searches[asker]?.lastUse = now
         return searches[asker]
@@ -187,10 +187,10 @@ final class DiscoveryRelay {
         for membership in wanted where members[membership] == nil {
             do { members[membership] = try join(membership) } catch {
                 logOnce(
-                    "\(membership.group.endpoint) isn't relayed at \(membership.network.addresses): \(error)")
+                    "cannot relay \(membership.group.endpoint) on \(membership.network.addresses): \(error)")
             }
         }
-        if wanted.isEmpty { logOnce("the host is in no private network with multicast") }
+        if wanted.isEmpty { logOnce("this host has no private network that supports multicast") }
         for (asker, socket) in searches where now - socket.lastUse >= DiscoveryRelay.searchLife {
             searches.removeValue(forKey: asker)?.close()
         }

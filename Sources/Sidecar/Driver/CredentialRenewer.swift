@@ -82,7 +82,7 @@ final class CredentialRenewer {
     private func adopt(_ credential: Credential) {
         if let problem = validationError(of: credential) {
             return handleFailure(
-                "the certificate that this host's issuer gave can't be used: \(problem); see mesh trust show")
+                "cannot use the certificate from this host's issuer: \(problem); see mesh trust show")
         }
         guard driver.network != nil || driver.isGateway else {
             pendingCredential = credential
@@ -117,12 +117,12 @@ final class CredentialRenewer {
     /// Returns why peers with the same clock or a newer trust bundle would reject the certificate, so that
     /// the error is reported here instead of by every peer.
     private func validationError(of credential: Credential) -> String? {
-        guard let issuer = credential.chain.first else { return "it comes without its issuer's" }
+        guard let issuer = credential.chain.first else { return "the issuer's certificate is missing" }
         if let current = credentials?.current.bundle {
-            guard credential.bundle.id == current.id else { return "it is of another trust domain" }
+            guard credential.bundle.id == current.id else { return "it belongs to another trust domain" }
             guard credential.bundle.sequence >= current.sequence else {
-                return "its trust bundle, number \(credential.bundle.sequence), is older than"
-                    + " \(current.sequence), which is in force here"
+                return "trust bundle \(credential.bundle.sequence) is older than"
+                    + " the current bundle \(current.sequence)"
             }
         }
         do {

@@ -84,7 +84,7 @@ final class DatagramRouter: DatagramOwner {
         do {
             try listen(endpoint)
         } catch {
-            driver.logger.warning("an answer from \(endpoint), which wasn't asked, is lost: \(error)")
+            driver.logger.warning("dropped a UDP reply from unexpected source \(endpoint): \(error)")
         }
         listeners[endpoint]?.isServed = false
         return listeners[endpoint]
@@ -125,7 +125,7 @@ final class DatagramRouter: DatagramOwner {
         do {
             message.send(on: try errorSocket(isIPv6: source.address.isV6))
         } catch {
-            driver.logger.warning("port unreachable can't be sent: \(error)")
+            driver.logger.warning("cannot send ICMP port unreachable: \(error)")
         }
     }
 

@@ -222,7 +222,7 @@ final class Driver {
 
     func handle(_ event: NamespaceEvent) {
         switch event {
-        case .message(.start, _): logger.warning("a second start message from mesh-launch, ignored")
+        case .message(.start, _): logger.warning("ignoring a duplicate start message from mesh-launch")
         case .message(.network(let network), let device): attachNetwork(network, tap: device)
         case .message(.published, let socket): ports.addLauncherSocket(socket)
         case .message(.speaks(let version), _):
@@ -261,7 +261,7 @@ final class Driver {
                 try dns.server.open(dials.meshListeners, at: range.nameService)
             }
         } catch {
-            return fail("the name service can't be opened: \(error)")
+            return fail("cannot start the DNS server: \(error)")
         }
         // This isn't fatal, because a running program may already have bound the address.
         do { try dns.server.openLoopback(core.configuration, sockets: sockets) } catch {
@@ -315,7 +315,7 @@ final class Driver {
                 close(log)
             }
         }
-        logger.warning("\(instanceDirectory) was removed, and is made again")
+        logger.warning("\(instanceDirectory) was removed; recreating it")
         files.saveConfiguration(core.configuration)
         if let addresses = core.savedAddresses { files.saveAddresses(addresses) }
         if let policy = core.signedPolicy { files.save(policy: policy.encoded) }
@@ -360,7 +360,7 @@ final class Driver {
     private func terminate() -> Never {
         replica.close()
         if !recorder.writer.close(atMost: .milliseconds(500)) {
-            logger.error("the disk is too slow, records are lost")
+            logger.error("timed out writing flow records to disk; some records are lost")
         }
         admin.close()
         tap.stack?.stop()

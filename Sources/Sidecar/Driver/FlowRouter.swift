@@ -247,7 +247,7 @@ final class FlowRouter: FlowOwner {
             closingCount -= 1
             guard lostBytes > 0 else { return }
             driver.logger.notice(
-                "reset a connection whose peer has gone, with \(lostBytes) bytes undelivered")
+                "reset a connection whose peer disconnected, with \(lostBytes) bytes undelivered")
         }
         socket.start()
     }

@@ -49,7 +49,7 @@ final class NodeLink {
         case .disconnected(let why):
             driver.sessions.handleNodeLoss()
             handleDisconnect()
-            driver.logger.info("no mesh-node, trying again: \(why)")
+            driver.logger.info("mesh-node is unreachable, retrying: \(why)")
         }
     }
 

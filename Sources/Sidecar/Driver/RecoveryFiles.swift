@@ -40,7 +40,7 @@ final class RecoveryFiles {
             return
         }
         do { try FileBytes.replace(policyPath, with: bytes, isDurable: false) } catch {
-            driver.logger.error("the policy isn't saved for a replaced sidecar: \(error)")
+            driver.logger.error("cannot save the policy for a replacement sidecar: \(error)")
         }
     }
 
@@ -57,7 +57,7 @@ final class RecoveryFiles {
                 loop.execute { bound.value.driver.feed(.policyRead(result, as: head)) }
             }
         } catch {
-            driver.logger.warning("a policy is read on the event loop: \(error)")
+            driver.logger.warning("cannot start a thread, parsing the policy on the event loop: \(error)")
             driver.feed(.policyRead(read(), as: head))
         }
     }
@@ -69,7 +69,8 @@ final class RecoveryFiles {
                 driver.instanceDirectory + "/" + MeshPaths.addressesName, with: addresses, isDurable: false)
         } catch {
             // A replacement of this sidecar couldn't know the addresses that its workload holds.
-            driver.logger.error("addresses not saved, a replaced sidecar will give others: \(error)")
+            driver.logger.error(
+                "cannot save virtual IPs, so a replacement sidecar will assign new ones: \(error)")
         }
     }
 
@@ -79,7 +80,7 @@ final class RecoveryFiles {
                 driver.instanceDirectory + "/" + MeshPaths.configurationName, with: configuration.encoded(),
                 isDurable: false)
         } catch {
-            driver.logger.error("the configuration isn't saved for a replaced sidecar: \(error)")
+            driver.logger.error("cannot save the configuration for a replacement sidecar: \(error)")
         }
     }
 }

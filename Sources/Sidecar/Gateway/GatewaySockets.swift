@@ -74,7 +74,7 @@ final class GatewaySockets {
             failed.append((line, failure))
             if before != failure {
                 driver.logger.warning(
-                    "\(line.spelling) isn't open, trying again: \(SystemError("bind", code: failure))")
+                    "cannot publish \(line.spelling), retrying: \(SystemError("bind", code: failure))")
             }
             return false
         }

@@ -74,7 +74,7 @@ final class PortPublisher {
             }
             portProxy.use(rules, adoptDatagramSockets(lines, sockets), closing: unused)
         } catch {
-            driver.logger.error("published ports can't be served: \(error)")
+            driver.logger.error("cannot serve published ports: \(error)")
         }
     }
 
@@ -124,13 +124,14 @@ final class PortPublisher {
     func reloadError(_ configuration: WorkloadConfiguration) -> String? {
         if driver.isGateway, !configuration.isGateway {
             return
-                "publish: a launch without a program needs ports that all name a workload, as in 80:web:8080"
+                "publish: without a program, every port must name a workload, as in 80:web:8080"
         }
         guard driver.network != nil, !requestsPorts, !driver.drainer.isDraining else { return nil }
         for publication in configuration.publish where publishedSocket(for: publication) < 0 {
             return
-                "publish \(publication.spelling): port \(publication.port) of this host can't be opened; a port below "
-                + "1024 needs a new start, and any other is taken (ss -lnp sport = :\(publication.port.port))"
+                "publish \(publication.spelling): cannot open host port \(publication.port); "
+                + "a port below 1024 requires a restart, and any other port is already in use "
+                + "(ss -lnp sport = :\(publication.port.port))"
         }
         return nil
     }
@@ -142,7 +143,7 @@ final class PortPublisher {
         let isStream: Int32 = publication.port.protocol == .tcp ? 1 : 0
         let socket = mesh_publish(address, address.count, publication.port.port, isStream)
         guard socket >= 0 else {
-            driver.logger.error("\(publication.spelling) isn't published: \(SystemError("bind"))")
+            driver.logger.error("cannot publish \(publication.spelling): \(SystemError("bind"))")
             return -1
         }
         publishedSockets.append(socket)

@@ -43,7 +43,7 @@ final class ProgramSockets {
                 }
             driver.feed(.listens(found))
         } catch {
-            driver.logger.error("where the program listens can't be seen, name its ports in serves: \(error)")
+            driver.logger.error("cannot detect the program's ports: \(error); list them in serves")
         }
     }
 

@@ -41,7 +41,7 @@ final class DialInterceptor {
             case .udp: try driver.datagrams.listen(Endpoint(address, port.port))
             }
         } catch {
-            driver.logger.error("no listener for a peer: \(error)")
+            driver.logger.error("cannot listen on a peer's virtual IP: \(error)")
         }
     }
 

@@ -53,8 +53,8 @@ extension PortProxy {
         guard now >= nextFullWarning, let entry = listeners[index].entry else { return }
         nextFullWarning = now + .seconds(10)
         log(
-            "\(listeners[index].load.count) clients from outside are connected to port "
-                + "\(rules.entries[entry].publication.port), more wait until some have gone")
+            "\(listeners[index].load.count) outside clients are connected to port "
+                + "\(rules.entries[entry].publication.port); new clients wait until others disconnect")
     }
 
     func acceptAgain() {

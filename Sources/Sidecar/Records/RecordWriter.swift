@@ -165,10 +165,10 @@ final class RecordWriter: @unchecked Sendable {
             gap = nil
             if let failure = outcome.failure, !wasRefused {
                 warn(
-                    "records can't be written: \(failure); free the disk or correct the directory's permissions"
+                    "cannot write records: \(failure); free disk space or fix the directory's permissions"
                 )
             } else if wasRefused, !isRefused {
-                warn("records are written again")
+                warn("resumed writing records")
             }
         }
         file.close()

@@ -16,7 +16,7 @@ final class ScriptClient: ScriptEngine {
     private struct Failure: Error {
         let reason: String
         init(_ reason: String) { self.reason = reason }
-        init(_ error: SystemError) { self.init("the script was ended: \(error)") }
+        init(_ error: SystemError) { self.init("script aborted: \(error)") }
     }
 
     private let starter: any ScriptStarter
@@ -157,7 +157,7 @@ final class ScriptClient: ScriptEngine {
         var parser = RequestParser()
         bytes.withUnsafeBytes { parser.append($0) }
         guard case .request = parser.next() else {
-            throw Failure("the script was ended: its call can't be read")
+            throw Failure("script aborted: malformed call")
         }
         return parser.arguments
     }
@@ -167,7 +167,7 @@ final class ScriptClient: ScriptEngine {
         Failure(
             kind == "F"
                 ? ScriptClient.line(body[...])
-                : "the script was ended: its process sent a message \(kind.value)")
+                : "script aborted: unexpected message type \(kind.value)")
     }
 
     /// Text without the control characters that would end a line, or trick a terminal.
@@ -211,7 +211,7 @@ final class ScriptClient: ScriptEngine {
     private func send(_ kind: Unicode.Scalar, _ body: [UInt8]) throws(Failure) {
         guard body.count < Limits.scriptMessageMaximum else {
             throw Failure(
-                "the script was ended: it asked for \(body.count) bytes, more than \(Limits.scriptMessageMaximum)"
+                "script aborted: requested \(body.count) bytes, limit is \(Limits.scriptMessageMaximum)"
             )
         }
         var message: [UInt8] = []
@@ -233,7 +233,7 @@ final class ScriptClient: ScriptEngine {
         let head = try read(5)
         let count = head.prefix(4).reversed().reduce(0) { $0 << 8 | Int($1) }
         guard count >= 1, count <= Limits.scriptMessageMaximum else {
-            throw Failure("the script was ended: its process sent a message of \(count) bytes")
+            throw Failure("script aborted: invalid message size of \(count) bytes")
         }
         return (Unicode.Scalar(head[4]), try read(count - 1))
     }
@@ -245,7 +245,7 @@ final class ScriptClient: ScriptEngine {
             let got = bytes.withUnsafeMutableBytes {
                 Glibc.read(channel, $0.baseAddress! + offset, count - offset)
             }
-            if got == 0 { throw Failure("the script was ended: its process is gone") }
+            if got == 0 { throw Failure("script aborted: the script process exited") }
             if got > 0 { offset += got }
             if got < 0 || offset < count || count == 5 { try goOn(after: got) }
         }
@@ -255,12 +255,12 @@ final class ScriptClient: ScriptEngine {
     /// After a call that may have failed: whether there is time to try again.
     private func goOn(after result: Int = -1) throws(Failure) {
         if result < 0, errno != EINTR, errno != EAGAIN {
-            throw Failure(SystemError("its process"))
+            throw Failure(SystemError("script process"))
         }
         let now = MonotonicTime.current()
         if let waiting { meanwhile?(waiting, now) }
         guard now < deadline else {
-            throw Failure("the script was ended: it isn't done after \(timeout.seconds) s")
+            throw Failure("script aborted: timed out after \(timeout.seconds) s")
         }
     }
 

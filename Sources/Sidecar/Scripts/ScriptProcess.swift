@@ -37,13 +37,13 @@ enum ScriptProcess {
         mesh_set_parent_death_signal(SIGKILL)
         guard result == 0 else {
             let failed = step.map { String(cString: $0) } ?? "enter the sandbox"
-            return "no scripts without their sandbox: can't \(failed): \(SystemError("its process"))"
+            return "cannot sandbox scripts: can't \(failed): \(SystemError("script process"))"
         }
         var memory = rlimit(rlim_cur: Limits.scriptMemoryMaximum, rlim_max: Limits.scriptMemoryMaximum)
         guard setrlimit(__rlimit_resource_t(RLIMIT_AS.rawValue), &memory) == 0 else {
-            return "no scripts without a limit of memory: \(SystemError("setrlimit"))"
+            return "cannot limit the memory of scripts: \(SystemError("setrlimit"))"
         }
-        return Confinement.enterAsScripts().first.map { "no scripts without their sandbox: \($0)" }
+        return Confinement.enterAsScripts().first.map { "cannot sandbox scripts: \($0)" }
     }
 }
 

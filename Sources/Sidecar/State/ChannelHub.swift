@@ -164,7 +164,7 @@ final class ChannelHub: TurnHandler {
         if let record = driver.core.recordOfMissing(on: id, at: Now.current()) {
             driver.perform(.record(record))
         }
-        driver.logger.warning("\(peer) doesn't keep up with the channels that it hears: it misses messages")
+        driver.logger.warning("subscriber \(peer) is too slow; dropping channel messages")
     }
 }
 

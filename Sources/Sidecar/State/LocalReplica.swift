@@ -57,12 +57,13 @@ final class LocalReplica {
                 || access(driver.paths.nodeConfigurationFile, F_OK) != 0
             bootstrap = try GroupFile.beginning(in: directory, of: slot.name, mayFound: mayFound)
         } catch {
-            throw SystemError("the state's group isn't known: \(error.stage)", code: error.code)
+            throw SystemError("cannot determine the state's replica group: \(error.stage)", code: error.code)
         }
         if bootstrap == .unknown {
-            driver.logger.warning(
-                "the state waits for a replica that has it: if there is none yet, say \"mesh state init \(driver.workload)\" on one host"
-            )
+            let text: String =
+                "waiting for an existing replica of the state; if there is none, "
+                + "run \"mesh state init \(driver.workload)\" on one host"
+            driver.logger.warning("\(text)")
         }
     }
 
@@ -99,7 +100,7 @@ final class LocalReplica {
         case .ended(let why): handleExit(why)
         case .lost(let why):
             // The launcher starts the next sidecar.
-            driver.fail("the state can't be saved: \(why)")
+            driver.fail("cannot save the state: \(why)")
             exit(1)
         }
     }
@@ -129,14 +130,14 @@ final class LocalReplica {
     private func handleExit(_ why: String?) {
         isLeader = false
         let text =
-            why.map { "the state can't be saved: \($0)" } ?? "the state's process has crashed or was killed"
+            why.map { "cannot save the state: \($0)" } ?? "the state process crashed or was killed"
         guard driver.stage != .starting else { return driver.fail(text) }
         guard stateTrouble?.text != text else { return }
         stateTrouble = GroupTrouble(
             kind: .ended, text: text,
-            fix: "it is started again from its directory; its clients have to connect again")
-        driver.logger.error("\(text); it is started again from its directory")
-        driver.launcher.send(.refused("\(text); it is started again from its directory"))
+            fix: "the state process restarts from its saved data; clients must reconnect")
+        driver.logger.error("\(text); restarting from saved data")
+        driver.launcher.send(.refused("\(text); restarting from saved data"))
     }
 
     /// Announces that this replica is leaving. It counts as the leader until it reports otherwise, since
@@ -151,7 +152,8 @@ final class LocalReplica {
     func close() {
         guard let state = state.take() else { return }
         if !state.close(atMost: .seconds(2)) {
-            driver.logger.error("the disk is too slow, the next start takes the state's end from its log")
+            driver.logger.error(
+                "timed out saving the state to disk; the next start will recover from the log")
         }
         // An exiting sidecar needs no further cleanup.
         guard driver.stage != .stopping else { return }
@@ -162,7 +164,7 @@ final class LocalReplica {
 
     private func confirmGroup() {
         do { try GroupFile.confirm(in: driver.paths.stateDataDirectory(driver.workload)) } catch {
-            driver.logger.warning("the state's group: \(error)")
+            driver.logger.warning("cannot confirm the state's replica group: \(error)")
         }
     }
 
@@ -182,7 +184,7 @@ final class LocalReplica {
             let socket = try driver.dials.meshListeners.open(driver.range.state)
             state.listen(socket)
         } catch {
-            driver.logger.error("no listener for the state: \(error)")
+            driver.logger.error("cannot listen on state.mesh: \(error)")
         }
     }
 }

@@ -171,7 +171,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
                 take(request)
                 carryOut()
             }
-        } catch { fail("a message of its sidecar can't be read") }
+        } catch { fail("malformed message from the sidecar") }
     }
 
     private func nextRequest() throws(StateChannel.Malformed) -> StateRequest? {

@@ -404,16 +404,17 @@ final class StateLoop: @unchecked Sendable {
         let late = clients.values.filter { !$0.output.isEmpty }.sorted { $0.lastTaken < $1.lastTaken }
         for connection in late {
             let idle = now - connection.lastTaken
-            let waiting = "\(connection.output.count) bytes of replies wait for it"
+            let waiting = "\(connection.output.count) bytes of replies are queued"
             if unsent > memory, idle >= Limits.stateStallLook {
-                owner?.givenUp(connection.client, because: "\(waiting), and all clients' exceed `memory`")
+                owner?.givenUp(
+                    connection.client, because: "\(waiting), and the total for all clients exceeds `memory`")
                 drop(connection)
             } else if !connection.isRead, idle >= Limits.stateStallTimeout {
                 owner?.givenUp(
                     connection.client,
                     because:
-                        "\(waiting), and it has read none for \(idle.seconds) s: let it read replies while it "
-                        + "sends, or raise `memory`")
+                        "\(waiting), and none was read for \(idle.seconds) s; read replies while "
+                        + "sending, or raise `memory`")
                 drop(connection)
             }
         }

@@ -33,7 +33,7 @@ enum StateProcess {
         let root = mesh_sandbox_in_directory(UInt32(descriptors), StateLaunch.directoryDescriptor, &step)
         guard root >= 0 else {
             let failure = SystemError("can't \(step.map { String(cString: $0) } ?? "enter the sandbox")")
-            reporter.send(.failed("its process has no sandbox: \(failure)"))
+            reporter.send(.failed("cannot sandbox the state process: \(failure)"))
             return 125
         }
         let failures = Confinement.enterAsState()
@@ -60,7 +60,7 @@ enum StateProcess {
                 version: StateProcessReport.version, process: UInt64(getpid()),
                 confinementFailures: UInt64(failures.count)))
         for failure in failures {
-            reporter.send(.log(.error, "the state is less well confined than it should be: can't \(failure)"))
+            reporter.send(.log(.error, "the state process is not fully sandboxed: cannot \(failure)"))
         }
         guard let settings = awaitSettings(on: reporter.channel) else { return end() }
         let pulse = settings.isStrong ? StateKeepalive() : nil

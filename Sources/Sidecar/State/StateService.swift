@@ -134,7 +134,7 @@ final class StateService: SocketHandler, TurnHandler {
         do throws(StateChannel.Malformed) {
             while let frame = try channel.next() { if failure == nil { try take(StateProcessReport(frame)) } }
         } catch {
-            failure = failure ?? "its process has sent a message that this sidecar can't read"
+            failure = failure ?? "malformed message from the state process"
             tellLauncher(.endState, [])
             // The launcher kills it before it starts the next one.
             channelEnded()
@@ -146,7 +146,8 @@ final class StateService: SocketHandler, TurnHandler {
         case .began(let version, let process, let failures):
             guard processID == nil else { throw StateChannel.Malformed() }
             guard version == StateProcessReport.version else {
-                return handler(.lost("the installed mesh-sidecar is of another release than this one"))
+                return handler(
+                    .lost("the installed mesh-sidecar is a different release from the running sidecar"))
             }
             processID = pid_t(clamping: process)
             confinementFailures = isInSidecar ? 1 : Int(min(failures, 64))
@@ -172,7 +173,7 @@ final class StateService: SocketHandler, TurnHandler {
         wantsRoom = false
         listens(false)
         while let answer = questions.popFirst() { answer("waiting") }
-        guard !isInSidecar else { return handler(.lost(why ?? "its threads have ended")) }
+        guard !isInSidecar else { return handler(.lost(why ?? "the state threads exited")) }
         // A launcher that has started one before can start the next.
         guard channel.hasReceived || restarts > 0 else {
             isInSidecar = true
@@ -225,7 +226,7 @@ final class StateService: SocketHandler, TurnHandler {
         if isDone, processID != nil, settings != nil { listens(true) }
         guard isListening, channel.unsentBytes > Limits.stateBacklogMaximum else { return }
         let text =
-            "the state has \(channel.unsentBytes) bytes unread, and hears no replica until it has caught up"
+            "the state has \(channel.unsentBytes) bytes unread; ignoring replicas until it catches up"
         handler(.report(.log(.warning, text)))
         listens(false)
     }
@@ -243,7 +244,7 @@ final class StateService: SocketHandler, TurnHandler {
         listener = socket
         guard channel != nil, settings != nil else { return }
         let copy = fcntl(socket, F_DUPFD_CLOEXEC, 0)
-        guard copy >= 0 else { return handler(.lost("\(SystemError("its listener"))")) }
+        guard copy >= 0 else { return handler(.lost("\(SystemError("cannot duplicate the listener"))")) }
         send(.listen, descriptor: copy)
     }
 

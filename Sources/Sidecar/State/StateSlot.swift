@@ -23,13 +23,13 @@ struct StateSlot: @unchecked Sendable {
                 if error.isInUse { continue }
                 let isClosed = [EACCES, EPERM].contains(error.code)
                 let fix =
-                    isClosed ? " (give it to the user of the launch, or name another MESH_STATE_DIR)" : ""
-                throw SystemError("the state can't be saved\(fix): \(error.stage)", code: error.code)
+                    isClosed ? " (chown the directory to the launching user, or change MESH_STATE_DIR)" : ""
+                throw SystemError("cannot save the state\(fix): \(error.stage)", code: error.code)
             }
             do {
                 return StateSlot(number: number, directory: directory, name: try directory.replicaName())
             } catch {
-                throw SystemError("no name for the replica: \(error.detail)", code: EIO)
+                throw SystemError("cannot determine the replica's name: \(error.detail)", code: EIO)
             }
         }
         throw SystemError(

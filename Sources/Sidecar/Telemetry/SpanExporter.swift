@@ -74,14 +74,14 @@ final class SpanExporter {
             return
         }
         resolve { [self] address in
-            guard let address else { return replied(.later, why: "\(endpoint.host) can't be resolved") }
+            guard let address else { return replied(.later, why: "cannot resolve \(endpoint.host)") }
             HTTPPost(
                 address: address, authority: endpoint.authority, path: endpoint.path,
                 contentType: "application/x-protobuf", body: FlowSpans.request(records, from: source)
             ).send(on: loop, timeout: Limits.spanTimeout) { [self] answer in
-                guard let answer else { return replied(.later, why: "it doesn't answer") }
+                guard let answer else { return replied(.later, why: "no response") }
                 replied(
-                    SpanQueue.reply(status: answer.status), why: "it answered \(answer.status)",
+                    SpanQueue.reply(status: answer.status), why: "HTTP status \(answer.status)",
                     wait: answer.retryAfter, partly: PartialSuccess(response: answer.body))
             }
         }
@@ -95,13 +95,15 @@ final class SpanExporter {
             wait: wait.map { .seconds(min($0, Limits.spanWaitMaximum.milliseconds / 1000)) },
             jitter: UInt8.random(in: 0...255))
         if reply == .taken, let partly, partly != lastPartly {
-            warn("\(partly.rejected) spans weren't taken by \(endpoint): \(partly.message)")
+            warn("\(partly.rejected) spans were rejected by \(endpoint): \(partly.message)")
         }
         lastPartly = partly
         let fails = reply != .taken
         if fails != isFailing {
             isFailing = fails
-            warn(fails ? "spans aren't taken by \(endpoint): \(why)" : "spans are taken by \(endpoint) again")
+            warn(
+                fails
+                    ? "cannot export spans to \(endpoint): \(why)" : "resumed exporting spans to \(endpoint)")
         }
         if drained != nil {
             // There is no time to try again.

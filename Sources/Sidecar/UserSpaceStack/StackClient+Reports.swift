@@ -14,12 +14,12 @@ extension StackClient {
             switch running?.channel.receive() {
             case .message(let bytes, let flow):
                 do throws(StackMessageError) {
-                    if !take(try StackReport(bytes), flow: flow) { return end("it broke the protocol") }
+                    if !take(try StackReport(bytes), flow: flow) { return end("protocol violation") }
                 } catch {
                     if flow >= 0 { close(flow) }
                     return end("\(error)")
                 }
-            case .end: return end("it closed its socket")
+            case .end: return end("control socket closed")
             case .nothing, nil: return
             }
         }

@@ -86,7 +86,7 @@ package final class StackClient {
         self.delegate = delegate
     }
 
-    deinit { precondition(!hasStarted, "a StackClient was let go without stop()") }
+    deinit { precondition(!hasStarted, "a StackClient was released without stop()") }
 
     /// Whether the process is there.
     package var isRunning: Bool { running != nil }
@@ -296,7 +296,7 @@ package final class StackClient {
     private func command(_ command: StackCommand) {
         guard running != nil else { return }
         if running?.channel.send(StackChannel.Packet(bytes: command.encoded())) == false {
-            return end("it takes no commands")
+            return end("not accepting commands")
         }
         flushSoon()
     }
@@ -318,7 +318,7 @@ package final class StackClient {
     private func startProcess() {
         let channel: Int32
         do { channel = try StackClient.start(settings.starter) } catch {
-            delegate?.stack(self, ended: "it can't be started: \(error)")
+            delegate?.stack(self, ended: "failed to start: \(error)")
             return waitAgain()
         }
         generation = (generation &+ 1) & StackClient.generationMask
@@ -327,7 +327,7 @@ package final class StackClient {
         guard
             events.watchAll(
                 SocketEvents.input, of: channel, for: Readable { [weak self] in self?.takeReports() })
-        else { return end("its socket can't be watched: \(SystemError("epoll_ctl"))") }
+        else { return end("cannot poll the control socket: \(SystemError("epoll_ctl"))") }
         command(.exchangeEnds)
         let now = MonotonicTime.current()
         served = served.filter(\.value)

@@ -64,7 +64,7 @@ final class TAPNetwork: StackClientDelegate {
     func allowEgress(_ endpoint: Endpoint, _ until: MonotonicTime?) {
         guard let stack else { return pendingEndpoints.append((endpoint, until)) }
         if !stack.allow(endpoint, until: until) {
-            driver.logger.warning("egress to \(endpoint) can't be allowed")
+            driver.logger.warning("cannot allow egress to \(endpoint)")
         }
     }
 
@@ -75,7 +75,7 @@ final class TAPNetwork: StackClientDelegate {
         choice.kept = driver.range
         guard choice.ranges.own != driver.range else { return }
         driver.logger.warning(
-            "egress names addresses in \(driver.range), which is the mesh to this workload: restart it")
+            "egress overlaps this workload's mesh range \(driver.range); restart the workload")
     }
 
     func revokeEgress(_ endpoint: Endpoint) {
@@ -85,7 +85,7 @@ final class TAPNetwork: StackClientDelegate {
 
     func allowEgress(_ range: EgressRange, _ until: MonotonicTime?) {
         guard let stack else { return pendingRanges.append((range, until)) }
-        if !stack.allow(range, until: until) { driver.logger.warning("egress to \(range) can't be allowed") }
+        if !stack.allow(range, until: until) { driver.logger.warning("cannot allow egress to \(range)") }
     }
 
     func revokeEgress(_ range: EgressRange) {
@@ -213,7 +213,7 @@ final class TAPNetwork: StackClientDelegate {
     func stack(_ stack: StackClient, ended reason: String) {
         hasLostStack = true
         driver.router.handleStackExit()
-        driver.logger.error("the user-space stack ended, the next frame starts it again: \(reason)")
+        driver.logger.error("the user-space stack exited and will restart on the next packet: \(reason)")
     }
 
     /// Answers queries at the addresses of the host's current name servers, which are read at most every 20

@@ -296,14 +296,14 @@ package final class UserSpaceStack {
             perform(slirp) { $0.revoke(endpoint, flowProtocol, at: now, effects: &$1) }
         case .allow(let endpoint, let flowProtocol, let until):
             guard mayAllow(endpoint.address, until), gate.allow(endpoint, flowProtocol, until: until, at: now)
-            else { return UserSpaceStack.log("egress to \(endpoint) can't be allowed") }
+            else { return UserSpaceStack.log("cannot allow egress to \(endpoint)") }
         case .revokeRange(let range): perform(slirp) { $0.revoke(range, at: now, effects: &$1) }
         case .settle: isSettling = true
         case .disown(let tuple): perform(slirp) { $0.disown(tuple, effects: &$1) }
         case .allowRange(let range, let until):
             let address = range.addresses.single?.v4.map(IPv4Address.init(number:))
             guard address.map({ mayAllow($0, until) }) ?? true, gate.allow(range, until: until, at: now)
-            else { return UserSpaceStack.log("egress to \(range) can't be allowed") }
+            else { return UserSpaceStack.log("cannot allow egress to \(range)") }
         }
     }
 

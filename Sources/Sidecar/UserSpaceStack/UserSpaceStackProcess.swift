@@ -18,7 +18,7 @@ package enum UserSpaceStackProcess {
         guard arguments.count == 2, let datapath = WorkloadConfiguration.Datapath(rawValue: arguments[0]),
             datapath != .auto, let own = IPv4Address(arguments[1])
         else {
-            UserSpaceStack.log("called with \(arguments), where DATAPATH ADDRESS are wanted")
+            UserSpaceStack.log("invalid arguments \(arguments); expected DATAPATH ADDRESS")
             return 125
         }
         mesh_set_parent_death_signal(SIGKILL)
@@ -42,7 +42,7 @@ package enum UserSpaceStackProcess {
                 library, own: own, hardware: hardware, datapath: datapath, flowsMaximum: flowsMaximum,
                 channel: channelDescriptor, tap: tapDescriptor, listener: listener)
         else {
-            UserSpaceStack.log("libslirp doesn't start")
+            UserSpaceStack.log("cannot initialize libslirp")
             return 125
         }
         guard mesh_seccomp_user_space_stack(datapath == .slirp ? 1 : 0) == 0 else {
