@@ -98,18 +98,18 @@ extension HostPlacer {
     private mutating func reasonToEnd(
         _ slot: Slot, _ claim: HostStatus.Assignment, _ launch: Launch?, at now: MonotonicTime
     ) -> String? {
-        if claim.standing == .ending || launch?.standing == .ending { return "it was told to end" }
+        if claim.standing == .ending || launch?.standing == .ending { return "a stop was requested" }
         guard let spec = specs[slot.workload] else { return nil }
-        if spec.isRemoved { return "nobody wants it any more" }
+        if spec.isRemoved { return "the workload was removed" }
         if spec.isForEachHost {
             let isRight = slot.number == 0 && !isLeaving(slot, hostStatus.host)
-            return isRight ? nil : "this host isn't one for it any more"
+            return isRight ? nil : "this host is no longer eligible"
         }
-        if slot.number >= spec.count { return "fewer instances are wanted" }
+        if slot.number >= spec.count { return "the instance count was reduced" }
         if !spec.placement.home.isEmpty, spec.placement.home != hostStatus.host {
             guard facts.leased.contains(slot.workload) || mayTakeAway(slot, spec, isChange: false, at: now)
             else { return nil }
-            return "\(spec.placement.home) is to run it"
+            return "the workload is moving to \(spec.placement.home)"
         }
         // A status that is known only from the disk ends no instance.
         let others = otherHolders(of: slot).filter {
@@ -124,7 +124,7 @@ extension HostPlacer {
             {
                 doubledSince[slot] = now
             } else if now - since >= Limits.doubledDuration {
-                return "\(winner) runs it"
+                return "the instance is running on \(winner)"
             }
             wake(at: since + Limits.doubledDuration)
         } else {
@@ -151,7 +151,7 @@ extension HostPlacer {
                 wake(at: since + Limits.unstartedDuration)
                 return nil
             }
-            reason = "it couldn't be started"
+            reason = "the instance could not be started"
         }
         guard knowledge.living.contains(where: { isFit(knowledge.hosts[$0]?.hostStatus, for: spec) }) else {
             return nil
@@ -166,7 +166,7 @@ extension HostPlacer {
             version: spec.version, reason: "it failed here: \(reason)", kind: .failed)
         failures[slot.workload] = (refusal, now + Limits.failureRestDuration)
         hostStatus.refusals[slot.workload] = refusal
-        return "it fails here, and another host may run it"
+        return "the instance is failing here and can run on another host"
     }
 
     func hasFailed(_ spec: PlacedSpec, on host: HostStatus) -> Bool {

@@ -73,13 +73,13 @@ extension HostPlacer {
         let reason =
             livingHosts
             .compactMap { $0.counts[name] }.first { $0.number == UInt64(spec.count) }?.reason
-        return range.wording(of: UInt64(spec.count), reason ?? "their work isn't measured yet")
+        return range.wording(of: UInt64(spec.count), reason ?? "no usage data yet")
     }
 }
 
 extension InstanceRange {
-    /// `3 instances, of 2 to 10: …`
+    /// `3 instances (min 2, max 10): …`
     package func wording(of count: UInt64, _ reason: String) -> String {
-        "\(count) instance\(count == 1 ? "" : "s"), of \(least) to \(most): \(reason)"
+        "\(count) instance\(count == 1 ? "" : "s") (min \(least), max \(most)): \(reason)"
     }
 }

@@ -62,12 +62,12 @@ extension HostPlacer {
         let need = spec.placement.reserve
         if need.memory > 0, used.memory + need.memory > hostStatus.capacity.memory {
             let free = hostStatus.capacity.memory - min(used.memory, hostStatus.capacity.memory)
-            return "it has \(free >> 20) MiB left to reserve, of the \(need.memory >> 20) that are needed"
+            return "insufficient memory: \(free >> 20) MiB unreserved, \(need.memory >> 20) MiB required"
         }
         if need.processors > 0, used.processors + need.processors > hostStatus.capacity.processors {
             let free = hostStatus.capacity.processors - min(used.processors, hostStatus.capacity.processors)
-            return "it has \(Double(free) / 1000) processors left to reserve, of the "
-                + "\(Double(need.processors) / 1000) that are needed"
+            return "insufficient CPU: \(Double(free) / 1000) CPUs unreserved, "
+                + "\(Double(need.processors) / 1000) required"
         }
         return nil
     }

@@ -28,7 +28,7 @@ package struct InstanceScaler: Sendable {
 
     package private(set) var count: UInt64
     /// The reason for the count, shown to users.
-    package private(set) var reason = "their work isn't measured yet"
+    package private(set) var reason = "no usage data yet"
     /// When it decides next.
     package private(set) var next: MonotonicTime
     private var found: [(time: MonotonicTime, count: UInt64)]
@@ -49,7 +49,7 @@ package struct InstanceScaler: Sendable {
         next = now + Limits.scalingDuration
         let measures: [Measure] = [
             Measure(
-                "processor time", range.processor, reserve.processors, usages.map { $0?.processors }),
+                "CPU", range.processor, reserve.processors, usages.map { $0?.processors }),
             Measure("memory", range.memory, reserve.memory, usages.map { $0?.memory }),
         ].compactMap { $0 }
         // The resource that needs the most instances.
@@ -77,7 +77,7 @@ package struct InstanceScaler: Sendable {
         } else if wanted < before, let duration = range.downAfter {
             count = min(before, recent(duration).max() ?? before)
         }
-        if count != wanted { reason += "; \(wanted) would do" }
+        if count != wanted { reason += "; \(wanted) would be enough" }
     }
 }
 
@@ -109,8 +109,8 @@ private struct Measure {
         let average = used / UInt64(known.count)
         reason =
             reserve > 0
-            ? "they use \(average * 100 / reserve)% of the \(name) that they reserve, and are to use \(aimed * 100 / reserve)%"
-            : "they use \(Measure.text(average, name)) of \(name) each, and are to use \(Measure.text(aimed, name))"
+            ? "using \(average * 100 / reserve)% of reserved \(name), target \(aimed * 100 / reserve)%"
+            : "using \(Measure.text(average, name)) of \(name) each, target \(Measure.text(aimed, name))"
     }
 
     private static func text(_ amount: UInt64, _ name: String) -> String {

@@ -75,12 +75,12 @@ package enum DeliveryFailure: Int32, Error, Sendable {
 
     package var text: String {
         switch self {
-        case .other: "the delivery has failed"
-        case .unreachable: "it can't be reached"
-        case .refused: "it has refused the message"
-        case .login: "it has refused the login"
-        case .tls: "it has no TLS with a certificate that this host trusts"
-        case .unanswered: "it has taken the message, and hasn't answered"
+        case .other: "delivery failed"
+        case .unreachable: "the server is unreachable"
+        case .refused: "the server rejected the message"
+        case .login: "the server rejected the login"
+        case .tls: "the server doesn't offer TLS with a trusted certificate"
+        case .unanswered: "the message was sent, but the server did not respond"
         case .noCurl: "curl isn't installed"
         }
     }

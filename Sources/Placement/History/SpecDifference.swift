@@ -28,7 +28,7 @@ package struct SpecDifference: Hashable, Sendable {
         if old.writtenEnvironment != spec.writtenEnvironment { fixed.append("its variables") }
         if old.filesGeneration != spec.filesGeneration { fixed.append("a new container") }
         if spec.images.differs(from: old.images) { fixed.append("its image") }
-        if old.preparation != spec.preparation { fixed.append("its steps before the start") }
+        if old.preparation != spec.preparation { fixed.append("its pre-start steps") }
         if spec.hasOtherFiles(than: old) || old.filesMark == nil && hasStaleFiles {
             fixed.append("its files")
         }

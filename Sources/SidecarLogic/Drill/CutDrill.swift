@@ -90,7 +90,7 @@ package struct CutDrill: Sendable {
     /// - Parameter isPermitted: whether the caller knows that it may open the flows.
     package mutating func next(isPermitted: Bool, at now: MonotonicTime) -> Step {
         guard now - phaseStart < Limits.drillTimeout else {
-            return .fail("the canary flows were \(what) for \(Limits.drillTimeout.milliseconds) ms")
+            return .fail("the canary flows were \(what) within \(Limits.drillTimeout.milliseconds) ms")
         }
         switch phase {
         case .preparing:

@@ -91,8 +91,8 @@ extension DrainSchedule.Cause {
             switch self {
             case .stalled: "nothing was read for \(Limits.drainStallTimeout.milliseconds / 1_000) s"
             case .limitReached:
-                "the limit of \(Limits.drainTimeout.milliseconds / 60_000) minutes was reached"
-            case .interrupted: "the launch was told to stop"
+                "timed out after \(Limits.drainTimeout.milliseconds / 60_000) minutes"
+            case .interrupted: "a stop was requested"
             case .earlierLauncher: "this mesh-launch is too old to wait longer; the next start will wait"
             }
         let count: Int = max(1, backlog.connections)

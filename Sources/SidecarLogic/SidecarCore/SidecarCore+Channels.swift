@@ -78,7 +78,7 @@ extension SidecarCore {
         if channels.announced != configuration.subscribes {
             channels.announced = configuration.subscribes
             if !configuration.subscribes.isEmpty, !announcesChannels {
-                log(.error, "mesh-node is of an older release, and lets nobody subscribe to others' channels")
+                log(.error, "cannot subscribe to other workloads' channels: mesh-node is too old")
             }
             register()
         }
@@ -112,7 +112,7 @@ extension SidecarCore {
             channels.hasLeftOut = true
             return log(
                 .warning,
-                "more than \(Limits.channelListenersMaximum) subscribers, instance \(id) is left out")
+                "ignoring instance \(id): more than \(Limits.channelListenersMaximum) subscribers")
         }
         channels.listeners[id, default: Listener(provider: provider)].provider = provider
         // Retry once in a while, or because something has changed at the subscriber.
@@ -337,7 +337,7 @@ extension SidecarCore {
 
     /// For the records: the subscriber at the other end of this flow begins to miss messages.
     package func recordOfMissing(on id: FlowHandle, at now: Now) -> FlowRecord? {
-        record(.refused, of: id, "it doesn't keep up, and misses messages on channels", .limit, at: now)
+        record(.refused, of: id, "subscriber is too slow and misses channel messages", .limit, at: now)
     }
 
     /// For the records: a message isn't let through, or wouldn't be by a policy in audit mode.

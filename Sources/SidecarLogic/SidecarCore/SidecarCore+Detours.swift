@@ -48,7 +48,7 @@ extension SidecarCore {
         guard now.monotonic - since >= timeout, !isDialled(replica) else { return }
         links[id]?.stateAwaited = now.monotonic
         replicas[peer]?.dialsBeside &+= 1
-        log(.info, "replica \(peer) hasn't answered, and is dialled beside its session")
+        log(.info, "replica \(peer) is not responding; opening a second session")
         dial(replica: peer)
     }
 

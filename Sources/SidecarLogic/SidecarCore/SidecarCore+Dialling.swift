@@ -126,7 +126,8 @@ extension SidecarCore {
             guard isReplica || callee != nil || namespace != nil else { return }
             let name = callee?.key ?? configuration.workload
             guard certificates.count == 2 else {
-                return log(.warning, "announcement for \(name) without leaf and issuer certificates, ignored")
+                return log(
+                    .warning, "ignoring announcement for \(name): expected leaf and issuer certificates")
             }
             let chain = CertificateChain(
                 leaf: try Certificate(canonical: certificates[0]),
@@ -136,7 +137,8 @@ extension SidecarCore {
                 certificate: verified.certificate, discoveryKey: credential.discoveryKey, at: now.wall)
             let isRight = namespace.map { verified.identity.workload?.namespace == $0 }
             guard isRight ?? (verified.identity.workload == name) else {
-                return log(.warning, "announcement of \(verified.identity) on the topic of \(name), ignored")
+                return log(
+                    .warning, "ignoring announcement from \(verified.identity) on the topic of \(name)")
             }
             let provider = Provider(
                 announcement: announcement, certificate: verified.certificate, host: chain.issuer.hostName,
@@ -153,11 +155,12 @@ extension SidecarCore {
         let id = provider.announcement.instance
         guard id != instance else { return }
         guard let subject = PolicySubject(provider.certificate), !authorizer.isRevoked(subject) else {
-            return log(.warning, "announcement of \(name) ignored: its certificate is revoked")
+            return log(.warning, "ignoring announcement from \(name): its certificate is revoked")
         }
         if let known = callee.providers[id]?.announcement, known.supersedes(provider.announcement) { return }
         guard callee.providers[id] != nil || hasRoom(for: name) else {
-            return log(.warning, "more than \(Limits.providersMaximum) instances of \(name), one ignored")
+            return log(
+                .warning, "ignoring an instance of \(name): more than \(Limits.providersMaximum) instances")
         }
         let known = callee.providers[id]?.announcement
         let isNew = known?.incarnation != provider.announcement.incarnation
@@ -193,7 +196,7 @@ extension SidecarCore {
 
     mutating func buried(_ bytes: [UInt8]) {
         guard let tombstone = try? Tombstone(canonical: bytes) else {
-            return log(.warning, "tombstone that can't be read, ignored")
+            return log(.warning, "ignoring malformed tombstone")
         }
         for name in callees.keys {
             guard let provider = callees[name]?.providers[tombstone.instance],

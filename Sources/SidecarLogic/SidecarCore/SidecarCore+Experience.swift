@@ -47,7 +47,7 @@ extension SidecarCore {
             if isOut {
                 log(
                     .warning,
-                    "instance \(target.instance) of \(flow.workload) is left out for a while: it \(failure)")
+                    "instance \(target.instance) of \(flow.workload) is temporarily excluded: it \(failure)")
             }
         }
         learn(of: target, flow.workload) { experience, _ in experience.end(id) }
@@ -60,8 +60,8 @@ extension SidecarCore {
         guard let acceptedAt = flow.route.acceptedAt else {
             switch reason {
             case .workloadRefused, .workloadReset: return "refuses connections"
-            case .unreachable: return "doesn't answer"
-            case .limit: return "has no room for more"
+            case .unreachable: return "is not responding"
+            case .limit: return "has reached its connection limit"
             default: return nil
             }
         }

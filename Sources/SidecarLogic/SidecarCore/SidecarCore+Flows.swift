@@ -301,7 +301,7 @@ extension SidecarCore {
         case .inbound: return authorizer.mayAccept(peer, port: port, at: now)
         case .outbound:
             guard let verdict = links[link]?.verdicts?.ports.first(where: { $0.port == port }) else {
-                return .deny("callee doesn't name this port")
+                return .deny("callee doesn't list this port")
             }
             switch verdict.verdict {
             case .deny: return .deny("callee: \(verdict.rule)")

@@ -215,7 +215,7 @@ extension SidecarCore {
         if welcome(flow.port, on: link) == .open {
             links[link]?.hearing.isSilent = true
             if hasOtherInstances(flow.workload) {
-                log(.info, "an instance of \(flow.workload) leaves a flow unanswered, others are preferred")
+                log(.info, "an instance of \(flow.workload) is not responding; preferring other instances")
             }
         }
         // Bytes already sent to one instance can't go to another.

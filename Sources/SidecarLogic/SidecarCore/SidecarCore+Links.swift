@@ -162,7 +162,7 @@ extension SidecarCore {
         let failures = dialFailures(before: id)
         // A peer that has vanished is dialled for as long as it is announced: the 1st, 2nd, 4th, 8th … failure is told.
         if failures & (failures &+ 1) == 0 {
-            let times = failures == 0 ? "" : " (\(failures + 1) times since it was last reached)"
+            let times = failures == 0 ? "" : " (\(failures + 1) consecutive failures)"
             log(
                 .info,
                 "session with \(name?.description ?? "a peer") closed: \(reason.name) \(detail)\(times)")
@@ -245,7 +245,8 @@ extension SidecarCore {
         guard let link = links[id] else { return }
         log(
             .warning,
-            "\(link.peer?.workload.description ?? "a peer") stated no equal policy head for a lease, session closed"
+            "session with \(link.peer?.workload.description ?? "a peer") closed: "
+                + "lease expired before the peer reported a matching policy"
         )
         close(id, .lease)
     }
@@ -273,7 +274,7 @@ extension SidecarCore {
         case .goodbye(let reason):
             log(.debug, "goodbye from \(links[id]?.peer?.workload.description ?? "a peer"): \(reason.name)")
         case .state(let message): replicated(message, on: id)
-        case .open: log(.warning, "open frame outside inboundOpen, ignored")
+        case .open: log(.warning, "ignoring unexpected OPEN frame")
         }
     }
 

@@ -125,7 +125,9 @@ extension SidecarCore {
         adoptStanding(credential, floor: credential.policyHead)
         if authorizer.isBehind {
             log(
-                .error, "policy \(credential.policyHead) hasn't come, which the own certificate names: closed"
+                .error,
+                "blocking all connections: policy \(credential.policyHead) has not arrived, "
+                    + "but this workload's certificate requires it"
             )
         }
         redecide()
@@ -208,10 +210,10 @@ extension SidecarCore {
         log(
             isPlain ? .notice : .error,
             (isPlain
-                ? "policies that were signed apart hold together"
+                ? "independently signed policies are in force together"
                 : "two policies of epoch \(policy.head.epoch) conflict")
-                + " (\(policyHeads.map(\.description).joined(separator: " and "))): the strictest verdict of"
-                + " all holds, until one is signed that takes their place")
+                + " (\(policyHeads.map(\.description).joined(separator: " and "))): the strictest verdict"
+                + " applies until a new policy replaces them")
         effects.append(.persistPolicy(policy.encoded))
         policyChanged()
     }
@@ -239,7 +241,7 @@ extension SidecarCore {
     /// A session with a revoked certificate ends; one's own revocation ends all of them.
     private mutating func closeRevoked() {
         let isOwn = authorizer.isOwnRevoked
-        if isOwn { log(.error, "the own certificate is revoked: all sessions closed") }
+        if isOwn { log(.error, "this workload's certificate is revoked: all sessions closed") }
         for id in links.keys.sorted() {
             guard let peer = links[id]?.peer, isOwn || authorizer.isRevoked(peer.subject) else { continue }
             close(id, .revocation)

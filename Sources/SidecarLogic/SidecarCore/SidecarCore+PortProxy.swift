@@ -13,7 +13,7 @@ extension SidecarCore {
                 PortProxyRules.Entry(
                     publication: publication,
                     decision: isUnrecordable
-                        ? .deny("records can't be kept", .unrecorded)
+                        ? .deny("cannot write flow records", .unrecorded)
                         : authorizer.mayEnter(publication, index, at: now),
                     way: configuration.way(of: publication))
             }, own: ownAddress)

@@ -128,9 +128,9 @@ extension SidecarCore {
         let endpoints = callee.providers[instance]?.announcement.ownEndpoints.filter {
             !$0.address.isLoopback
         }
-        let direct = callee.problem ?? endpoints?.first.map { "\($0) doesn't answer" }
+        let direct = callee.problem ?? endpoints?.first.map { "\($0) is not responding" }
         guard path == .relayed, !self.endpoints.relays.isEmpty, !detours.isOpen else { return direct }
-        return (direct.map { $0 + ", and " } ?? "") + "nobody can connect to this host"
+        return (direct.map { $0 + ", and " } ?? "") + "this host cannot accept inbound connections"
     }
 
     /// A session through a relay: tries the direct way now and then.
@@ -191,19 +191,21 @@ extension SidecarCore {
             guard answeredCalls.insert(request.number) else { throw .repeated }
             try judge(caller)
             guard caller.certificate.issuerKeyID == issuerKeyID else {
-                throw .untrusted("it is of another host than this one's node says")
+                throw .untrusted("the certificate's issuer doesn't match the host reported by mesh-node")
             }
             for endpoint in request.endpoints { try judge(endpoint, endpoints) }
             effects.append(.callBack(request.number, request.endpoints))
         } catch {
             refusedCalls &+= 1
-            if error != .tooOften { log(.warning, "a request to call back is refused: \(error)") }
+            if error != .tooOften { log(.warning, "callback request refused: \(error)") }
         }
     }
 
     /// A callee calls back only callers that it accepts.
     private func judge(_ caller: VerifiedIdentity) throws(CallRefusal) {
-        guard let subject = PolicySubject(caller.certificate) else { throw .untrusted("it is no workload") }
+        guard let subject = PolicySubject(caller.certificate) else {
+            throw .untrusted("not a workload certificate")
+        }
         let name = subject.workload
         guard !authorizer.isRevoked(subject), !authorizer.isOwnRevoked else { throw .revoked(name) }
         guard name != configuration.workload || !isReplica else { return }

@@ -30,8 +30,8 @@ extension SidecarCore {
         guard isUnrecordable != before else { return }
         let what =
             isPressed
-            ? "records can't be written, and the config requires them: no flow opens until they can"
-            : "records are written again: flows open again"
+            ? "cannot write flow records, which the config requires: refusing new connections"
+            : "flow records can be written again: accepting new connections"
         adaptEgressToRecords()
         log(isPressed ? .error : .notice, what)
     }

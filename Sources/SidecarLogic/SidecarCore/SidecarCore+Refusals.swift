@@ -20,7 +20,7 @@ extension SidecarCore {
         guard let address else { return }
         note(
             tried: "\(address)", port: ServicePort(0, .tcp),
-            rule: "\(Remedy.noEgress): public leaves private addresses out, and \(host) leads there",
+            rule: "\(Remedy.noEgress): public excludes private addresses, and \(host) resolves to one",
             workload: nil)
     }
 

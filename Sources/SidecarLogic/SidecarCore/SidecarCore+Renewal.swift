@@ -60,9 +60,9 @@ extension SidecarCore {
         guard life.isAlarming(at: now.wall) else { return armOwnTimers() }
         log(
             .warning,
-            "the certificate isn't renewed at \(life.percentUsed(at: now.wall)) % of its life, and everything"
-                + " is cut at its end, in \(life.left(at: now.wall).milliseconds / 1000) s: "
-                + (renewalProblem ?? "the issuer hasn't answered; see `mesh check` and the node's log"))
+            "certificate renewal is overdue at \(life.percentUsed(at: now.wall)) % of its lifetime; all"
+                + " connections close when it expires in \(life.left(at: now.wall).milliseconds / 1000) s: "
+                + (renewalProblem ?? "the issuer has not responded; run mesh check and see the node's log"))
     }
 
     /// Whether two thirds of the own certificate's life are over.
@@ -79,7 +79,7 @@ extension SidecarCore {
 
     mutating func ownExpiryDue() {
         if isOwnCertificateOver {
-            log(.error, "the own certificate has ended: every session is closed until there is a new one")
+            log(.error, "this workload's certificate has expired: all sessions are closed until renewal")
             expiryReached()
         } else if let end = authorizer.standing?.notAfter {
             timers.set(.ownExpiry, at: approach(end))
@@ -105,7 +105,7 @@ extension SidecarCore {
 
     /// The wall clock jumped: every deadline that comes from it is set again, and every permit decided.
     mutating func clockStepped() {
-        log(.notice, "the clock stepped; certificates and permits are checked again")
+        log(.notice, "the clock stepped; rechecking certificates and open connections")
         armOwnTimers()
         for id in links.keys.sorted() { armExpiry(of: id) }
         expiryReached()
@@ -120,7 +120,7 @@ extension SidecarCore {
         for id in links.keys.sorted() {
             guard let session = links[id]?.session, let problem = problem(of: session) else { continue }
             let name = links[id]?.peer?.workload.description ?? "a peer"
-            log(.warning, "the session with \(name) is closed: the newest trust bundle says no: \(problem)")
+            log(.warning, "session with \(name) closed: rejected by the current trust bundle: \(problem)")
             close(id, .untrusted)
         }
         for id in links.keys.sorted() { stateBundle(on: id) }

@@ -259,7 +259,7 @@ extension SidecarCore {
     /// Nothing is kept for a replica that can't be reached: gossip repeats what it lacks.
     mutating func replicate(_ message: [UInt8], to peer: InstanceID) {
         guard message.count <= Limits.stateMessageBytesMaximum else {
-            return log(.error, "a state message of \(message.count) bytes fits no record, not sent")
+            return log(.error, "cannot send state message: too large (\(message.count) bytes)")
         }
         guard let link = reachedReplicas[peer],
             links[link]?.replicaPermit?.admitSent(message.count) == true
@@ -270,7 +270,9 @@ extension SidecarCore {
 
     mutating func replicated(_ message: [UInt8], on id: LinkID) {
         guard let peer = replica(at: id) else {
-            log(.warning, "state offered by \(links[id]?.peer?.workload.description ?? "a peer"), refused")
+            log(
+                .warning,
+                "state from \(links[id]?.peer?.workload.description ?? "a peer") refused: not a replica")
             return close(id, .protocolError)
         }
         heardWord(of: peer, on: id)

@@ -32,11 +32,11 @@ extension SidecarCore {
             .map { instance, provider in
                 let why =
                     if provider.link != nil {
-                        "is being dialled"
+                        "is connecting"
                     } else if provider.failures > 0 {
-                        "can't be reached" + (callee.problem.map { ": \($0)" } ?? "")
+                        "is unreachable" + (callee.problem.map { ": \($0)" } ?? "")
                     } else {
-                        "isn't needed: \(connected.count) others have a session"
+                        "isn't needed: \(connected.count) other instances are connected"
                     }
                 return PeerView.Unconnected(
                     instance: instance, version: provider.certificate.workloadVersion, host: provider.host,

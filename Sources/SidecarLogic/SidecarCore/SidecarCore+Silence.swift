@@ -118,7 +118,7 @@ extension SidecarCore {
             if link.hearing.isMute { cutUnanswered(on: link) }
             return endIfGone(id)
         }
-        log(.info, "a session with \(name) is silent; its instance is dialled again")
+        log(.info, "session with \(name) is not responding; reconnecting")
         timers.remove(.redial(name, instance))
         connect(name)
     }

@@ -109,7 +109,7 @@ extension SidecarCore {
                     announcement.endpoints.removeLast()
                     announcement.mark(relays: endpoints.relays)
                 } else {
-                    log(.error, "can't announce: \(error)")
+                    log(.error, "cannot announce this instance: \(error)")
                     return nil
                 }
             }

@@ -144,10 +144,10 @@ package enum StackMessageError: Error, Hashable, Sendable, CustomStringConvertib
     package var description: String {
         switch self {
         case .version(let version):
-            "a message of version \(version) came, where version \(StackMessageVersion.current) is spoken: "
+            "received message version \(version), expected \(StackMessageVersion.current): "
                 + "mesh-sidecar was replaced on disk; restart the workload"
-        case .malformed(let kind): "a malformed message of kind \(kind) came"
-        case .empty: "a message without a header came"
+        case .malformed(let kind): "received a malformed message of kind \(kind)"
+        case .empty: "received a message without a header"
         }
     }
 }
