@@ -17,6 +17,7 @@ struct MetricsHandler {
         Self.writeTransport(totals, to: &text)
         Self.writeIstio(totals, to: &text)
         writeMesh(to: &text)
+        writeRecords(to: &text)
         writeProcess(to: &text)
         return text.text
     }
@@ -83,7 +84,6 @@ struct MetricsHandler {
     }
 
     private func writeMesh(to text: inout MetricsText) {
-        let own = driver.recorder.writer.counts
         text.single("mesh_ready", .gauge, "1 once the workload may run.", driver.stage == .ready ? 1 : 0)
         text.single(
             "mesh_handshakes_total", .counter, "Handshakes with peers that succeeded.",
@@ -126,6 +126,10 @@ struct MetricsHandler {
         text.single(
             "mesh_connections_refused_total", .counter, "Connections refused at a limit.",
             driver.counters.refusedConnections)
+    }
+
+    private func writeRecords(to text: inout MetricsText) {
+        let own = driver.recorder.writer.counts
         text.single("mesh_records_written_total", .counter, "Records on disk.", own.written)
         text.single(
             "mesh_records_lines_total", .counter, "Lines on disk: records, signatures and gaps.", own.lines)
