@@ -1,4 +1,4 @@
-// Each host's answer to a workload: it runs it, could, or why not. `mesh` puts them into words.
+// Whether each host runs a workload, could run it, or why it can't. The CLI formats these results.
 
 import Identity
 import Primitives
@@ -21,7 +21,7 @@ package struct HostAnswer: Hashable, Sendable {
         case starts([Slot])
         /// See `refusal`.
         case refuses
-        /// The host is the workload's home, and starts it once it has ended on the named host.
+        /// The host is the workload's home host, and starts it once it has stopped on the named host.
         case follows(String, isAlive: Bool)
         case barred(Obstacle)
         case could
@@ -46,7 +46,7 @@ package struct HostAnswer: Hashable, Sendable {
 }
 
 extension HostPlacer {
-    /// A placer that knows all that a runner has told. It answers questions, and decides nothing.
+    /// Creates a read-only placer from a runner's report, for queries.
     package init(viewing list: PlacedList, _ hosts: [(hostStatus: HostStatus, isAlive: Bool)]) {
         let past = MonotonicTime(nanoseconds: 0)
         let now = MonotonicTime(nanoseconds: 0) + .seconds(86_400)
@@ -61,7 +61,7 @@ extension HostPlacer {
             if isAlive { _ = knowledge.hear(status.host, beat: 1, of: nil, [:], at: now) }
         }
         knowledge.noteLiving(at: now)
-        settleCounts(isNewcomer: true, at: now)
+        updateInstanceCounts(isNewcomer: true, at: now)
     }
 
     /// Each host's answer. Hosts count as alive if they were at the last decision.
@@ -79,7 +79,7 @@ extension HostPlacer {
                 } else if !slots.isEmpty {
                     .runs(slots)
                 } else {
-                    refusal == nil ? chance(of: host, spec) : .refuses
+                    refusal == nil ? eligibility(of: host, spec) : .refuses
                 }
             return HostAnswer(
                 host: host.host, verdict: verdict, refusal: refusal,
@@ -90,7 +90,7 @@ extension HostPlacer {
 
     func isLiving(_ host: String) -> Bool { host == hostStatus.host || knowledge.living.contains(host) }
 
-    private func chance(of host: HostStatus, _ spec: PlacedSpec) -> HostAnswer.Verdict {
+    private func eligibility(of host: HostStatus, _ spec: PlacedSpec) -> HostAnswer.Verdict {
         if host.host == spec.placement.home,
             let last = allHosts.first(where: { other in
                 other.assignments.contains { $0.key.workload == spec.workload }

@@ -1,4 +1,4 @@
-// Decides whether each slot of this host is kept, changed to another version, handed over or ended.
+// Decides whether each local slot keeps running, is updated, is handed over or stops.
 
 import Identity
 import Primitives
@@ -12,10 +12,10 @@ extension HostPlacer {
                 epoch: launch.epoch, version: launch.version, standing: .starting)
             knowledge.doubts.insert(slot.workload)
         }
-        // All at once, so that each decision below sees the state of every instance.
+        // Update all assignments first, so that later decisions see the state of every instance.
         for (slot, launch) in launches {
             guard var claim = hostStatus.assignments[slot], claim.standing != .ending else { continue }
-            // The runner has had a running program take the newer version over.
+            // The runner may have applied the new version without a restart.
             if launch.version == specs[slot.workload]?.version { claim.version = launch.version }
             guard launch.version == claim.version else { continue }
             claim.follow(launch, isLeaving: claim.standing == .leaving)
@@ -23,45 +23,46 @@ extension HostPlacer {
         }
     }
 
-    mutating func keepClaims(_ launches: [Slot: Launch], at now: MonotonicTime) -> [Order] {
+    mutating func reconcileAssignments(_ launches: [Slot: Launch], at now: MonotonicTime) -> [Order] {
         var orders: [Order] = []
         for slot in hostStatus.assignments.keys.sorted() {
             guard let claim = hostStatus.assignments[slot] else { continue }
             let launch = launches[slot]
-            if let why = reasonToEnd(slot, claim, launch, at: now) {
-                doubledSince[slot] = nil
+            if let why = reasonToStop(slot, claim, launch, at: now) {
+                duplicatedSince[slot] = nil
                 unstartedSince[slot] = nil
                 // The assignment stays visible to all hosts until the instance has ended.
                 hostStatus.assignments[slot]?.standing = .ending
                 hostStatus.assignments[slot]?.statedSigns = nil
                 if launch == nil { hostStatus.assignments[slot] = nil }
                 if let launch, launch.standing != .ending { orders.append(.end(slot, why: why)) }
-            } else if let order = keep(slot, claim, launch, at: now) {
+            } else if let order = reconcile(slot, claim, launch, at: now) {
                 orders.append(order)
             }
         }
         return orders
     }
 
-    private mutating func keep(
+    private mutating func reconcile(
         _ slot: Slot, _ known: HostStatus.Assignment, _ launch: Launch?, at now: MonotonicTime
     ) -> Order? {
         var claim = known
-        var isLeaving = spreading?.slot == slot
+        var isLeaving = handover?.slot == slot
         if let spec = specs[slot.workload], claim.version != spec.version {
-            let hasFailed = isInVain(launch, spec)
-            let isNext = isTurn(of: slot, launch, spec)
-            // If no instance may be missing, the successor starts elsewhere before this one ends, as for a single instance.
+            let hasFailed = isBlockedByFailedVersion(launch, spec)
+            let isNext = isNextToUpdate(of: slot, launch, spec)
+            // If the budget allows no disruption, the replacement starts elsewhere first, as for a single
+            // instance.
             let isNeeded = spec.mayMove && budget(of: spec)?.spared == 0
             isLeaving =
                 isNext && launch?.standing == .ready && (spec.mayOverlap || isNeeded)
                 && !facts.volumeWriters.contains(slot.workload) && !prefersThisHost(slot)
-                && mayGoElsewhere(slot, spec)
-            // No working instance ends for a version whose image or program isn't here.
+                && canUpdateOnAnotherHost(slot, spec)
+            // Never stop a working instance for a version whose image or program is missing here.
             let isPrepared =
                 !facts.unprepared.contains(slot.workload) && facts.obstacles[slot.workload] == nil
             if isNext, !isLeaving, !hasFailed, isPrepared || launch == nil,
-                mayTakeAway(slot, spec, isChange: true, at: now)
+                mayDisrupt(slot, spec, isChange: true, at: now)
             {
                 claim.version = spec.version
             }
@@ -82,20 +83,20 @@ extension HostPlacer {
         return nil
     }
 
-    /// Whether another host is to have the newer version ready before this one ends the older. A host where the newer version has
-    /// failed counts, too, so the older one keeps running.
-    private func mayGoElsewhere(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
+    /// Whether the new version should become ready on another host before the old one stops here. A host on
+    /// which the new version has failed also counts, so that the old version keeps running.
+    private func canUpdateOnAnotherHost(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         let loads = HostLoads(knowledge, hostStatus)
         return knowledge.living.contains { name in
             guard let host = knowledge.hosts[name]?.hostStatus else { return false }
             if host.assignments[slot] != nil || hasFailed(spec, on: host) { return true }
-            return isFit(host, for: spec) && loads.hasRoom(on: host, for: spec)
+            return isEligible(host, for: spec) && loads.hasRoom(on: host, for: spec)
                 && host.details.pressure == nil
         }
     }
 
-    /// Why a slot should end here; nil if it should go on.
-    private mutating func reasonToEnd(
+    /// Returns why a local slot should stop, or nil if it should keep running.
+    private mutating func reasonToStop(
         _ slot: Slot, _ claim: HostStatus.Assignment, _ launch: Launch?, at now: MonotonicTime
     ) -> String? {
         if claim.standing == .ending || launch?.standing == .ending { return "a stop was requested" }
@@ -107,28 +108,28 @@ extension HostPlacer {
         }
         if slot.number >= spec.count { return "the instance count was reduced" }
         if !spec.placement.home.isEmpty, spec.placement.home != hostStatus.host {
-            guard facts.leased.contains(slot.workload) || mayTakeAway(slot, spec, isChange: false, at: now)
+            guard facts.leased.contains(slot.workload) || mayDisrupt(slot, spec, isChange: false, at: now)
             else { return nil }
             return "the workload is moving to \(spec.placement.home)"
         }
-        // A status that is known only from the disk ends no instance.
+        // A status loaded from disk may be stale, so it never stops an instance.
         let others = otherHolders(of: slot).filter {
             !knowledge.absent.contains($0) && !isLeased(slot.workload, on: $0)
         }
         if let winner = others.min(by: { precedes($0, $1, slot) }), precedes(winner, hostStatus.host, slot) {
-            let since = doubledSince[slot] ?? now
-            doubledSince[slot] = since
-            // Another version has to show that it works, before the former one goes.
+            let since = duplicatedSince[slot] ?? now
+            duplicatedSince[slot] = since
+            // A different version must prove stable before this one stops.
             if let other = self.claim(of: slot, by: winner),
                 other.standing == .starting || other.isOnTrial && other.version != claim.version
             {
-                doubledSince[slot] = now
-            } else if now - since >= Limits.doubledDuration {
+                duplicatedSince[slot] = now
+            } else if now - since >= Limits.duplicateGracePeriod {
                 return "the instance is running on \(winner)"
             }
-            wake(at: since + Limits.doubledDuration)
+            wake(at: since + Limits.duplicateGracePeriod)
         } else {
-            doubledSince[slot] = nil
+            duplicatedSince[slot] = nil
         }
         return giveUp(slot, spec, launch, at: now)
     }
@@ -139,7 +140,7 @@ extension HostPlacer {
     ) -> String? {
         let reason: String
         if let launch {
-            // An instance of a former version is updated before it is given to another host.
+            // An outdated instance is updated before it is moved to another host.
             guard case .failing(let how) = launch.standing, launch.version == spec.version,
                 launch.signs?.contains(.failed) != true
             else { return nil }
@@ -153,18 +154,19 @@ extension HostPlacer {
             }
             reason = "the instance could not be started"
         }
-        guard knowledge.living.contains(where: { isFit(knowledge.hosts[$0]?.hostStatus, for: spec) }) else {
+        guard knowledge.living.contains(where: { isEligible(knowledge.hosts[$0]?.hostStatus, for: spec) })
+        else {
             return nil
         }
         // Each move leaves a volume behind, so a version that fails everywhere would fill the disks.
         if facts.volumeWriters.contains(slot.workload),
-            givenUpVersions.updateValue(spec.version, forKey: slot) == spec.version
+            abandonedVersions.updateValue(spec.version, forKey: slot) == spec.version
         {
             return nil
         }
         let refusal = HostStatus.Refusal(
             version: spec.version, reason: "it failed here: \(reason)", kind: .failed)
-        failures[slot.workload] = (refusal, now + Limits.failureRestDuration)
+        failures[slot.workload] = (refusal, now + Limits.failureBackoffDuration)
         hostStatus.refusals[slot.workload] = refusal
         return "the instance is failing here and can run on another host"
     }
@@ -179,7 +181,7 @@ extension HostPlacer {
             ? hostStatus.assignments[slot] : knowledge.hosts[host]?.hostStatus.assignments[slot]
     }
 
-    /// The other hosts that keep a slot and are presumed alive, and those where its run is over.
+    /// Returns the other hosts that hold a slot and are presumed alive, or on which it has finished.
     private func otherHolders(of slot: Slot) -> [String] {
         (knowledge.claimants[slot] ?? []).filter { host in
             guard let claim = claim(of: slot, by: host) else { return false }
@@ -204,7 +206,8 @@ extension HostPlacer {
         return otherHolders(of: slot) + (isOwn ? [hostStatus.host] : [])
     }
 
-    /// Whether `one` wins the slot over `other`: a host that stays beats one that hands over, then the lower epoch wins.
+    /// Whether `one` wins the slot over `other`: a host that stays beats one that hands over, then the lower
+    /// epoch wins.
     private func precedes(_ one: String, _ other: String, _ slot: Slot) -> Bool {
         func order(_ host: String) -> (Int, UInt64, UInt64) {
             (
@@ -215,7 +218,7 @@ extension HostPlacer {
         return order(one) < order(other)
     }
 
-    /// Whether a host has a slot that it is to hand over.
+    /// Whether a host must hand the slot over.
     func isLeaving(_ slot: Slot, _ host: String) -> Bool {
         guard let known = host == hostStatus.host ? hostStatus : knowledge.hosts[host]?.hostStatus,
             let spec = specs[slot.workload]
@@ -234,15 +237,15 @@ extension HostPlacer {
 
 extension HostStatus.Assignment {
     fileprivate mutating func follow(_ launch: HostPlacer.Launch, isLeaving: Bool) {
-        standing = isLeaving && launch.standing == .ready ? .leaving : launch.claimed
+        standing = isLeaving && launch.standing == .ready ? .leaving : launch.reportedStanding
         isOnTrial = launch.isOnTrial
         statedSigns = launch.signs == InstanceFlags(usualFor: standing) ? nil : launch.signs
     }
 }
 
 extension HostPlacer.Launch {
-    /// The standing as other hosts are told it.
-    fileprivate var claimed: HostStatus.Assignment.Standing {
+    /// The state published to other hosts.
+    fileprivate var reportedStanding: HostStatus.Assignment.Standing {
         switch standing {
         case .ready: .ready
         case .completed: .completed

@@ -1,7 +1,7 @@
-// Whether an instance that is ready may be taken away for a moment, by what its workload's `available` says.
+// Disruption budgets: whether a workload's `available` setting allows a ready instance to stop temporarily.
 //
-// Several hosts may want to take something away at the same time. All of them know which instances are to go, and take them
-// in one order; one that has just come to know of it waits for a second, until all others do, too.
+// Several hosts may want to stop instances at once. All of them know the pending disruptions and process them
+// in the same order. A host waits a second after learning of one, so that the others learn of it too.
 
 import Identity
 import Primitives
@@ -9,13 +9,13 @@ import Workloads
 
 extension HostPlacer {
     struct Budget {
-        /// How many instances may be missing at once, and how many are.
+        /// How many instances may be unavailable at once, and how many are.
         let spared: UInt64
         let missing: UInt64
         let total: UInt64
     }
 
-    /// The budget of the workload and of those that share it; nil if no instance has to stay.
+    /// Returns the budget of the workload and its group, or nil if it has none.
     func budget(of spec: PlacedSpec) -> Budget? {
         guard let budget = spec.placement.budget else { return nil }
         let slots = slots(with: spec)
@@ -25,28 +25,28 @@ extension HostPlacer {
             total: UInt64(slots.count))
     }
 
-    /// Whether this host may take its instance away now: to run it by a newer spec, or because another host is to have it.
+    /// Whether this host may stop its instance now, for an update or a move.
     ///
-    /// - Parameter isChange: the same instance restarts at once. One instance may always do that; otherwise no change would be
-    ///   possible where none may be missing and no other host can start first.
-    mutating func mayTakeAway(_ slot: Slot, _ spec: PlacedSpec, isChange: Bool, at now: MonotonicTime) -> Bool
+    /// - Parameter isChange: whether the instance restarts in place. One instance may always do so, since a
+    ///   budget of zero would otherwise block updates if no other host can start a replacement.
+    mutating func mayDisrupt(_ slot: Slot, _ spec: PlacedSpec, isChange: Bool, at now: MonotonicTime) -> Bool
     {
         guard let budget = budget(of: spec), isReady(slot, on: hostStatus.host) else {
-            goingSince[slot] = nil
+            disruptionPendingSince[slot] = nil
             return true
         }
-        let since = goingSince[slot] ?? now
-        goingSince[slot] = since
-        guard now - since >= Limits.goingDuration || knowledge.hosts.isEmpty else {
-            wake(at: since + Limits.goingDuration)
+        let since = disruptionPendingSince[slot] ?? now
+        disruptionPendingSince[slot] = since
+        guard now - since >= Limits.disruptionDelay || knowledge.hosts.isEmpty else {
+            wake(at: since + Limits.disruptionDelay)
             return false
         }
-        let before = slots(with: spec).count { $0 < slot && isGoing($0) }
+        let before = slots(with: spec).count { $0 < slot && isDisruptionPending($0) }
         let spared = isChange ? max(1, budget.spared) : budget.spared
         return budget.missing + UInt64(before) < spared
     }
 
-    /// All instances that are counted together with a workload's.
+    /// Returns all slots that share the workload's budget.
     private func slots(with spec: PlacedSpec) -> [Slot] {
         guard let budget = spec.placement.budget else { return [] }
         let members =
@@ -64,8 +64,8 @@ extension HostPlacer {
         return [.ready, .leaving, .completed].contains(claim(of: slot, by: host)?.standing)
     }
 
-    /// Whether a ready instance is to be taken away as soon as its host may.
-    private func isGoing(_ slot: Slot) -> Bool {
+    /// Whether a ready instance will be stopped as soon as the budget allows.
+    private func isDisruptionPending(_ slot: Slot) -> Bool {
         guard let spec = specs[slot.workload] else { return false }
         return holders(of: slot).contains { host in
             guard isReady(slot, on: host), let claim = claim(of: slot, by: host) else { return false }
@@ -74,11 +74,11 @@ extension HostPlacer {
         }
     }
 
-    /// Nil unless the instance is to go, and a budget holds for it.
+    /// Returns nil unless the instance has a pending disruption that is subject to a budget.
     func budgetWait(of slot: Slot, on host: String) -> BudgetWait? {
         guard let spec = specs[slot.workload], let rule = spec.placement.budget,
             let budget = budget(of: spec),
-            isReady(slot, on: host), isGoing(slot)
+            isReady(slot, on: host), isDisruptionPending(slot)
         else { return nil }
         return BudgetWait(
             slot: slot, rule: rule, total: budget.total, ready: budget.total - budget.missing,
@@ -86,17 +86,17 @@ extension HostPlacer {
     }
 }
 
-/// An instance that is to go waits until enough others are ready.
+/// A disruption that waits until enough other instances are ready.
 package struct BudgetWait: Hashable, Sendable {
     package let slot: Slot
     package let rule: InstanceBudget
     package let total: UInt64
     package let ready: UInt64
-    /// The rule lets none go, however many are ready.
+    /// Whether the budget allows no disruption even if all instances are ready.
     package let isPermanent: Bool
 }
 
 extension Limits {
-    /// The minimum wait before an instance is taken away, so that all hosts hear of it.
-    static let goingDuration = MonotonicTime.Duration.seconds(1)
+    /// The minimum delay before a disruption, so that all hosts learn of it.
+    static let disruptionDelay = MonotonicTime.Duration.seconds(1)
 }

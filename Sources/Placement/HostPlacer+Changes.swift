@@ -1,18 +1,18 @@
-// Decides which instance changes next to another version.
+// Rolling updates: decides which instance is updated next.
 //
-// Instances change one after the other, each once the new version has shown that it works wherever it runs by then: it is
-// healthy, or has run for a while. So a version that doesn't stay up stops the change, and the others serve on. An instance that
-// is failing itself has nothing to lose, and doesn't wait.
+// Instances are updated one at a time, each after all updated instances have proved stable by being healthy
+// or running for a while. A crashing version therefore halts the rollout, and the remaining instances keep
+// serving. An instance that is already failing is updated immediately.
 
 import Identity
 import Primitives
 import Workloads
 
 extension HostPlacer {
-    func isTurn(of slot: Slot, _ launch: Launch?, _ spec: PlacedSpec) -> Bool {
-        // The former version can't be started any more.
+    func isNextToUpdate(of slot: Slot, _ launch: Launch?, _ spec: PlacedSpec) -> Bool {
+        // The previous version can no longer be started.
         guard let launch else { return true }
-        // A migration runs by its new version before the programs that need it do.
+        // A dependency, such as a migration, must run its new version before its dependents do.
         guard awaitedNeed(of: spec, byNewest: true) == nil else { return false }
         switch launch.standing {
         case .starting, .failing: return true
@@ -20,10 +20,10 @@ extension HostPlacer {
         }
         // Port relays don't wait, since they have to follow their targets.
         if IdentityPattern.meshOwn.matches(slot.workload) { return true }
-        return spec.isForEachHost ? isTurnOfHost(slot, spec) : isTurnOfInstance(slot, spec)
+        return spec.isForEachHost ? isNextHostToUpdate(slot, spec) : isNextInstanceToUpdate(slot, spec)
     }
 
-    private func isTurnOfInstance(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
+    private func isNextInstanceToUpdate(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         (0..<spec.count).allSatisfy { number in
             let other = Slot(slot.workload, number)
             guard other != slot else { return true }
@@ -39,8 +39,8 @@ extension HostPlacer {
         }
     }
 
-    /// For a workload on each host, hosts take turns in an order that all of them know.
-    private func isTurnOfHost(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
+    /// Whether it is this host's turn to update a per-host workload. All hosts compute the same order.
+    private func isNextHostToUpdate(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         let own = HostRanking.rank(hostStatus.host, for: slot)
         return holders(of: slot).allSatisfy { host in
             guard host != hostStatus.host, let claim = claim(of: slot, by: host) else { return true }
@@ -56,9 +56,9 @@ extension HostPlacer {
         }
     }
 
-    /// Whether a working instance would be given up for a version that has failed wherever it was tried. This host remembers such
-    /// a failure even after the host that tried it is gone.
-    mutating func isInVain(_ launch: Launch?, _ spec: PlacedSpec) -> Bool {
+    /// Whether an update would replace a working instance with a version that has only ever failed. The
+    /// failure is remembered even after the host that reported it is gone.
+    mutating func isBlockedByFailedVersion(_ launch: Launch?, _ spec: PlacedSpec) -> Bool {
         let name = spec.workload
         let works = (0..<max(1, spec.count)).contains { number in
             let slot = Slot(name, number)

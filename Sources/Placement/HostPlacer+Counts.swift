@@ -1,7 +1,7 @@
-// The instance count of autoscaled workloads: one host decides it, and all others follow.
+// The instance count of autoscaled workloads.
 //
-// The first living host in the workload's ranking decides, and states the number in its host status. A host that takes this over
-// goes on with the number that held before; until it has stated one, the number that others state holds.
+// The first live host in the workload's ranking decides the count and publishes it in its status. A new
+// coordinator starts from the previous count. Until it publishes one, the other hosts' count applies.
 
 import Identity
 import Primitives
@@ -9,31 +9,33 @@ import Workloads
 
 extension HostPlacer {
     /// - Parameter isNewcomer: this host decides nothing yet.
-    mutating func settleCounts(isNewcomer: Bool, at now: MonotonicTime) {
+    mutating func updateInstanceCounts(isNewcomer: Bool, at now: MonotonicTime) {
         for name in scalers.keys where !knowledge.scaled.contains(name) { scalers[name] = nil }
         for name in hostStatus.counts.keys where !knowledge.scaled.contains(name) {
             hostStatus.counts[name] = nil
         }
         for name in knowledge.scaled.sorted() {
-            if !isNewcomer, isFirst(for: name) {
+            if !isNewcomer, isCoordinator(for: name) {
                 decideCount(name, at: now)
             } else {
                 scalers[name] = nil
-                // Keep stating the count until the deciding host has heard of it, too.
-                if !isNewcomer, statedCount(name, butOwn: true) != nil { hostStatus.counts[name] = nil }
+                // Keep publishing the count until the coordinator has received it.
+                if !isNewcomer, publishedCount(name, excludingSelf: true) != nil {
+                    hostStatus.counts[name] = nil
+                }
             }
-            if let count = statedCount(name) { knowledge.scale(name, to: count) }
+            if let count = publishedCount(name) { knowledge.scale(name, to: count) }
         }
     }
 
     private mutating func decideCount(_ name: WorkloadName, at now: MonotonicTime) {
         guard let spec = specs[name], let range = spec.placement.range else { return }
-        // A runner that has just begun goes on with the instances that it finds.
+        // A runner that has just started continues with its existing instances.
         let found =
             hostStatus.assignments.keys.filter { $0.workload == name }.map { UInt64($0.number) + 1 }.max()
             ?? 0
         var scaler =
-            scalers[name] ?? InstanceScaler(statedCount(name) ?? max(found, UInt64(spec.count)), at: now)
+            scalers[name] ?? InstanceScaler(publishedCount(name) ?? max(found, UInt64(spec.count)), at: now)
         if scaler.next <= now {
             let usages = (0..<UInt32(clamping: range.clamped(scaler.count))).map { usage(of: Slot(name, $0)) }
             scaler.decide(usages, range, spec.placement.reserve, at: now)
@@ -56,10 +58,10 @@ extension HostPlacer {
         return nil
     }
 
-    /// The count of the best-ranked host that states one.
-    private func statedCount(_ name: WorkloadName, butOwn: Bool = false) -> UInt64? {
+    /// Returns the count from the best-ranked host that publishes one.
+    private func publishedCount(_ name: WorkloadName, excludingSelf: Bool = false) -> UInt64? {
         let others = knowledge.living.compactMap { knowledge.hosts[$0]?.hostStatus }
-        let stated = (others + (butOwn ? [] : [hostStatus])).filter { $0.counts[name] != nil }
+        let stated = (others + (excludingSelf ? [] : [hostStatus])).filter { $0.counts[name] != nil }
         return stated.min {
             HostRanking.rank($0.host, for: Slot(name)) < HostRanking.rank($1.host, for: Slot(name))
         }?.counts[name]?.number

@@ -1,12 +1,13 @@
-// Where a silent host's instances would go, by the choice that the placer makes after its loss.
+// Predicts where a host's instances would be placed if the host were lost.
 
 import Identity
 import Workloads
 
 extension HostPlacer {
-    /// For a placer that views the domain without that host. Instances with a home, or on each host, go nowhere and are left out.
+    /// Predicts placement, on a placer whose view excludes `lost`. Omits per-host instances and those with a
+    /// home host, which don't move.
     ///
-    /// - Returns: the next host of each slot; nil where none would take it.
+    /// - Returns: each slot's next host, or nil if no host would accept it.
     package func successors(of lost: HostStatus) -> [(slot: Slot, host: String?)] {
         var loads: HostLoads?
         return lost.assignments.filter { !$0.value.isOver }.keys.sorted().compactMap { slot in
@@ -14,11 +15,11 @@ extension HostPlacer {
             else {
                 return nil
             }
-            return (slot, holders(of: slot).first ?? choose(slot, spec, [], &loads))
+            return (slot, holders(of: slot).first ?? chooseHost(slot, spec, [], &loads))
         }
     }
 
-    /// Whether a host could reserve what these workloads need, besides all that it has.
+    /// Whether a host has capacity for these workloads in addition to its current ones.
     package func hasRoom(on host: HostStatus, for names: [WorkloadName]) -> Bool {
         var loads = HostLoads(knowledge, hostStatus)
         for spec in names.compactMap({ specs[$0] }) {

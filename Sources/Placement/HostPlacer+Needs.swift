@@ -1,14 +1,15 @@
-// The needs of a workload: other workloads that have to be started, healthy or completed before it starts.
+// Dependencies (needs): workloads that must be started, healthy or completed before another starts.
 //
-// A first start waits for them in any case. Later starts and changes do unless the needed workload is lost with its host.
-// An instance that takes a lost one's place doesn't wait. A running program goes on, whatever becomes of the others.
+// A first start always waits for them. Restarts and updates wait unless the dependency was lost with its
+// host. The replacement of a lost instance doesn't wait. A running program is never stopped because of a
+// dependency.
 
 import Identity
 import Primitives
 import Workloads
 
 extension HostPlacer {
-    /// - Parameter byNewest: instances of a former version don't count. They never do for `completed`.
+    /// - Parameter byNewest: whether to ignore outdated instances, as `completed` always does.
     package func isMet(_ need: Need, byNewest: Bool = false) -> Bool {
         guard let needed = specs[need.workload], !needed.isRemoved else {
             return facts.metNeeds.contains(need)
@@ -17,12 +18,13 @@ extension HostPlacer {
             let claim = instance.claim
             guard claim.signs.meets(need.condition) else { return false }
             if byNewest || need.condition == .completed, claim.version != needed.version { return false }
-            // A status that is known from the disk alone may be long out of date.
+            // A status loaded from disk may be stale.
             return claim.standing == .completed || !knowledge.absent.contains(instance.host)
         }
     }
 
-    /// A needed workload that is being changed is about to end, so its former version counts only if that change has failed.
+    /// Whether a dependency allows a first start. An outdated instance is about to stop, so it counts only if
+    /// its update has failed.
     func isMetForFirstStart(_ need: Need) -> Bool {
         guard !isMet(need, byNewest: true) else { return true }
         guard isMet(need), let needed = specs[need.workload] else { return false }
@@ -32,12 +34,12 @@ extension HostPlacer {
             }
     }
 
-    /// The first need that a later start, or a change, waits for.
+    /// Returns the first dependency that blocks a restart or an update.
     func awaitedNeed(of spec: PlacedSpec, byNewest: Bool = false) -> Need? {
         spec.needs.first { !isMet($0, byNewest: byNewest) && !isLost($0.workload) }
     }
 
-    /// Whether the workload is to run, and no living host has it or can take it.
+    /// Whether the workload should run, but no live host runs it or can accept it.
     func isLost(_ name: WorkloadName) -> Bool {
         guard let spec = specs[name], spec.count > 0, instances(of: spec).isEmpty else { return false }
         return !isPlaceable(Slot(name), spec)
@@ -55,7 +57,7 @@ extension HostPlacer {
         }
     }
 
-    /// The workload's instances on all hosts, except those that were told to end.
+    /// Returns the workload's instances on all hosts, except those that are stopping.
     func instances(of spec: PlacedSpec) -> [PlacedInstance] {
         (0..<max(1, spec.count)).flatMap { number -> [PlacedInstance] in
             let slot = Slot(spec.workload, number)

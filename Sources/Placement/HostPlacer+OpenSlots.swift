@@ -1,4 +1,4 @@
-// Unassigned slots: which host is asked to take them, and whether this one does.
+// Placement of unassigned slots: making reservations, and accepting them.
 
 import Identity
 import Primitives
@@ -6,56 +6,60 @@ import Workloads
 
 extension HostPlacer {
     mutating func fillOpenSlots(at now: MonotonicTime) -> [Order] {
-        var orders = knowledge.everywhere.isEmpty ? [] : takeOwn()
-        lookForOpenSlots()
+        var orders = knowledge.everywhere.isEmpty ? [] : assignPerHostSlots()
+        updateOpenSlots()
         var loads: HostLoads?
         for name in openSlots.keys.sorted() {
             guard let spec = specs[name] else { continue }
             let areMet = spec.needs.allSatisfy(isMetForFirstStart)
-            refuseWithoutRoom(spec)
+            refuseIfFull(spec)
             for slot in openSlots[name] ?? []
-            where isWanted(slot, spec, mayBegin: areMet || isReplacement(slot, spec), &loads, at: now) {
+            where shouldAssignHere(slot, spec, mayStart: areMet || isReplacement(slot, spec), &loads, at: now)
+            {
                 if isReplacement(slot, spec) { replacements.insert(slot) }
                 orders.append(claim(slot, spec))
-                refuseWithoutRoom(spec)
+                refuseIfFull(spec)
             }
         }
-        ordered.removeAll()
-        settleReservations(at: now)
+        appliedHere.removeAll()
+        expireReservations(at: now)
         return orders
     }
 
-    /// For a workload on each host, every host takes its own instance without a reservation.
-    private mutating func takeOwn() -> [Order] {
+    /// Assigns this host its instance of each per-host workload. These need no reservation.
+    private mutating func assignPerHostSlots() -> [Order] {
         var orders: [Order] = []
         for name in knowledge.everywhere.sorted() where hostStatus.assignments[Slot(name)] == nil {
             guard let spec = specs[name] else { continue }
-            refuseWithoutRoom(spec)
-            if isFit(hostStatus, for: spec) { orders.append(claim(Slot(name), spec)) }
+            refuseIfFull(spec)
+            if isEligible(hostStatus, for: spec) { orders.append(claim(Slot(name), spec)) }
         }
         return orders
     }
 
-    private mutating func refuseWithoutRoom(_ spec: PlacedSpec) {
-        guard isFit(hostStatus, for: spec), let lack = lack(for: spec) else { return }
-        hostStatus.refusals[spec.workload] = HostStatus.Refusal(version: spec.version, reason: lack)
+    private mutating func refuseIfFull(_ spec: PlacedSpec) {
+        guard isEligible(hostStatus, for: spec), let resourceShortage = resourceShortage(for: spec) else {
+            return
+        }
+        hostStatus.refusals[spec.workload] = HostStatus.Refusal(
+            version: spec.version, reason: resourceShortage)
     }
 
     private mutating func claim(_ slot: Slot, _ spec: PlacedSpec) -> Order {
         let epoch = spec.isForEachHost ? 1 : ownEpoch(of: slot)
         hostStatus.assignments[slot] = HostStatus.Assignment(
             epoch: epoch, version: spec.version, standing: .starting)
-        withdraw(slot)
+        withdrawReservation(slot)
         knowledge.doubts.insert(slot.workload)
         return .start(slot, epoch: epoch, version: spec.version)
     }
 
-    private mutating func lookForOpenSlots() {
+    private mutating func updateOpenSlots() {
         for name in knowledge.doubts {
             openSlots[name] = nil
             guard let spec = specs[name], spec.count > 0 else { continue }
             let open = (0..<spec.count).map { Slot(name, $0) }.filter { slot in
-                // An exclusive workload starts only after all its former hosts have reported its end.
+                // An exclusive workload starts only after all its previous hosts report that it has stopped.
                 guard spec.placement.home.isEmpty else {
                     return hostStatus.assignments[slot] == nil
                         && (knowledge.claimants[slot] ?? []).allSatisfy { isLeased(name, on: $0) }
@@ -67,100 +71,104 @@ extension HostPlacer {
         knowledge.doubts = []
     }
 
-    /// Whether another host's assignment may be ignored, since its programs end with its lease.
+    /// Whether another host's assignment may be ignored, since its programs stop when its lease expires.
     func isLeased(_ name: WorkloadName, on host: String) -> Bool {
         facts.leased.contains(name) && knowledge.hosts[host]?.hostStatus.details.leases.isEmpty == false
     }
 
-    /// Whether the slot was served before, so that its needs were met once. It then doesn't wait for needed workloads that are
-    /// gone, too. A slot that still serves by a former version does wait.
+    /// Whether the slot has served before, and so needn't wait for dependencies that were lost with it. False
+    /// while an outdated instance still holds the slot.
     private func isReplacement(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         knowledge.served.contains(slot)
             && !holders(of: slot).contains { claim(of: slot, by: $0)?.version != spec.version }
     }
 
-    // MARK: Asking
+    // MARK: Reservations
 
-    /// Whether this host is to take a slot now. It asks another host if that is its job.
+    /// Whether this host should run a slot now. As coordinator, it may reserve another host instead.
     ///
-    /// - Parameter mayBegin: the workload's needs are met; a host that makes a reservation has checked them.
-    private mutating func isWanted(
-        _ slot: Slot, _ spec: PlacedSpec, mayBegin: Bool, _ loads: inout HostLoads?, at now: MonotonicTime
+    /// - Parameter mayStart: whether the dependencies are satisfied. A reservation implies that they are.
+    private mutating func shouldAssignHere(
+        _ slot: Slot, _ spec: PlacedSpec, mayStart: Bool, _ loads: inout HostLoads?, at now: MonotonicTime
     ) -> Bool {
         if hostStatus.details.returning.contains(slot.workload), hostStatus.assignments[slot] == nil,
             mayTake(slot, spec, hostStatus)
         {
-            return mayBegin
+            return mayStart
         }
         let epoch = nextEpoch(of: slot)
-        // A reservation with an earlier epoch was already answered by an assignment.
-        if let own = hostStatus.reservations[slot], own.epoch < epoch { withdraw(slot) }
+        // A reservation with an earlier epoch has already led to an assignment.
+        if let own = hostStatus.reservations[slot], own.epoch < epoch { withdrawReservation(slot) }
         func rank(_ host: String) -> UInt64 { HostRanking.rank(host, for: slot) }
-        let asks = (knowledge.askers[slot] ?? []).compactMap { asker -> (rank: UInt64, host: String)? in
+        let reservations = (knowledge.askers[slot] ?? []).compactMap {
+            asker -> (rank: UInt64, host: String)? in
             guard knowledge.living.contains(asker),
                 let ask = knowledge.hosts[asker]?.hostStatus.reservations[slot],
                 ask.epoch >= epoch
             else { return nil }
             return (rank(asker), ask.host)
         }
-        if let first = asks.min(by: { $0.rank < $1.rank }),
+        if let first = reservations.min(by: { $0.rank < $1.rank }),
             hostStatus.reservations[slot] == nil || first.rank < rank(hostStatus.host)
         {
-            withdraw(slot)
+            withdrawReservation(slot)
             return first.host == hostStatus.host && hostStatus.assignments[slot] == nil
                 && mayTake(slot, spec, hostStatus)
         }
-        guard mayBegin,
-            hostStatus.reservations[slot] != nil || ordered.contains(slot.workload)
-                || !knowledge.isAlone && isFirst(for: slot.workload)
+        guard mayStart,
+            hostStatus.reservations[slot] != nil || appliedHere.contains(slot.workload)
+                || !knowledge.isAlone && isCoordinator(for: slot.workload)
         else { return false }
-        return ask(for: slot, spec, epoch, &loads, at: now) == hostStatus.host
+        return reserveHost(for: slot, spec, epoch, &loads, at: now) == hostStatus.host
     }
 
-    /// Waits for the host that was asked, or asks another one.
+    /// Keeps waiting for the reserved host, or reserves another.
     ///
-    /// - Returns: the host that is to take the slot; nil where none can.
-    private mutating func ask(
+    /// - Returns: the host that should run the slot, or nil if none can.
+    private mutating func reserveHost(
         for slot: Slot, _ spec: PlacedSpec, _ epoch: UInt64, _ loads: inout HostLoads?, at now: MonotonicTime
     ) -> String? {
-        var passed: Set<String> = []
+        var timedOutHosts: Set<String> = []
         if let asked = hostStatus.reservations[slot]?.host, let own = ownReservations[slot] {
-            let deadline = own.madeAt + reservationTimeout(after: own.passed)
-            let isPatient = now < deadline
-            if isPatient, knowledge.living.contains(asked), let host = knowledge.hosts[asked]?.hostStatus,
+            let deadline = own.createdAt + reservationTimeout(after: own.timedOutHosts)
+            let isWithinDeadline = now < deadline
+            if isWithinDeadline, knowledge.living.contains(asked),
+                let host = knowledge.hosts[asked]?.hostStatus,
                 mayTake(slot, spec, host)
             {
                 wake(at: deadline)
                 return asked
             }
-            passed = isPatient ? own.passed : own.passed.union([asked])
+            timedOutHosts = isWithinDeadline ? own.timedOutHosts : own.timedOutHosts.union([asked])
         }
-        withdraw(slot)
-        guard let host = choose(slot, spec, passed, &loads) else {
+        withdrawReservation(slot)
+        guard let host = chooseHost(slot, spec, timedOutHosts, &loads) else {
             // Hosts that were skipped may answer by now.
-            if !passed.isEmpty { wake(at: now + Limits.reservationTimeout) }
+            if !timedOutHosts.isEmpty { wake(at: now + Limits.reservationTimeout) }
             return nil
         }
         guard host != hostStatus.host else { return host }
         hostStatus.reservations[slot] = HostStatus.Reservation(host: host, epoch: epoch)
-        ownReservations[slot] = OwnReservation(madeAt: now, passed: passed)
-        wake(at: now + reservationTimeout(after: passed))
+        ownReservations[slot] = OwnReservation(createdAt: now, timedOutHosts: timedOutHosts)
+        wake(at: now + reservationTimeout(after: timedOutHosts))
         return host
     }
 
-    /// A host that was passed over may only be slow, and start the slot all the same. So an overload lengthens the wait.
-    private func reservationTimeout(after passed: Set<String>) -> MonotonicTime.Duration {
-        Limits.reservationTimeout * max(knowledge.slowdown, 1 << UInt64(min(passed.count, 3))) + statusPause
+    /// The timeout grows under overload, because a skipped host may only be slow and still start the slot.
+    private func reservationTimeout(after timedOutHosts: Set<String>) -> MonotonicTime.Duration {
+        Limits.reservationTimeout * max(knowledge.slowdown, 1 << UInt64(min(timedOutHosts.count, 3)))
+            + statusPause
             * 2
     }
 
-    /// If the workload has failed on all hosts, and runs on none, any of them tries it again.
+    /// Whether a host may run the slot. If the workload has failed everywhere and runs nowhere, any may
+    /// retry.
     func mayTake(_ slot: Slot, _ spec: PlacedSpec, _ host: HostStatus) -> Bool {
-        if isFit(host, for: spec) { return true }
+        if isEligible(host, for: spec) { return true }
         guard hasFailed(spec, on: host), holders(of: slot).isEmpty else { return false }
         var healthy = host
         healthy.refusals[spec.workload] = nil
-        return isFit(healthy, for: spec) && !livingHosts.contains { isFit($0, for: spec) }
+        return isEligible(healthy, for: spec) && !livingHosts.contains { isEligible($0, for: spec) }
     }
 
     /// An epoch above that of every known assignment of the slot.
@@ -169,39 +177,41 @@ extension HostPlacer {
         return 1 + max(claims.max() ?? 0, hostStatus.assignments[slot]?.epoch ?? 0)
     }
 
-    /// The epoch for an assignment of this host: also above its own from before its restart. A host that has heard no other can't
-    /// know which one has taken the slot over, so it yields to that host, and to hosts that started before it.
+    /// Returns the epoch for a local assignment, which also exceeds those from before a restart. An isolated
+    /// host can't know who took the slot over, so it uses its start time and thereby yields to that host and
+    /// to hosts that started earlier.
     private func ownEpoch(of slot: Slot) -> UInt64 {
         max(
-            nextEpoch(of: slot), 1 + (formerEpochs[slot] ?? 0),
+            nextEpoch(of: slot), 1 + (previousEpochs[slot] ?? 0),
             knowledge.hasHeardNobody ? hostStatus.begun : 0)
     }
 
     /// Whether this host places a workload once the host that first placed it is gone.
-    func isFirst(for workload: WorkloadName) -> Bool {
+    func isCoordinator(for workload: WorkloadName) -> Bool {
         let own = HostRanking.rank(hostStatus.host, for: Slot(workload))
         return knowledge.living.allSatisfy {
             HostRanking.rank($0, for: Slot(workload)) > own || facts.earlier.isUnaware($0, of: workload)
         }
     }
 
-    /// The host with the fewest of the workload's instances, and of those the least loaded. Hosts under pressure come last.
-    func choose(
-        _ slot: Slot, _ spec: PlacedSpec, _ passed: Set<String>, _ loads: inout HostLoads?
+    /// Chooses the host with the fewest of the workload's instances, then the lowest load. Hosts under
+    /// pressure come last.
+    func chooseHost(
+        _ slot: Slot, _ spec: PlacedSpec, _ timedOutHosts: Set<String>, _ loads: inout HostLoads?
     ) -> String? {
         var known = loads ?? HostLoads(knowledge, hostStatus)
         known.count(spec, knowledge, hostStatus)
-        let fit = livingHosts.filter { host in
-            !passed.contains(host.host) && host.assignments[slot] == nil && mayTake(slot, spec, host)
+        let eligible = livingHosts.filter { host in
+            !timedOutHosts.contains(host.host) && host.assignments[slot] == nil && mayTake(slot, spec, host)
                 && known.hasRoom(on: host, for: spec)
         }
-        let eased = fit.filter { $0.details.pressure == nil }
-        let preferred = prefersThisHost(slot) ? eased.filter { $0.host == hostStatus.host } : []
-        // A stopped instance has left its changes to the image's files on its host.
-        let former: [HostStatus] = eased.filter {
+        let unpressured = eligible.filter { $0.details.pressure == nil }
+        let preferred = prefersThisHost(slot) ? unpressured.filter { $0.host == hostStatus.host } : []
+        // Prefer the host of a stopped instance, which still has its changes to the image's files.
+        let former: [HostStatus] = unpressured.filter {
             $0.details.instances?.contains { $0.slot == slot && $0.isStopped } == true
         }
-        let orders = ([preferred, former, eased].first { !$0.isEmpty } ?? fit).map {
+        let orders = ([preferred, former, unpressured].first { !$0.isEmpty } ?? eligible).map {
             (known.order(of: $0, for: spec), HostRanking.rank($0.host, for: slot), $0.host)
         }
         let best = orders.min { ($0.0.0, $0.0.1, $0.1) < ($1.0.0, $1.0.1, $1.1) }?.2
@@ -214,25 +224,25 @@ extension HostPlacer {
         slot.number == 0 && facts.withLiveFiles.contains(slot.workload)
     }
 
-    private mutating func withdraw(_ slot: Slot) {
+    private mutating func withdrawReservation(_ slot: Slot) {
         guard hostStatus.reservations[slot] != nil else { return }
         hostStatus.reservations[slot] = nil
         ownReservations[slot] = nil
     }
 
     /// Withdraws the reservations for slots that were taken or are no longer wanted.
-    private mutating func settleReservations(at now: MonotonicTime) {
+    private mutating func expireReservations(at now: MonotonicTime) {
         for slot in hostStatus.reservations.keys where openSlots[slot.workload]?.contains(slot) != true {
             guard let spec = specs[slot.workload], slot.number < spec.count else {
-                withdraw(slot)
+                withdrawReservation(slot)
                 continue
             }
-            let since = ownReservations[slot]?.settledAt ?? now
-            ownReservations[slot]?.settledAt = since
-            if now - since >= Limits.settledAskDuration {
-                withdraw(slot)
+            let since = ownReservations[slot]?.assignedAt ?? now
+            ownReservations[slot]?.assignedAt = since
+            if now - since >= Limits.reservationLingerDuration {
+                withdrawReservation(slot)
             } else {
-                wake(at: since + Limits.settledAskDuration)
+                wake(at: since + Limits.reservationLingerDuration)
             }
         }
     }

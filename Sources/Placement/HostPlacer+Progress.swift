@@ -1,31 +1,31 @@
-// How far a workload has come towards its order, and what holds it up. `mesh apply` waits by it, and `mesh ps` explains.
+// A workload's rollout progress and what blocks it, for `mesh apply` and `mesh ps`.
 
 import Identity
 import Primitives
 import Workloads
 
-/// The reason why an instance isn't started or changed yet.
+/// Why an instance hasn't been started or updated yet.
 package enum WaitReason: Hashable, Sendable {
-    /// The state of a needed workload.
+    /// The state of a dependency.
     package enum Needed: Hashable, Sendable {
-        /// No order names it.
+        /// The dependency has no deployment order.
         case unknown
         case stopped
-        /// The needed workload in turn needs the waiting one.
+        /// The dependency in turn depends on the waiting workload.
         case circular
         case waits(isStuck: Bool)
-        /// No living host has it, or can take it.
+        /// No live host runs the dependency or can accept it.
         case lost
-        /// Nil before a host has it.
+        /// The dependency's instance, or nil until it is assigned.
         case instance(PlacedInstance?, isStuck: Bool)
     }
 
     case need(Need, Needed)
-    /// An instance of the new version has yet to show that it works.
+    /// An instance of the new version has yet to prove stable.
     case trial(PlacedInstance, hasFailed: Bool)
     case budget(BudgetWait)
 
-    /// Whether the wait won't end by itself, as far as can be seen now.
+    /// Whether the wait appears to need intervention.
     package var isStuck: Bool {
         switch self {
         case .need(_, .waits(let isStuck)), .need(_, .instance(_, let isStuck)), .trial(_, let isStuck):
@@ -40,34 +40,34 @@ package struct Progress: Sendable {
     package enum State: Hashable, Sendable {
         case done
         case underWay
-        /// An instance of the newest version has ended, or is unhealthy.
+        /// An instance of the newest version has exited or is unhealthy.
         case failed(PlacedInstance)
-        /// No host will run the rest, for the reasons in their answers.
+        /// No host accepts the remaining instances; `answers(to:)` has the reasons.
         case refused
     }
 
     package var state = State.underWay
     package var wanted = 0
-    /// Instances that run by the newest version, or have completed.
+    /// Instances of the newest version that are running or have completed.
     package var running: [PlacedInstance] = []
-    /// Instances that serve on by a former version.
+    /// Instances that still serve a previous version.
     package var former: [PlacedInstance] = []
     package var waitReason: WaitReason?
 }
 
 extension HostPlacer {
-    /// A domain gives a program several tries, on several hosts, and counts it once it is ready. For a host's own orders a
-    /// program counts once it runs, and its first end is a failure.
+    /// Returns the rollout progress. In domain scope, an instance counts once it is ready, and is retried on
+    /// several hosts. In host scope, it counts once it runs, and its first exit is a failure.
     ///
     /// - Parameters:
-    ///   - isChange: one instance has to have shown that the version works.
-    ///   - awaitsHealth: a host's own program counts only once it is ready, too.
+    ///   - isChange: whether at least one instance must have proved stable.
+    ///   - awaitsHealth: whether readiness is also required in host scope.
     package func progress(
         of name: WorkloadName, in scope: OrderScope, isChange: Bool = false, awaitsHealth: Bool = false
     ) -> Progress {
         var progress = Progress()
         guard let spec = specs[name] else { return progress }
-        let all = lastingInstances(of: spec)
+        let all = remainingInstances(of: spec)
         let newest = all.filter { $0.claim.version == spec.version }
         progress.wanted = spec.isForEachHost ? max(1, all.count) : Int(spec.count)
         progress.running = newest.filter { instance in
@@ -93,7 +93,7 @@ extension HostPlacer {
 
     package func newestInstances(of name: WorkloadName) -> [PlacedInstance] {
         guard let spec = specs[name] else { return [] }
-        return lastingInstances(of: spec).filter { $0.claim.version == spec.version }
+        return remainingInstances(of: spec).filter { $0.claim.version == spec.version }
     }
 
     /// Whether an instance has shown that the newest version works.
@@ -102,7 +102,7 @@ extension HostPlacer {
         return instances(of: spec).contains { $0.claim.version == spec.version && $0.claim.isProved }
     }
 
-    /// False once the workload's program has been seen to fail; nil while an instance is too young to tell.
+    /// Whether the program stays up: false after a failure, nil if it started too recently to know.
     package func lasts(_ name: WorkloadName, in scope: OrderScope) -> Bool? {
         let progress: Progress = progress(of: name, in: scope)
         guard let spec = specs[name], !hasProved(name), progress.former.isEmpty, progress.waitReason == nil
@@ -116,7 +116,7 @@ extension HostPlacer {
         return progress.running.isEmpty && !answers.contains(where: \.isStarting) ? true : nil
     }
 
-    /// Nil where nothing of the workload waits.
+    /// Returns what blocks the workload's start or update, if anything.
     package func waitReason(of name: WorkloadName, in scope: OrderScope) -> WaitReason? {
         guard let spec = specs[name], spec.isWanted else { return nil }
         if let need = needWaitReason(of: spec, in: scope, before: []) { return need }
@@ -137,8 +137,8 @@ extension HostPlacer {
         }
     }
 
-    /// The workload's instances, except those that are to go to another host.
-    private func lastingInstances(of spec: PlacedSpec) -> [PlacedInstance] {
+    /// Returns the workload's instances, except those that must move to another host.
+    private func remainingInstances(of spec: PlacedSpec) -> [PlacedInstance] {
         guard spec.isWanted else { return [] }
         let hasOpenHost = livingHosts.contains { $0.duty == .open }
         let hosts = livingHosts.filter { host in
@@ -158,7 +158,7 @@ extension HostPlacer {
         let answers = answers(to: name)
         let isTried = answers.contains(where: \.isStarting)
         func has(_ kind: HostStatus.Refusal.Kind) -> Bool { answers.contains { $0.refusal?.kind == kind } }
-        // An instance goes on by a former version, since its host lacks something for this one.
+        // An instance stays on its previous version if its host can't run the new one.
         let stale =
             specs[name].map { spec in instances(of: spec).filter { $0.claim.version != spec.version } } ?? []
         let isUnprepared = answers.contains { answer in
@@ -202,10 +202,10 @@ extension HostPlacer {
             return .instance(nil, isStuck: false)
         }
         let isOver = instance.claim.standing == .completed || isRefused(need.workload, isClaimed: true)
-        // A check says nothing of a program that is needed to complete.
-        let isIll =
+        // A failing health check is irrelevant for a dependency that only has to complete.
+        let isFailing =
             hasFailed(instance, in: scope)
             && (need.condition == .healthy || instance.claim.signs.contains(.ended))
-        return .instance(instance, isStuck: isOver || isIll)
+        return .instance(instance, isStuck: isOver || isFailing)
     }
 }

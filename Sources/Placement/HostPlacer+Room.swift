@@ -1,17 +1,17 @@
-// Whether a host may have a workload at all, and whether there is room for it now.
+// Host eligibility and capacity checks.
 
 import Identity
 import Primitives
 import Workloads
 
 extension HostPlacer {
-    /// Whether a host is eligible according to its status. Each host judges its free room itself.
-    func isFit(_ host: HostStatus?, for spec: PlacedSpec) -> Bool {
+    /// Whether a host is eligible according to its status. Each host checks its own capacity.
+    func isEligible(_ host: HostStatus?, for spec: PlacedSpec) -> Bool {
         guard let host, !facts.earlier.isUnaware(host.host, of: spec.workload) else { return false }
         return obstacle(host, spec) == nil && host.refusals[spec.workload]?.version != spec.version
     }
 
-    /// Why a host may not run the workload; nil where it may.
+    /// Returns why a host may not run the workload, or nil if it may.
     func obstacle(_ host: HostStatus, _ spec: PlacedSpec) -> HostAnswer.Obstacle? {
         if host.duty != .open, !spec.ignoresDuty, !spec.hasData(on: host) { return .duty(host.duty) }
         if !spec.placement.home.isEmpty, spec.placement.home != host.host {
@@ -20,7 +20,8 @@ extension HostPlacer {
         if let condition = spec.placement.conditions.first(where: { !host.meets($0) }) {
             return .condition(condition)
         }
-        // A home that has lost a volume takes the slot, so that its gate holds it, names the choices and lets the lease go.
+        // A home host that has lost a volume still accepts the slot, so that its gate can block the start,
+        // report the recovery options and release the lease.
         guard !spec.isGated(on: host) else { return nil }
         for volume in spec.volumes.sorted() where !host.volumes.contains(volume) {
             let there = allHosts.filter {
@@ -42,14 +43,15 @@ extension HostPlacer {
         return sum
     }
 
-    /// Whether the workload has a single instance, and this host has room for a second one while the first ends.
+    /// Whether the workload has a single instance, and this host has capacity for a second while the first
+    /// stops.
     package func hasRoomBeside(_ name: WorkloadName) -> Bool {
-        specs[name].map { $0.count == 1 && lack(for: $0) == nil } ?? false
+        specs[name].map { $0.count == 1 && resourceShortage(for: $0) == nil } ?? false
     }
 
-    /// The living host that looks for newer images of the workload. It needs an operator's key for the name.
+    /// Returns the live host that checks for image updates. It must have an operator key for the workload.
     ///
-    /// - Parameter origin: where the order was typed, which has the registry's login if any host does.
+    /// - Parameter origin: the host on which the workload was applied, which has any registry credentials.
     package func updater(of name: WorkloadName, preferring origin: String?) -> String? {
         let able = livingHosts.filter { $0.details.ports != nil && $0.details.mayOperate(name) }.map(\.host)
         return able.first { $0 == origin }
@@ -57,7 +59,7 @@ extension HostPlacer {
     }
 
     /// Describes the resource that is lacking for one more instance; nil if there is room.
-    func lack(for spec: PlacedSpec) -> String? {
+    func resourceShortage(for spec: PlacedSpec) -> String? {
         let used = reserved
         let need = spec.placement.reserve
         if need.memory > 0, used.memory + need.memory > hostStatus.capacity.memory {

@@ -1,35 +1,35 @@
-// Work is spread again once a host has joined or come back.
+// Rebalancing after a host joins or returns.
 //
-// A host that has two more of a workload's instances than another one hands one over, as a drained host does: it ends here once it is
-// ready there. One instance of the whole domain moves at a time, and only after a minute in which no host came or went. So a
-// link that fails again and again moves nothing. Single instances stay, as do all with volumes or state: a program that runs
-// once may keep things on its host that mesh doesn't know of.
+// A host with at least two more instances of a workload than another host hands one over, as in a drain: it
+// stops here once it is ready there. Only one instance in the domain moves at a time, and only after
+// membership has been stable for a minute, so a flapping link moves nothing. Instances with volumes or state
+// never move. Nor do single instances, which may have local data that mesh doesn't know about.
 
 import Identity
 import Primitives
 import Workloads
 
 extension HostPlacer {
-    mutating func spread(at now: MonotonicTime) {
-        if let (slot, since) = spreading {
+    mutating func rebalance(at now: MonotonicTime) {
+        if let (slot, since) = handover {
             let isTaken = holders(of: slot).contains { $0 != hostStatus.host }
             let isCurrent = hostStatus.assignments[slot].map {
                 $0.isServing && $0.version == specs[slot.workload]?.version
             }
-            // No other host has taken it after all.
-            let isInVain = !isTaken && now - since >= Limits.unstartedDuration
-            guard isCurrent != true || isInVain else {
+            // Cancel the handover if no other host accepts the slot in time.
+            let hasTimedOut = !isTaken && now - since >= Limits.unstartedDuration
+            guard isCurrent != true || hasTimedOut else {
                 if !isTaken { wake(at: since + Limits.unstartedDuration) }
                 return
             }
-            spreading = nil
-            spreadsAt = now + (isInVain ? Limits.steadyDuration : Limits.spreadDuration)
+            handover = nil
+            nextRebalanceAt = now + (hasTimedOut ? Limits.steadyDuration : Limits.rebalanceInterval)
         }
         guard !knowledge.living.isEmpty, hostStatus.assignments.count > 1 else { return }
-        let due = max(spreadsAt ?? now, knowledge.changedAt + Limits.steadyDuration)
+        let due = max(nextRebalanceAt ?? now, knowledge.changedAt + Limits.steadyDuration)
         guard due <= now else { return wake(at: due) }
-        spreadsAt = now + Limits.spreadDuration
-        wake(at: now + Limits.spreadDuration)
+        nextRebalanceAt = now + Limits.rebalanceInterval
+        wake(at: now + Limits.rebalanceInterval)
         let crowded = livingHosts.compactMap { host in surplus(of: host).map { (host.host, $0) } }
         let isQuiet = livingHosts.allSatisfy { host in
             host.reservations.isEmpty
@@ -39,7 +39,7 @@ extension HostPlacer {
         guard isQuiet, let (host, slot) = crowded.min(by: { $0.0 < $1.0 }), host == hostStatus.host else {
             return
         }
-        spreading = (slot, now)
+        handover = (slot, now)
     }
 
     /// An instance that could move to a host with at least two fewer instances of its workload.
@@ -54,7 +54,7 @@ extension HostPlacer {
                         && !$0.claim.signs.contains(.once)
                 })
             else { continue }
-            guard let target = easedHost(for: slot, spec),
+            guard let target = handoverTarget(for: slot, spec),
                 all.count(where: { $0.host == target }) + 2 <= slots.count
             else { continue }
             return slot
@@ -64,8 +64,8 @@ extension HostPlacer {
 }
 
 extension Limits {
-    /// The living hosts have to be the same for so long, before work is spread over them.
+    /// How long the set of live hosts must be stable before rebalancing.
     package static let steadyDuration = MonotonicTime.Duration.seconds(60)
-    /// The interval between checks of the spread.
-    static let spreadDuration = MonotonicTime.Duration.seconds(5)
+    /// The interval between rebalancing checks.
+    static let rebalanceInterval = MonotonicTime.Duration.seconds(5)
 }

@@ -1,51 +1,53 @@
-// Which work a host takes, keeps and ends. Each host decides this for itself, from all hosts' statuses. Pure.
+// The scheduler. Each host decides from all hosts' statuses which instances it starts and stops. No I/O.
 //
 // Theory of operation
 //
-//   A workload's instances are slots. A slot that no living host claims is open, and one host has to find it a place: the one
-//   where it was applied, and later the first living host in the workload's ranking. That host knows what all others have
-//   promised, and asks the least loaded. It says so in its host status, ahead of the order itself, so that nobody else asks, and
-//   all count what was asked as taken:
+//   Each instance of a workload is a slot. A slot that isn't assigned to a live host is open, and one host
+//   coordinates its placement: initially the host on which it was applied, later the first live host in the
+//   workload's ranking. The coordinator reserves the least loaded host. It publishes the reservation in its
+//   status, ahead of the order, so that other hosts count that capacity as used and make no reservation:
 //
-//     open ── one host asks another ──► that one has room, claims the slot and starts it
-//      ▲                │ it refuses, or doesn't answer: the next one is asked
-//      └────────────────┴───── its host says nothing for a while, or gives it up
+//     open ── reservation ──► the reserved host has capacity, assigns itself the slot and starts it
+//       ▲          │ refusal or timeout: the next host is tried
+//       └──────────┴───── the assigned host falls silent or gives the slot up
 //
-//   So from the order to the start updates travel once. Only the asked host decides whether it takes the slot. Where hosts don't
-//   know the same, since updates are under way or the network is partitioned, two may be asked, and a slot run twice. Then the
-//   assignment with the lower epoch stays, which is the one that ran before, and the others end once that one is ready. So a
-//   partition ends nothing that ran.
+//   Starting an instance thus takes one round of updates. Only the reserved host decides whether to accept.
+//   If hosts disagree, because of updates in flight or a partition, a slot may run twice. The assignment with
+//   the lower epoch, which ran first, then wins, and the others stop once it is ready. So a partition never
+//   stops an instance that was running before it.
 //
-//   Hosts are judged by their heartbeats alone, and by the reader's own clock. Missing knowledge ends nothing: a spec is removed
-//   only explicitly, never by being absent.
+//   Liveness depends only on heartbeats and the local clock. Missing information stops nothing: a spec is
+//   removed only explicitly, never by being absent.
 //
-//   A host alone is a domain of one: it hears nobody, and so takes every slot itself.
+//   A standalone host is a domain of one, and runs every slot itself.
 //
-//   Work that depends on the number of all slots is done when something changes (`DomainKnowledge`), not at each decision.
+//   Work proportional to the total number of slots is done on changes (`DomainKnowledge`), not per decision.
 
 import Identity
 import Primitives
 import Workloads
 
 package struct HostPlacer: Sendable {
-    /// The host's current facts about itself.
+    /// The local host's current state, as input to `decide`.
     package struct Facts: Sendable {
         package var duty = HostStatus.Duty.open
         package var capacity = PlacementSettings.Reserve()
         package var labels: [String: String] = [:]
         package var volumes: Set<String> = []
         package var details = HostStatus.Details()
-        /// The host has just begun to listen: it reports its status, but decides nothing yet.
+        /// Whether the host has just connected. It reports its status, but makes no decisions yet.
         package var isNewcomer = false
-        /// Why the host can't run some workloads, whatever room it has.
+        /// Why the host can't run certain workloads, regardless of capacity.
         package var obstacles: [WorkloadName: String] = [:]
-        /// Needs that are met by workloads for which this placer has no order.
+        /// Dependencies satisfied by workloads that this placer doesn't manage.
         package var metNeeds: Set<Need> = []
         /// Workloads whose newest images aren't here yet.
         package var unprepared: Set<WorkloadName> = []
-        /// Workloads whose instances here write to volumes, named or not. No change or pressure moves them.
+        /// Workloads whose local instances write to named or anonymous volumes. Updates and pressure never
+        /// move them.
         package var volumeWriters: Set<WorkloadName> = []
-        /// Workloads that mount a project's directory of this host. Their first instance prefers this host, where edits show at once.
+        /// Workloads that mount a local project directory. Their first instance prefers this host, where
+        /// edits are visible immediately.
         package var withLiveFiles: Set<WorkloadName> = []
         package var setbacks: [Setback] = []
         /// Workloads that a lease keeps from running twice.
@@ -55,24 +57,24 @@ package struct HostPlacer: Sendable {
         package init() {}
     }
 
-    /// A slot that runs here, as its runner says.
+    /// A local instance, as reported by the runner.
     package struct Launch: Hashable, Sendable {
         package enum Standing: Hashable, Sendable {
             case starting
             case ready
             case completed
-            /// The program has ended several times in a row; the text describes the last end.
+            /// The program has exited several times in a row; the text describes the last exit.
             case failing(String)
-            /// The instance was told to end.
+            /// The instance is stopping.
             case ending
         }
 
         package var epoch: UInt64
         package var version: UInt64
         package var standing: Standing
-        /// The instance is ready, and has yet to show that its version works.
+        /// Whether the instance is ready but its version has not yet proved stable.
         package var isOnTrial = false
-        /// Nil for the default flags of the standing.
+        /// The instance's flags, or nil for the defaults of its `standing`.
         package var signs: InstanceFlags?
 
         package init(epoch: UInt64, version: UInt64, standing: Standing) {
@@ -84,80 +86,82 @@ package struct HostPlacer: Sendable {
 
     /// An instruction to the runner. It is repeated until the launches show that it was carried out.
     package enum Order: Hashable, Sendable {
-        /// Run it by this version of its spec, in place of another one.
+        /// Run the slot with this version of its spec, replacing any other version.
         case start(Slot, epoch: UInt64, version: UInt64)
         case end(Slot, why: String)
     }
 
     struct OwnReservation: Sendable {
-        var madeAt: MonotonicTime
-        /// Since when a host has had the slot.
-        var settledAt: MonotonicTime?
-        /// Hosts that were asked before, and didn't answer.
-        var passed: Set<String> = []
+        var createdAt: MonotonicTime
+        /// When the slot was first seen to be assigned.
+        var assignedAt: MonotonicTime?
+        /// The hosts whose earlier reservations timed out.
+        var timedOutHosts: Set<String> = []
     }
 
     package internal(set) var hostStatus: HostStatus
     var knowledge = DomainKnowledge()
     var watch: HostWatch
     package var specs: [WorkloadName: PlacedSpec] { knowledge.specs }
-    /// Slots of each workload that no living host has, or only one that is to hand them over.
+    /// Each workload's slots that are not assigned to a live host, or are being handed over.
     var openSlots: [WorkloadName: [Slot]] = [:]
     var ownReservations: [Slot: OwnReservation] = [:]
-    /// Workloads whose order was given here, and that this host has yet to find places for.
-    var ordered: Set<WorkloadName> = []
-    /// Since when another host has also had each slot that runs here.
-    var doubledSince: [Slot: MonotonicTime] = [:]
-    /// Since when a slot has been assigned without a launch that shows it.
+    /// Workloads that were applied on this host and that it has yet to place.
+    var appliedHere: Set<WorkloadName> = []
+    /// When each local slot was found to be running on another host too.
+    var duplicatedSince: [Slot: MonotonicTime] = [:]
+    /// When each assigned slot was first seen without a launch.
     var unstartedSince: [Slot: MonotonicTime] = [:]
-    /// Since when each slot has been due to be taken away here, which leaves it missing for a moment.
-    var goingSince: [Slot: MonotonicTime] = [:]
-    /// Workloads that failed here, and until when they aren't tried again.
+    /// When each local slot became due for a disruptive restart or move.
+    var disruptionPendingSince: [Slot: MonotonicTime] = [:]
+    /// Workloads that failed here, and when their backoff expires.
     var failures: [WorkloadName: (refusal: HostStatus.Refusal, until: MonotonicTime)] = [:]
-    /// The last version of each instance with volumes that has failed here, and gone to another host.
-    var givenUpVersions: [Slot: UInt64] = [:]
+    /// For each slot with volumes, the last version that failed here and moved to another host.
+    var abandonedVersions: [Slot: UInt64] = [:]
     /// The epochs of this host's assignments from before its restart.
-    var formerEpochs: [Slot: UInt64] = [:]
-    /// Versions that others have tried in vain, and that have worked nowhere yet.
+    var previousEpochs: [Slot: UInt64] = [:]
+    /// Versions that have failed on some host and succeeded on none.
     var failedVersions: [WorkloadName: UInt64] = [:]
     /// The scalers of workloads whose number of instances this host decides.
     var scalers: [WorkloadName: InstanceScaler] = [:]
     /// The resource usage of this host's instances.
     package var usages: [Slot: InstanceScaler.Usage] = [:]
-    /// Slots whose programs aren't started now, since their needs aren't met.
+    /// Slots that must not start yet because their dependencies aren't satisfied.
     package internal(set) var held: Set<Slot> = []
-    /// Slots that take a lost instance's place, and have yet to start.
+    /// Slots that replace a lost instance and have yet to start.
     var replacements: Set<Slot> = []
     /// The facts at the last decision.
     var facts = Facts()
-    /// The slot that this host hands over, to spread the work or to relieve itself.
-    var spreading: (slot: Slot, since: MonotonicTime)?
-    /// When this host next checks the spread of the work.
-    var spreadsAt: MonotonicTime?
-    /// When this host may next hand an instance over because of pressure; nil without pressure.
-    var shedsAt: MonotonicTime?
+    /// The slot being handed over for rebalancing or because of resource pressure.
+    var handover: (slot: Slot, since: MonotonicTime)?
+    /// When this host next checks whether to rebalance.
+    var nextRebalanceAt: MonotonicTime?
+    /// When this host may next evict an instance, or nil if it isn't under pressure.
+    var nextEvictionAt: MonotonicTime?
     private var awakeAt: MonotonicTime?
     /// When this host was last known to have missed the others' statuses.
-    private var awayAt: MonotonicTime?
+    private var lastDisconnectedAt: MonotonicTime?
     private var wakesAt: MonotonicTime?
-    /// When `decide` is due again, if nothing is heard before; each heartbeat may put it off.
+    /// When `decide` must run again if no update arrives first. A heartbeat may postpone it.
     package var next: MonotonicTime? { .earlier(wakesAt, knowledge.nextSilence) }
 
-    /// - Parameter begun: by the wall clock, in milliseconds.
+    /// - Parameter begun: the wall-clock start time, in milliseconds.
     package init(host: String, begun: UInt64) {
         hostStatus = HostStatus(host: host, begun: begun)
         watch = HostWatch(number: begun)
     }
 
-    // MARK: Knowledge
+    // MARK: Domain state
 
-    /// - Parameter isNew: whether the order was given here, so that this host finds the places.
+    /// Adds or updates a spec.
+    ///
+    /// - Parameter isNew: whether it was applied on this host, which then coordinates its placement.
     package mutating func take(_ spec: PlacedSpec, isNew: Bool = false) {
         knowledge.take(spec)
-        if isNew { ordered.insert(spec.workload) }
+        if isNew { appliedHere.insert(spec.workload) }
     }
 
-    /// Another placer decides about the workload from now on. Nothing of it ends.
+    /// Leaves a workload to another placer without stopping its instances.
     package mutating func release(_ name: WorkloadName) {
         knowledge.release(name)
         hostStatus.assignments = hostStatus.assignments.filter { $0.key.workload != name }
@@ -168,20 +172,20 @@ package struct HostPlacer: Sendable {
         hostStatus.assignments[slot] != nil || openSlots[slot.workload]?.contains(slot) == true
     }
 
-    /// A host's heartbeat: any other number than before.
+    /// Handles a heartbeat. Any `beat` that differs from the previous one counts.
     ///
     /// - Parameters:
-    ///   - run: `begun` of the sender's status, for which alone the heartbeat vouches; nil from earlier releases.
-    ///   - usages: of its instances that are autoscaled.
+    ///   - run: `begun` of the status that the heartbeat applies to; nil from earlier releases.
+    ///   - usages: the resource usage of the sender's autoscaled instances.
     ///   - requests: nil from earlier releases.
-    /// - Returns: whether it was taken for dead until now, or hadn't been heard yet.
+    /// - Returns: whether the host was considered dead or had sent no heartbeat before.
     @discardableResult
     package mutating func hear(
         _ host: String, beat: UInt64, of run: UInt64? = nil, _ usages: [Slot: InstanceScaler.Usage] = [:],
         requests: HeartbeatRequests? = nil, at now: MonotonicTime
     ) -> Bool {
         guard host != hostStatus.host else {
-            hearOwn(beat: beat, at: now)
+            handleOwnHeartbeat(beat: beat, at: now)
             return false
         }
         align(at: now)
@@ -199,10 +203,10 @@ package struct HostPlacer: Sendable {
         knowledge.forget(host, before: time)
     }
 
-    /// The others forget all runs of this host's name up to `time`, so this one says that it is later, whatever its clock shows.
+    /// Advances this host's start time past `time`, because other hosts ignore its runs up to that time.
     package mutating func begin(after time: UInt64) { hostStatus.begun = max(hostStatus.begun, time + 1) }
 
-    /// Has other hosts take its status once more, though it says the same.
+    /// Increments the status number, so that other hosts accept the unchanged status again.
     package mutating func repeatStatus() { hostStatus.number += 1 }
 
     /// Accepts a forgotten host again.
@@ -212,7 +216,7 @@ package struct HostPlacer: Sendable {
     package mutating func take(_ other: HostStatus, at now: MonotonicTime) {
         guard other.host == hostStatus.host else { return knowledge.take(other, at: now) }
         if other.begun != hostStatus.begun {
-            formerEpochs.merge(other.assignments.mapValues(\.epoch)) { max($0, $1) }
+            previousEpochs.merge(other.assignments.mapValues(\.epoch)) { max($0, $1) }
         }
         // This host's own status, from before its clock was set back.
         if other.isLater(than: hostStatus), other.begun >= hostStatus.begun {
@@ -220,13 +224,13 @@ package struct HostPlacer: Sendable {
         }
     }
 
-    /// Host statuses of all other hosts that were ever heard of.
+    /// The statuses of all other known hosts, live or dead.
     package var others: [HostStatus] { knowledge.hosts.values.map(\.hostStatus) }
 
     /// The statuses of all hosts including this one, sorted by name.
     package var allHosts: [HostStatus] { (others + [hostStatus]).sorted { $0.host < $1.host } }
 
-    /// Stands for another host's status and life: it changes when either does.
+    /// A token that changes whenever another host's status or liveness does.
     package struct HostMark: Equatable {
         let host: String
         let run: UInt64
@@ -234,7 +238,7 @@ package struct HostPlacer: Sendable {
         let isAlive: Bool
     }
 
-    /// In an order that lasts for as long as the hosts are the same.
+    /// Returns a token for each other host. The order is stable while the set of hosts is unchanged.
     package func marks(at now: MonotonicTime) -> [HostMark] {
         knowledge.hosts.map { host, known in
             HostMark(
@@ -255,34 +259,37 @@ package struct HostPlacer: Sendable {
         host == hostStatus.host || knowledge.isAlive(host, at: now)
     }
 
-    /// For how long a host that is taken for dead hasn't been heard, at least; nil for the others.
+    /// Returns the minimum time that a dead host has been silent, or nil for any other host.
     package func silence(of host: String, at now: MonotonicTime) -> MonotonicTime.Duration? {
         isAlive(host, at: now) ? nil : knowledge.hosts[host].map { now - $0.heardAt }
     }
 
-    /// The hosts that have fallen silent together with many others, so that their work waits to be replaced.
+    /// The hosts whose instances aren't replaced yet, because many hosts fell silent at once.
     package var heldHosts: [String] { knowledge.held.keys.sorted() }
 
-    /// When a host came or went last.
+    /// When the set of live hosts last changed.
     package var hostsChangedAt: MonotonicTime { knowledge.changedAt }
 
     // MARK: Decisions
 
-    /// Called at each heartbeat, including this host's. After a sleep it knows nothing of the others, and gives them time.
+    /// Detects that this host was suspended, and then gives the others a grace period. Called on every
+    /// heartbeat, including this host's.
     package mutating func stayAwake(at now: MonotonicTime) {
         if let awakeAt, now - awakeAt > Limits.placerSleepDuration {
             knowledge.wakeUp(at: now)
-            awayAt = now
+            lastDisconnectedAt = now
         }
         awakeAt = now
     }
 
-    /// Whether this host has had time, since its start or its last sleep, to hear what the others did meanwhile.
+    /// Whether this host has had time to receive the others' statuses since it started or resumed.
     package func hasCaughtUp(at now: MonotonicTime) -> Bool {
-        knowledge.hosts.isEmpty || awayAt.map { now - $0 >= Limits.catchUpDuration } ?? true
+        knowledge.hosts.isEmpty || lastDisconnectedAt.map { now - $0 >= Limits.catchUpDuration } ?? true
     }
 
-    /// - Parameter launches: all slots that the runner has, however they are.
+    /// Updates this host's status, and returns the instances to start and stop.
+    ///
+    /// - Parameter launches: every local instance, in any state.
     package mutating func decide(
         _ launches: [Slot: Launch], _ facts: Facts, at now: MonotonicTime
     ) -> [Order] {
@@ -297,7 +304,7 @@ package struct HostPlacer: Sendable {
         self.facts = facts
         hostStatus.setbacks = facts.setbacks
         if hostStatus.duty != before.duty || hostStatus.labels != before.labels { knowledge.doubtAll() }
-        // Another version, or the same one after another, is tried again.
+        // Any change of version clears the backoff, even if the failed version returns later.
         failures = failures.filter {
             $0.value.until > now && $0.value.refusal.version == specs[$0.key]?.version
         }
@@ -308,14 +315,14 @@ package struct HostPlacer: Sendable {
             hostStatus.refusals[name] = HostStatus.Refusal(version: spec.version, reason: obstacle)
         }
         knowledge.noteLiving(at: now)
-        if facts.isNewcomer || knowledge.isAlone { awayAt = now }
+        if facts.isNewcomer || knowledge.isAlone { lastDisconnectedAt = now }
         adopt(launches)
-        settleCounts(isNewcomer: facts.isNewcomer, at: now)
+        updateInstanceCounts(isNewcomer: facts.isNewcomer, at: now)
         var orders: [Order] = []
         if !facts.isNewcomer {
-            spread(at: now)
-            shed(at: now)
-            orders = keepClaims(launches, at: now)
+            rebalance(at: now)
+            evictUnderPressure(at: now)
+            orders = reconcileAssignments(launches, at: now)
             if hostStatus.assignments != before.assignments {
                 knowledge.doubtChanges(from: before, to: hostStatus)
                 knowledge.noteServing(hostStatus)
@@ -335,14 +342,14 @@ extension Limits {
     static let catchUpDuration = MonotonicTime.Duration.seconds(5)
     /// After a gap this long, a placer assumes that it was asleep itself, not that the others were silent.
     package static let placerSleepDuration = MonotonicTime.Duration.milliseconds(1_750)
-    /// A host that was asked to take a slot, and doesn't within this time, is passed over. The next one has twice as long.
+    /// How long a host has to accept a reservation before it is skipped. The next host gets twice as long.
     package static let reservationTimeout = MonotonicTime.Duration.seconds(2)
-    /// A reservation stays for this long after its slot was taken, so that all hosts hear of the assignment first.
-    package static let settledAskDuration = MonotonicTime.Duration.seconds(1)
-    /// When two hosts run one slot, the loser goes on for this long after the winner is ready.
-    package static let doubledDuration = MonotonicTime.Duration.seconds(1)
+    /// How long a reservation outlives its slot's assignment, so that all hosts see the assignment first.
+    package static let reservationLingerDuration = MonotonicTime.Duration.seconds(1)
+    /// How long a duplicate instance keeps running after the winning instance is ready.
+    package static let duplicateGracePeriod = MonotonicTime.Duration.seconds(1)
     /// An assignment without a launch after this time is given up.
     package static let unstartedDuration = MonotonicTime.Duration.seconds(10)
-    /// A workload that failed here isn't tried again for so long, where others may have it.
-    package static let failureRestDuration = MonotonicTime.Duration.seconds(300)
+    /// How long a workload that failed here isn't retried here, if other hosts can run it.
+    package static let failureBackoffDuration = MonotonicTime.Duration.seconds(300)
 }

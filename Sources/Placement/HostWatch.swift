@@ -1,4 +1,4 @@
-// Which hosts get this host's heartbeats, and whose it awaits. Pure.
+// Failure detection: which hosts receive this host's heartbeats, and which hosts it monitors. No I/O.
 //
 // Theory of operation
 //
@@ -7,7 +7,7 @@
 //     a neighbour is overdue ──▶ the next heartbeat goes to all, and names it as missed ──▶ every host awaits it
 //                                            the missed host reads its name ──▶ it sends a heartbeat to all
 //
-//   So a host counts as dead only for those that have asked it themselves, in vain. A heartbeat names the hosts that its sender
+//   A host marks a peer dead only after its own probe fails. A heartbeat names the hosts that its sender
 //   awaits, and those answer, whatever their own view of the ring. Now and then one further host is asked in turn, which makes up
 //   for lost reports. Hosts of earlier releases send to all, and get every heartbeat.
 //
@@ -18,13 +18,13 @@ import Identity
 import Primitives
 import Workloads
 
-/// The part of a heartbeat that asks for others.
+/// The part of a heartbeat that requests heartbeats from other hosts.
 package struct HeartbeatRequests: Hashable, Sendable {
-    /// The hosts that are to answer; nil for all.
+    /// The hosts that must respond; nil for all.
     package var asked: [String]?
     /// The hosts that are overdue at the sender.
     package var missed: [String] = []
-    /// The factor by which the sender is to get more time, since it is late itself.
+    /// The timeout multiplier that the sender requests because it is running late.
     package var slowdown: UInt64 = 1
 
     package var item: CBOR { .array([asked.map(CBOR.texts) ?? .null, .texts(missed), .unsigned(slowdown)]) }
@@ -53,12 +53,12 @@ struct HostWatch: Sendable {
     /// Nil before the first heartbeat.
     var dueAt: MonotonicTime?
     var sentAt = MonotonicTime(nanoseconds: 0)
-    /// Heartbeats that are still to go to all hosts, and when the next one may.
+    /// The number of pending broadcasts, and the earliest time for the next.
     var broadcastsLeft = 0
     var broadcastsAt = MonotonicTime(nanoseconds: 0)
-    /// The number of heartbeats that each host that has asked is still to get.
+    /// The number of heartbeats still owed to each host that has requested them.
     var owed: [String: Int] = [:]
-    /// Overdue hosts that all were told of, by this host or another.
+    /// Overdue hosts that this host or another has already reported to all.
     var reported: Set<String> = []
     /// The first heartbeat that hasn't come back yet.
     var unreturned: (number: UInt64, sentAt: MonotonicTime)?
@@ -78,20 +78,20 @@ extension HostPlacer {
 
     private var earliestBeat: MonotonicTime { watch.sentAt + Limits.heartbeatSlack * knowledge.slowdown }
 
-    /// Has the next heartbeats go to all hosts, since they say something new.
+    /// Sends the next heartbeats to all hosts, because their content has changed.
     package mutating func broadcast(at now: MonotonicTime) {
         watch.broadcastsLeft = 2
-        hurry(at: now)
+        advanceHeartbeat(at: now)
     }
 
-    private mutating func hurry(at now: MonotonicTime) {
+    private mutating func advanceHeartbeat(at now: MonotonicTime) {
         watch.dueAt = watch.dueAt.map { min($0, max(now, earliestBeat)) }
     }
 
     /// This host's next heartbeat; nil if none is due.
     package mutating func beat(at now: MonotonicTime) -> Heartbeat? {
         guard beatsAt <= now else { return nil }
-        judgeOwnLateness(at: now)
+        updateSlowdown(at: now)
         watch.number += 1
         (watch.sentAt, watch.dueAt) = (now, now + Limits.heartbeatInterval)
         watch.unreturned = watch.unreturned ?? (watch.number, now)
@@ -127,7 +127,7 @@ extension HostPlacer {
         }
     }
 
-    /// Takes the requests of another host's heartbeat.
+    /// Handles the requests in another host's heartbeat.
     mutating func follow(_ requests: HeartbeatRequests, of host: String, at now: MonotonicTime) {
         let own: String = hostStatus.host
         watch.reported.remove(host)
@@ -141,10 +141,10 @@ extension HostPlacer {
         for name in requests.missed {
             if name == own {
                 watch.broadcastsLeft = max(watch.broadcastsLeft, 1)
-                hurry(at: now)
+                advanceHeartbeat(at: now)
             } else if knowledge.suspect(name, at: now) {
                 watch.reported.insert(name)
-                hurry(at: now)
+                advanceHeartbeat(at: now)
             }
         }
     }
@@ -156,14 +156,14 @@ extension HostPlacer {
 
     // MARK: This host's own lateness
 
-    /// A heartbeat of this host has come back from its replica.
-    mutating func hearOwn(beat: UInt64, at now: MonotonicTime) {
+    /// Measures the round trip of this host's heartbeat through its replica.
+    mutating func handleOwnHeartbeat(beat: UInt64, at now: MonotonicTime) {
         guard let first = watch.unreturned, (first.number...watch.number).contains(beat) else { return }
         if now - first.sentAt >= Limits.latenessMinimum { watch.wasLate = true }
         watch.unreturned = beat == watch.number ? nil : (watch.number, watch.sentAt)
     }
 
-    private mutating func judgeOwnLateness(at now: MonotonicTime) {
+    private mutating func updateSlowdown(at now: MonotonicTime) {
         let times: [MonotonicTime] = [watch.dueAt, watch.unreturned?.sentAt].compactMap { $0 }
         let isLate: Bool = watch.wasLate || times.contains { now - $0 >= Limits.latenessMinimum }
         watch.wasLate = false
@@ -175,7 +175,7 @@ extension HostPlacer {
         }
     }
 
-    /// The least time between two statuses of this host. Each goes to all others, so a large or late domain gathers changes.
+    /// The minimum interval between statuses. Each is broadcast, so a large or slow domain batches changes.
     package var statusPause: MonotonicTime.Duration {
         guard isLargeDomain else { return .seconds(0) }
         return min(
@@ -186,16 +186,16 @@ extension HostPlacer {
 
 extension Limits {
     package static let heartbeatInterval = MonotonicTime.Duration.seconds(1)
-    /// A heartbeat may leave so much before its time, and no sooner after the last one.
+    /// How early a heartbeat may be sent, and the minimum interval between two.
     static let heartbeatSlack = MonotonicTime.Duration.milliseconds(250)
     /// A heartbeat that awaits more hosts than this, and most of the domain, asks all instead of naming them.
     static let askedHostsMaximum = 16
-    /// A host counts itself as late when its own heartbeat takes so long to leave, or to come back.
+    /// A host counts itself as late when its own heartbeat takes this long to be sent or to return.
     static let latenessMinimum = MonotonicTime.Duration.milliseconds(500)
-    /// Each late heartbeat adds 1 to the factor of a host's timeouts. After so many punctual ones, each further one takes 1 away.
+    /// Each late heartbeat adds 1 to the timeout multiplier. After enough punctual ones, each subtracts 1.
     static let slowdownMaximum: UInt64 = 8
     static let punctualBeatsMinimum = 5
-    /// A host that dies while it is late is missed after at most so many times the usual silence.
+    /// The largest multiplier that a peer may request, which bounds the time to detect its failure.
     static let statedSlowdownMaximum: UInt64 = 4
     static let statusPausePerHost = MonotonicTime.Duration.milliseconds(5)
     static let statusPauseMaximum = MonotonicTime.Duration.seconds(1)

@@ -15,23 +15,23 @@ package struct MeshStatus {
         package var obstacle: String?
     }
 
-    /// An instance of a callee, with the figures by which the caller chooses.
+    /// An instance of a callee, with its load-balancing statistics.
     package struct CalleeInstance {
         package var instance: InstanceID
         package var link: LinkID
         package var version: String
-        /// The host's name, by the certificate of its issuer.
+        /// The host name from the issuer's certificate.
         package var host: String?
         package var zone: Zone?
         package var locality: Locality
-        /// The time to accept and to answer; nil before the first answer.
+        /// The time to accept and respond, or nil before the first response.
         package var latency: MonotonicTime.Duration?
         package var open: Int
         package var taken: UInt64
-        /// Failed flows, and how often the instance was left out.
+        /// The number of failed flows, and of temporary exclusions.
         package var failed: UInt64
         package var pauses: UInt64
-        /// Why it gets no flows for now.
+        /// Why the instance is temporarily excluded from load balancing.
         package var leftOut: String?
     }
 
@@ -49,12 +49,12 @@ package struct MeshStatus {
         /// Nil before the first policy.
         package var mode: PolicyDocument.Mode?
         package var ruleCount: Int
-        /// Two policies of one epoch stand against each other: nothing is taken but what settles both.
+        /// Whether two policies of one epoch conflict. Only a policy that supersedes both is accepted.
         package var isFrozen: Bool
-        /// Our certificate names a policy that hasn't arrived: no flows until it does.
+        /// Whether flows are blocked because our certificate requires a policy that hasn't arrived.
         package var isBehind: Bool
         package var isOwnRevoked: Bool
-        /// The policy asks for beacons, and until when the newest counts; nil before the first.
+        /// Whether the policy requires beacons, and when the latest expires (nil before the first).
         package var asksForBeacons: Bool
         package var freshUntil: MonotonicTime?
     }
@@ -70,7 +70,7 @@ extension SidecarCore {
     package var status: MeshStatus {
         MeshStatus(
             peers: links.keys.sorted().compactMap(peerStatus),
-            calls: callees.keys.sorted().filter { !isSibling($0) || hasSpoken($0) }.map(callStatus),
+            calls: callees.keys.sorted().filter { !isSibling($0) || hasVerdicts($0) }.map(callStatus),
             flowCount: flows.count, policy: policyStatus)
     }
 
@@ -101,12 +101,12 @@ extension SidecarCore {
     private func peerStatus(_ id: LinkID) -> MeshStatus.Peer? {
         guard let link = links[id] else { return nil }
         switch link.phase {
-        case .dialling(let name, _), .awaitingCall(let name, _):
+        case .dialling(let name, _), .awaitingCallback(let name, _):
             return .init(workload: name, link: id, state: "dialing", flows: 0)
         case .diallingReplica:
             return .init(workload: configuration.workload, link: id, state: "dialing", flows: 0)
-        case .diallingListener(let instance):
-            let workload = channels.listeners[instance]?.provider.certificate.identity?.workload
+        case .diallingSubscriber(let instance):
+            let workload = channels.subscribers[instance]?.provider.certificate.identity?.workload
             return workload.map { .init(workload: $0, link: id, state: "dialing", flows: 0) }
         case .established:
             return link.peer.map {
@@ -120,7 +120,7 @@ extension SidecarCore {
     func callStatus(_ name: WorkloadName) -> MeshStatus.Call {
         let callee = callees[name]
         let state: String =
-            if hasSpoken(name) {
+            if hasVerdicts(name) {
                 "connected"
             } else if callee.map({ !$0.sessions.isEmpty || $0.providers.values.contains { $0.link != nil } })
                 == true
@@ -137,7 +137,7 @@ extension SidecarCore {
             verdicts: ports(of: name))
     }
 
-    /// Live flows as records with the counts of this moment, oldest first.
+    /// Returns a record with current byte counts for each live flow, oldest first.
     package func liveFlows(at now: Now) -> [FlowRecord] {
         var copy = self
         copy.now = now

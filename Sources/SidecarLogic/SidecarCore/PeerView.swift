@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 package struct PeerView: Sendable {
-    /// A port, as both ends would decide it now.
+    /// A port and the current combined verdict of both ends.
     package struct Port: Hashable, Sendable {
         package let port: ServicePort
         package let verdict: Verdicts.Verdict
@@ -15,19 +15,19 @@ package struct PeerView: Sendable {
 
     package struct Session: Sendable {
         package let link: LinkID
-        /// Whether this side dialled it.
+        /// Whether this side initiated the session.
         package let isInitiator: Bool
         package let age: MonotonicTime.Duration
         package let certificate: Certificate
         package let flowCount: Int
-        /// The peer has stated the policy head that this side holds.
+        /// Whether the peer has reported the same policy head as ours.
         package let isHeadEqual: Bool
         package let path: LinkPath
         /// Why the session isn't direct; nil at the called end.
         package let obstacle: String?
     }
 
-    /// An instance that announces itself, and takes no flows from here.
+    /// An announced instance that has no session with this sidecar.
     package struct Unconnected: Sendable {
         package let instance: InstanceID
         package let version: String
@@ -36,17 +36,17 @@ package struct PeerView: Sendable {
         package let why: String
     }
 
-    /// Whether `calls` names it.
+    /// Whether `calls` lists the workload.
     package let isCalled: Bool
-    /// As `GET /status` says it of a callee.
+    /// The connection state, as in `GET /status`.
     package let state: String
-    /// Instances that announce themselves, and where.
+    /// The endpoints of all announced instances.
     package let endpoints: [Endpoint]
     package let session: Session?
-    /// A callee's instances: those that may take flows, and those that can't.
+    /// The callee's connected and unconnected instances.
     package let instances: [MeshStatus.CalleeInstance]
     package let unconnected: [Unconnected]
-    /// No further instance is about to send verdicts.
+    /// Whether initial discovery of the instances is over.
     package let isSettled: Bool
     /// Nil until the callee has sent verdicts.
     package let outbound: [Port]?
@@ -57,14 +57,14 @@ package struct PeerView: Sendable {
 }
 
 extension SidecarCore {
-    /// Nil for one's own name.
+    /// Returns this sidecar's view of a workload, or nil for its own workload.
     package func view(of name: WorkloadName, at now: Now) -> PeerView? {
         guard name != configuration.workload else { return nil }
         var asked = self
         asked.now = now
         let callee = callees[name]
         let link =
-            callee?.sessions.first { !isUseless($0) } ?? callee?.sessions.first
+            callee?.sessions.first { !allowsNoPorts($0) } ?? callee?.sessions.first
             ?? links.keys.sorted().first { links[$0]?.peer?.workload == name }
         let isStated = link.map { links[$0]?.verdicts != nil } == true && callee != nil
         return PeerView(
@@ -94,7 +94,7 @@ extension SidecarCore {
             obstacle: link.obstacle)
     }
 
-    /// The callee's verdicts, unless this side denies by itself.
+    /// Returns the callee's verdicts, overridden by local denials.
     private func outboundPorts(of name: WorkloadName, on link: LinkID) -> [PeerView.Port] {
         (links[link]?.verdicts?.ports ?? []).map { stated in
             let decision = decide(.outbound, name, stated.port, on: link)

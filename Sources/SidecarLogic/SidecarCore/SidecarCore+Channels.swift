@@ -1,15 +1,14 @@
-// Channels between workloads: the publisher's sidecar finds those of subscribers, and opens a stream to each.
+// Pub/sub channels between workloads: the publisher's sidecar opens a stream to each subscriber's sidecar.
 //
 // Theory of operation
 //
-//   A subscriber announces itself on its namespace's topic for channels. A publisher subscribes to the topics of
-//   the namespaces that `publishes` names, and has a session with each instance that may have a channel in common with
-//   it: one that is there already, or one that it dials. On the session lies one flow for all channels, under a permit
-//   that both ends decide (Authorizer+Channels) and decide again as they do any other; so it is recorded, counted
-//   and cut like one.
+//   A subscriber announces itself on its namespace's channel topic. A publisher watches the topics of the
+//   namespaces in `publishes`, and opens or reuses a session with each instance that may share a channel with
+//   it. A single flow per session carries all channels. Both ends authorize it (Authorizer+Channels), and it
+//   is reauthorized, recorded, counted and cut like any other flow.
 //
-//   A subscriber that refuses is asked again when anything has changed that decisions rest on, here or in what it
-//   announces, and once in a while.
+//   A subscriber that refuses is retried periodically, and whenever its announcement or the local
+//   authorization inputs change.
 
 import Identity
 import Primitives
@@ -18,9 +17,9 @@ import Workloads
 
 extension SidecarCore {
     /// An instance of another workload that subscribes to channels.
-    struct Listener {
+    struct Subscriber {
         var provider: Provider
-        /// The last dial; it may be over.
+        /// The most recent dial, which may have finished.
         var link: LinkID?
         var flow: FlowHandle?
         var failures: UInt64 = 0
@@ -31,21 +30,21 @@ extension SidecarCore {
     }
 
     struct Channels {
-        var listeners: [InstanceID: Listener] = [:]
-        /// Where listeners are looked for, with their namespace.
+        var subscribers: [InstanceID: Subscriber] = [:]
+        /// The topics on which subscribers are discovered, and the namespace of each.
         var topics: [TopicID: String] = [:]
-        /// The rules by which subscribers are sought.
-        var sought: [ChannelRule] = []
-        /// There was no room for an announcement.
-        var hasLeftOut = false
+        /// The `publishes` rules that subscribers were last matched against.
+        var publishRules: [ChannelRule] = []
+        /// Whether an announcement was dropped because the table was full.
+        var hasOverflowed = false
         /// The program's subscriptions, as last announced.
         var announced: [ChannelRule] = []
         var flowCount: UInt64 = 0
     }
 
-    // MARK: Announcing and finding
+    // MARK: Discovery
 
-    /// Whether the own certificate lets this instance announce that it subscribes.
+    /// Whether this instance has subscriptions and its certificate allows it to announce them.
     var announcesChannels: Bool {
         guard !configuration.subscribes.isEmpty, let certificate = credential?.certificate else {
             return false
@@ -53,8 +52,8 @@ extension SidecarCore {
         return certificate.topics.contains(TopicName.channels(configuration.workload.namespace))
     }
 
-    /// The configuration or our certificate has changed.
-    mutating func adaptChannels() {
+    /// Updates topics and subscribers after a change of the configuration or our certificate.
+    mutating func updateChannels() {
         guard let credential else { return }
         var wanted: [TopicID: String] = [:]
         for rule in configuration.publishes {
@@ -68,13 +67,15 @@ extension SidecarCore {
             let new = wanted.keys.filter { known[$0] == nil }
             for topic in SidecarCore.ordered(gone) { effects.append(.unsubscribe(topic)) }
             // New rules may match subscribers that were skipped before.
-            let isOther = channels.sought != configuration.publishes
+            let isOther = channels.publishRules != configuration.publishes
             for topic in SidecarCore.ordered(isOther ? Array(wanted.keys) : new) {
                 effects.append(.subscribe(topic))
             }
         }
-        channels.sought = configuration.publishes
-        for (id, listener) in channels.listeners where !isSought(listener.provider) { dropListener(id) }
+        channels.publishRules = configuration.publishes
+        for (id, subscriber) in channels.subscribers where !matchesPublishRules(subscriber.provider) {
+            dropSubscriber(id)
+        }
         if channels.announced != configuration.subscribes {
             channels.announced = configuration.subscribes
             if !configuration.subscribes.isEmpty, !announcesChannels {
@@ -93,7 +94,7 @@ extension SidecarCore {
         topics.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
     }
 
-    private func isSought(_ provider: Provider) -> Bool {
+    private func matchesPublishRules(_ provider: Provider) -> Bool {
         guard let key = credential?.discoveryKey, let workload = provider.certificate.identity?.workload
         else {
             return false
@@ -102,112 +103,112 @@ extension SidecarCore {
         return !rules.isEmpty && provider.announcement.mayHear(rules, key: key)
     }
 
-    /// - Parameter provider: verified, and on a topic of channels.
-    mutating func listenerAnnounced(_ provider: Provider) {
+    /// Handles a verified announcement on a channel topic.
+    mutating func subscriberAnnounced(_ provider: Provider) {
         let id = provider.announcement.instance
-        let known = channels.listeners[id]
+        let known = channels.subscribers[id]
         if let known, known.provider.announcement.supersedes(provider.announcement) { return }
-        guard isSought(provider) else { return dropListener(id) }
-        guard known != nil || hasRoomForListener() else {
-            channels.hasLeftOut = true
+        guard matchesPublishRules(provider) else { return dropSubscriber(id) }
+        guard known != nil || makeRoomForSubscriber() else {
+            channels.hasOverflowed = true
             return log(
                 .warning,
                 "ignoring instance \(id): more than \(Limits.channelListenersMaximum) subscribers")
         }
-        channels.listeners[id, default: Listener(provider: provider)].provider = provider
-        // Retry once in a while, or because something has changed at the subscriber.
-        forgive(listener: id)
-        reach(listener: id)
+        channels.subscribers[id, default: Subscriber(provider: provider)].provider = provider
+        // An announcement is either periodic or signals a change, and both justify a retry.
+        resetBackoff(subscriber: id)
+        connect(subscriber: id)
     }
 
     /// Evicts an unreachable subscriber if the table is full.
-    private mutating func hasRoomForListener() -> Bool {
-        guard channels.listeners.count >= Limits.channelListenersMaximum else { return true }
-        let away = channels.listeners.filter { $0.value.flow == nil && $0.value.failures > 0 }
+    private mutating func makeRoomForSubscriber() -> Bool {
+        guard channels.subscribers.count >= Limits.channelListenersMaximum else { return true }
+        let away = channels.subscribers.filter { $0.value.flow == nil && $0.value.failures > 0 }
         guard
             let last = away.max(by: {
                 ($0.value.failures, $1.key.bytes.hex) < ($1.value.failures, $0.key.bytes.hex)
             })?.key
         else { return false }
-        dropListener(last)
+        dropSubscriber(last)
         return true
     }
 
-    mutating func buryListener(_ tombstone: Tombstone) {
-        guard let listener = channels.listeners[tombstone.instance],
-            (try? tombstone.verify(certificate: listener.provider.certificate)) != nil,
-            tombstone.buries(listener.provider.announcement)
+    mutating func applySubscriberTombstone(_ tombstone: Tombstone) {
+        guard let subscriber = channels.subscribers[tombstone.instance],
+            (try? tombstone.verify(certificate: subscriber.provider.certificate)) != nil,
+            tombstone.buries(subscriber.provider.announcement)
         else { return }
-        dropListener(tombstone.instance)
+        dropSubscriber(tombstone.instance)
     }
 
-    private mutating func dropListener(_ id: InstanceID) {
-        let flow = channels.listeners.removeValue(forKey: id)?.flow
-        timers.remove(.listener(id))
-        if let flow { cut(flow, .finished, tellPeer: true) }
-        guard channels.hasLeftOut, isNodeConnected else { return }
-        channels.hasLeftOut = false
+    private mutating func dropSubscriber(_ id: InstanceID) {
+        let flow = channels.subscribers.removeValue(forKey: id)?.flow
+        timers.remove(.subscriberRetry(id))
+        if let flow { cut(flow, .finished, notifyPeer: true) }
+        guard channels.hasOverflowed, isNodeConnected else { return }
+        channels.hasOverflowed = false
         subscribeToChannels()
     }
 
     // MARK: Publishing
 
-    /// Something has changed that decisions rest on, or a session has come or gone.
+    /// Retries all subscribers after a change of authorization inputs or sessions.
     mutating func decideChannels() {
-        guard !channels.listeners.isEmpty else { return }
-        let ids = channels.listeners.keys.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
-        for id in ids { reach(listener: id) }
+        guard !channels.subscribers.isEmpty else { return }
+        let ids = channels.subscribers.keys.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
+        for id in ids { connect(subscriber: id) }
     }
 
-    mutating func listenerDue(_ id: InstanceID) {
-        forgive(listener: id)
-        reach(listener: id)
+    mutating func subscriberRetryDue(_ id: InstanceID) {
+        resetBackoff(subscriber: id)
+        connect(subscriber: id)
     }
 
-    private mutating func forgive(listener id: InstanceID) {
-        channels.listeners[id]?.refusedEpoch = nil
-        channels.listeners[id]?.isBackingOff = false
-        timers.remove(.listener(id))
+    private mutating func resetBackoff(subscriber id: InstanceID) {
+        channels.subscribers[id]?.refusedEpoch = nil
+        channels.subscribers[id]?.isBackingOff = false
+        timers.remove(.subscriberRetry(id))
     }
 
-    private mutating func refuse(listener id: InstanceID) {
+    private mutating func refuse(subscriber id: InstanceID) {
         let epoch = decisionEpoch
-        channels.listeners[id]?.refusedEpoch = epoch
+        channels.subscribers[id]?.refusedEpoch = epoch
     }
 
-    private mutating func reach(listener id: InstanceID) {
-        if let refused = channels.listeners[id]?.refusedEpoch, refused != decisionEpoch {
-            forgive(listener: id)
+    private mutating func connect(subscriber id: InstanceID) {
+        if let refused = channels.subscribers[id]?.refusedEpoch, refused != decisionEpoch {
+            resetBackoff(subscriber: id)
         }
-        guard !isStopping, !authorizer.isOwnRevoked, let listener = channels.listeners[id],
-            listener.flow == nil,
-            listener.refusedEpoch == nil, !listener.isBackingOff
+        guard !isStopping, !authorizer.isOwnRevoked, let subscriber = channels.subscribers[id],
+            subscriber.flow == nil,
+            subscriber.refusedEpoch == nil, !subscriber.isBackingOff
         else { return }
-        guard now.monotonic < listener.provider.expiry else { return dropListener(id) }
+        guard now.monotonic < subscriber.provider.expiry else { return dropSubscriber(id) }
         let sessions = links.keys.filter { links[$0]?.session?.certificate.instance == id }.sorted()
         if let link = sessions.first(where: { links[$0]?.isRetired == false }) ?? sessions.first {
             return openChannels(to: id, on: link)
         }
-        guard listener.link.flatMap({ links[$0] }) == nil, !isOwnCertificateOver else { return }
-        // An instance that is dialled as a callee has a session soon, and else is dialled here.
+        guard subscriber.link.flatMap({ links[$0] }) == nil, !isOwnCertificateExpired else { return }
+        // A dial to this instance as a callee is in progress. Reuse its session, or retry if it fails.
         let isDialled = callees.values.contains { $0.providers[id]?.link != nil }
         guard !isDialled else {
-            return timers.set(.listener(id), at: now.monotonic + Limits.redialDelayMaximum)
+            return timers.set(.subscriberRetry(id), at: now.monotonic + Limits.redialDelayMaximum)
         }
-        dial(listener: id, listener.provider)
+        dial(subscriber: id, subscriber.provider)
     }
 
-    private mutating func dial(listener id: InstanceID, _ provider: Provider) {
+    private mutating func dial(subscriber id: InstanceID, _ provider: Provider) {
         guard let workload = provider.certificate.identity?.workload else { return }
         lastLink += 1
         let link = LinkID(number: lastLink)
-        links[link] = Link(phase: .diallingListener(id), establishedAt: now.monotonic)
-        channels.listeners[id]?.link = link
+        links[link] = Link(phase: .diallingSubscriber(id), establishedAt: now.monotonic)
+        channels.subscribers[id]?.link = link
         let announcement = provider.announcement
         var target = DialTarget(
             endpoints: announcement.ownEndpoints, staticKey: announcement.staticKey, workload: workload,
             topic: announcement.topic, versions: announcement.versions)
-        target.relays = relays(of: provider, turn: channels.listeners[id]?.failures ?? 0)
+        target.relays = relays(of: provider, turn: channels.subscribers[id]?.failures ?? 0)
         target.relayTimeout = Limits.callTimeout
         effects.append(.dial(link, target))
     }
@@ -216,13 +217,13 @@ extension SidecarCore {
         guard let peer = links[link]?.peer, peer.hasAgreed, !isUnrecordable else { return }
         let decision = authorizer.mayPublish(to: peer, at: now)
         guard let permit = authorizer.permit(for: decision) else {
-            refuse(listener: id)
-            retry(listener: id, wasOpen: false, isRefused: true)
+            refuse(subscriber: id)
+            retry(subscriber: id, wasOpen: false, isRefused: true)
             return recordRefusedChannels(decision, .outbound, on: link)
         }
         channels.flowCount += 1
         let handle = FlowHandle(number: SidecarCore.firstChannelFlow + channels.flowCount)
-        channels.listeners[id]?.flow = handle
+        channels.subscribers[id]?.flow = handle
         var flow = channelFlow(.outbound, with: peer.workload, on: link, permit)
         flow.rule = decision.rule
         flows[handle] = flow
@@ -230,7 +231,7 @@ extension SidecarCore {
         effects.append(.openStream(handle, link, FlowOpen(port: .channels, sourcePort: 0), permit))
     }
 
-    /// The shell numbers all other flows, from 1 on.
+    /// The base of channel flow handles. The shell numbers all other flows from 1.
     private static let firstChannelFlow: UInt64 = 1 << 62
 
     private func channelFlow(
@@ -245,35 +246,36 @@ extension SidecarCore {
             since: now.monotonic)
     }
 
-    /// A flow of channels is over, whoever ended it.
+    /// Schedules a retry after either end has closed a channel flow.
     mutating func channelsEnded(_ flow: FlowHandle, _ reason: CloseReason) {
-        guard let id = channels.listeners.first(where: { $0.value.flow == flow })?.key else { return }
+        guard let id = channels.subscribers.first(where: { $0.value.flow == flow })?.key else { return }
         let wasOpen = flows[flow]?.phase == .open
-        channels.listeners[id]?.flow = nil
+        channels.subscribers[id]?.flow = nil
         let isRefused = reason == .policy
-        if isRefused { refuse(listener: id) }
-        retry(listener: id, wasOpen: wasOpen, isRefused: isRefused)
+        if isRefused { refuse(subscriber: id) }
+        retry(subscriber: id, wasOpen: wasOpen, isRefused: isRefused)
     }
 
-    /// A link is about to be forgotten.
-    mutating func forgetListener(on link: LinkID) {
-        guard case .diallingListener(let id)? = links[link]?.phase else { return }
-        retry(listener: id, wasOpen: false, isRefused: false)
+    /// Schedules a retry if the link being removed was a dial to a subscriber.
+    mutating func forgetSubscriber(on link: LinkID) {
+        guard case .diallingSubscriber(let id)? = links[link]?.phase else { return }
+        retry(subscriber: id, wasOpen: false, isRefused: false)
     }
 
-    private mutating func retry(listener id: InstanceID, wasOpen: Bool, isRefused: Bool) {
-        guard !isStopping, let listener = channels.listeners[id] else { return }
-        let failures = wasOpen ? 0 : listener.failures
-        channels.listeners[id]?.failures = failures &+ 1
-        channels.listeners[id]?.isBackingOff = true
+    private mutating func retry(subscriber id: InstanceID, wasOpen: Bool, isRefused: Bool) {
+        guard !isStopping, let subscriber = channels.subscribers[id] else { return }
+        let failures = wasOpen ? 0 : subscriber.failures
+        channels.subscribers[id]?.failures = failures &+ 1
+        channels.subscribers[id]?.isBackingOff = true
         let delay = min(Limits.redialDelayFirst * (1 << min(failures, 10)), Limits.redialDelayMaximum)
-        timers.set(.listener(id), at: now.monotonic + (isRefused ? Limits.refusedListenerDelay : delay))
+        timers.set(
+            .subscriberRetry(id), at: now.monotonic + (isRefused ? Limits.refusedListenerDelay : delay))
     }
 
     // MARK: Subscribing
 
-    /// A publisher's sidecar asks to be heard.
-    mutating func publisherCame(_ id: FlowHandle, _ link: LinkID, _ stream: StreamID) {
+    /// Authorizes a publisher's request to open a channel flow.
+    mutating func handlePublisherOpen(_ id: FlowHandle, _ link: LinkID, _ stream: StreamID) {
         guard let peer = links[link]?.peer else { return }
         func refuse(_ reason: CloseReason) { effects.append(.send(link, .reset(stream, reason))) }
         let others = links[link]?.flows.values.contains {
@@ -322,10 +324,10 @@ extension SidecarCore {
             ? authorizer.mayPublish(to: peer, at: now) : authorizer.mayHear(from: peer, at: now)
     }
 
-    /// Whether messages need to be decided on by the names of their channels.
+    /// Whether the policy requires each message to be authorized by channel name.
     package var namesChannels: Bool { authorizer.policy?.namesChannels ?? false }
 
-    /// The decision for a message on a flow of channels.
+    /// Authorizes a message on a channel flow.
     package func decide(channel: [UInt8], on id: FlowHandle, at now: Now) -> Decision {
         guard let flow = flows[id], let peer = flow.link.flatMap({ links[$0]?.peer }) else {
             return .deny("no session", .sessionLost)
@@ -335,12 +337,12 @@ extension SidecarCore {
             : authorizer.mayHear(channel, from: peer, at: now)
     }
 
-    /// For the records: the subscriber at the other end of this flow begins to miss messages.
+    /// Returns the record for a subscriber that has started to miss messages.
     package func recordOfMissing(on id: FlowHandle, at now: Now) -> FlowRecord? {
         record(.refused, of: id, "subscriber is too slow and misses channel messages", .limit, at: now)
     }
 
-    /// For the records: a message isn't let through, or wouldn't be by a policy in audit mode.
+    /// Returns the record for a message that is denied, or would be if the policy weren't in audit mode.
     package func record(of decision: Decision, _ channel: [UInt8], on id: FlowHandle, at now: Now)
         -> FlowRecord?
     {
@@ -350,7 +352,7 @@ extension SidecarCore {
             decision.isAllowed ? nil : decision.reason, at: now)
     }
 
-    /// - Parameter event: of a refusal, or said while the flow goes on.
+    /// - Parameter event: `.refused` for a refusal, or `.minute` for an interim record.
     private func record(
         _ event: FlowRecord.Event, of id: FlowHandle, _ rule: String, _ reason: CloseReason?, at now: Now
     ) -> FlowRecord? {
@@ -367,27 +369,26 @@ extension SidecarCore {
     /// The progress of finding the subscribers that may get the program's first messages.
     package var audience: CalleeDiscovery {
         if configuration.publishes.isEmpty { return .complete }
-        if channels.listeners.isEmpty { return .unannounced }
-        let isMeeting = channels.listeners.values.contains { listener in
-            listener.refusedEpoch == nil && listener.flow.map { flows[$0]?.phase != .open } ?? true
+        if channels.subscribers.isEmpty { return .unannounced }
+        let isMeeting = channels.subscribers.values.contains { subscriber in
+            subscriber.refusedEpoch == nil && subscriber.flow.map { flows[$0]?.phase != .open } ?? true
         }
         return isMeeting ? .meeting : .complete
     }
 }
 
 extension ServicePort {
-    /// In OPEN and in the core's flows: no port of the program, but the channels of its state. Records and policies
-    /// say 6379 for it.
+    /// The pseudo-port of channel flows, in OPEN frames and in the core. Records and policies use 6379.
     static let channels = ServicePort(0, .tcp)
 
     package var areChannels: Bool { self == .channels }
 
-    /// As records print it.
+    /// The port as shown in flow records.
     var recorded: ServicePort { areChannels ? MeshRange.statePort : self }
 }
 
 extension Limits {
-    /// Instances of other workloads that one publishes to, and that one listens to.
+    /// The maximum number of subscriber instances, and of publisher instances, per sidecar.
     package static let channelListenersMaximum = 256
     package static let publishersMaximum = 256
     /// The retry delay for a subscriber that refuses, if nothing is known to have changed.

@@ -1,4 +1,4 @@
-// A new configuration, taken over while flows live.
+// Configuration reload while flows are open.
 
 import Identity
 import Primitives
@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// The shell has checked that no fixed key changed.
+    /// Applies a new configuration. The shell has checked that no key requiring a restart has changed.
     mutating func adopt(_ configuration: WorkloadConfiguration) {
         let announcedBefore = (self.configuration.serves, self.configuration.servesWhatListens)
         let wasServer = self.configuration.isServer
@@ -14,7 +14,7 @@ extension SidecarCore {
         authorizer.adopt(configuration)
         redecide()
         adoptEgress(of: configuration)
-        if isUnrecordable != wasUnrecordable { adaptEgressToRecords() }
+        if isUnrecordable != wasUnrecordable { updateEgressForRecording() }
         dropUncalled()
         changeInterests()
         openCallees()
@@ -23,11 +23,12 @@ extension SidecarCore {
         sendAllVerdicts()
         if announcedBefore != (configuration.serves, configuration.servesWhatListens) { register() }
         if !wasServer, lacksTopic { renewalDue() }
-        adaptChannels()
-        lookForPorts()
+        updateChannels()
+        requestPortScan()
     }
 
-    /// A certificate names the topics on which its workload may announce itself, and one that served nobody has none.
+    /// Whether the certificate lacks the service topic, as it does if the workload served nothing when it was
+    /// issued.
     private var lacksTopic: Bool {
         guard configuration.isServer, configuration.isNamed, let credential else { return false }
         return !credential.certificate.topics.contains(TopicName.service(configuration.workload))
@@ -37,7 +38,7 @@ extension SidecarCore {
         let interests = interests
         for name in callees.keys.sorted() where interests[name] == nil {
             guard let callee = callees[name] else { continue }
-            for flow in callee.waiting { cut(flow, .policy, tellPeer: false) }
+            for flow in callee.waiting { cut(flow, .policy, notifyPeer: false) }
             for (address, ports) in listeners(of: callee) {
                 changeListeners(at: address, from: ports, to: [])
             }
@@ -51,7 +52,7 @@ extension SidecarCore {
                 timers.remove(.redial(name, instance))
                 timers.remove(.call(name, instance))
             }
-            timers.remove(.settling(name))
+            timers.remove(.discoveryGrace(name))
             timers.remove(.question(name))
             for subset in [nil] + callee.routes.subsets.keys.map(Optional.init) {
                 timers.remove(.successor(name, subset))

@@ -1,15 +1,15 @@
-// Ways around a broken path: hosts that pass calls on, and replicas whose session has fallen silent.
+// Routing around a broken path: relaying through other hosts, and redialling silent replicas.
 //
 // Theory of operation
 //
-//   dial ──(nothing from the callee's own places)──▶ relays that it names ──▶ hosts that this one reaches
+//     dial ──(no response from the callee's endpoints)──▶ its announced relays ──▶ other reachable hosts
 //
-//   One of these hosts may reach the callee's host, and passes the call on; the others know nothing of the callee and close the
-//   connection. So each dial asks some of them, and the next one others.
+//   A host that can reach the callee's host forwards the connection; the others close it. Each dial therefore
+//   tries a different subset of the hosts.
 //
-//   Replicas speak each second. A replica that is silent for longer is dialled beside the session that it has, since a path may
-//   end without notice. The new session takes the place of the old one, whichever way it goes. The replicas of a domain's
-//   own state mostly don't speak, so their sidecars ask for a reply first.
+//   Replicas exchange messages every second. A path can fail without notice, so a replica that is silent for
+//   longer is dialled in parallel to its session. The new session replaces the old one, whatever its path.
+//   Replicas of the domain store are mostly idle, so their sidecars send a probe first.
 
 import Identity
 import Primitives
@@ -19,7 +19,7 @@ import Workloads
 extension SidecarCore {
     struct Detours {
         var endpoints: [Endpoint] = []
-        /// Others connect to this host, though it may name relays.
+        /// Whether this host accepts inbound connections, even if it also announces relays.
         var isOpen = false
     }
 
@@ -37,34 +37,37 @@ extension SidecarCore {
 
     // MARK: Replicas
 
-    /// A message leaves for a replica, so an answer or a message of its own is expected.
-    mutating func awaitWord(of peer: InstanceID, on id: LinkID) {
+    /// Notes that a message was sent to a replica, and redials the replica if it has been silent too long.
+    mutating func expectReply(of peer: InstanceID, on id: LinkID) {
         guard let replica = replicas[peer], let since = links[id]?.stateAwaited else {
             links[id]?.stateAwaited = now.monotonic
-            if isDomainStore { timers.set(.replicaWord(id), at: now.monotonic + Limits.replicaWordDuration) }
+            if isDomainStore { timers.set(.replicaProbe(id), at: now.monotonic + Limits.replicaProbeDelay) }
             return
         }
-        let timeout = Limits.replicaSilence * crowding * (1 << min(replica.dialsBeside, 4))
+        let timeout = Limits.replicaSilence * backoffFactor * (1 << min(replica.parallelDials, 4))
         guard now.monotonic - since >= timeout, !isDialled(replica) else { return }
         links[id]?.stateAwaited = now.monotonic
-        replicas[peer]?.dialsBeside &+= 1
+        replicas[peer]?.parallelDials &+= 1
         log(.info, "replica \(peer) is not responding; opening a second session")
         dial(replica: peer)
     }
 
-    mutating func heardWord(of peer: InstanceID, on id: LinkID) {
+    mutating func recordReply(of peer: InstanceID, on id: LinkID) {
         links[id]?.stateAwaited = nil
-        replicas[peer]?.dialsBeside = 0
-        if isDomainStore { timers.remove(.replicaWord(id)) }
+        replicas[peer]?.parallelDials = 0
+        if isDomainStore { timers.remove(.replicaProbe(id)) }
     }
 
-    /// Every sidecar answers CALLS, by its verdicts.
-    mutating func replicaWordDue(_ id: LinkID) {
+    /// Probes a silent replica with CALLS, which every sidecar answers with VERDICTS.
+    mutating func replicaProbeDue(_ id: LinkID) {
         if links[id]?.stateAwaited != nil { effects.append(.send(id, .calls(.anyPort))) }
     }
 
-    /// The factor of the pauses between dials. In a large domain all hosts dial a silent one, and each dial adds to an overload.
-    var crowding: UInt64 { UInt64(isDomainStore ? 1 + reachedReplicas.count / Limits.replicasPerSilence : 1) }
+    /// The multiplier for redial delays. In a large domain all hosts redial a silent host, which could worsen
+    /// an overload.
+    var backoffFactor: UInt64 {
+        UInt64(isDomainStore ? 1 + reachedReplicas.count / Limits.replicasPerSilence : 1)
+    }
 
     var isDomainStore: Bool { configuration.workload == .domainStore }
 
@@ -72,13 +75,13 @@ extension SidecarCore {
         if case .diallingReplica? = replica.link.flatMap({ links[$0]?.phase }) { true } else { false }
     }
 
-    /// The replica is reached through a relay: perhaps the direct way is open again.
-    mutating func seekReplica(_ peer: InstanceID) {
+    /// Retries the direct path to a replica that is connected through a relay.
+    mutating func dialReplicaDirectly(_ peer: InstanceID) {
         guard let replica = replicas[peer], !isDialled(replica) else { return }
         dial(replica: peer, isDirect: true)
     }
 
-    /// - Parameter isDirect: not through a relay.
+    /// - Parameter isDirect: whether to skip relays.
     mutating func dial(replica id: InstanceID, isDirect: Bool = false) {
         guard let replica = replicas[id], let topic = replicaTopic else { return }
         lastLink += 1
@@ -90,7 +93,7 @@ extension SidecarCore {
             endpoints: announcement.ownEndpoints, staticKey: announcement.staticKey,
             workload: configuration.workload, topic: topic, versions: announcement.versions)
         if !isDirect {
-            target.relays = relays(of: replica.provider, turn: replica.failures &+ replica.dialsBeside)
+            target.relays = relays(of: replica.provider, turn: replica.failures &+ replica.parallelDials)
             target.relayTimeout = Limits.callTimeout
         }
         effects.append(.dial(link, target))
@@ -98,12 +101,12 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// Hosts that one dial asks to pass a call on, besides the relays that the callee names.
+    /// The number of hosts that a dial tries as relays, in addition to the callee's announced relays.
     static let detoursTried = 4
     /// How long a replica may be silent before it is dialled again; doubled each time, until it answers.
     static let replicaSilence = MonotonicTime.Duration.seconds(2)
-    /// In a domain's own state the pauses between dials count once more for so many replicas.
+    /// In the domain store, `backoffFactor` grows by one for every this many replicas.
     static let replicasPerSilence = 8
-    /// How long a replica of that state may be silent before its sidecar is asked for a reply: more than a heartbeat takes.
-    static let replicaWordDuration = MonotonicTime.Duration.milliseconds(1_200)
+    /// How long a domain store replica may be silent before it is probed. Exceeds the heartbeat interval.
+    static let replicaProbeDelay = MonotonicTime.Duration.milliseconds(1_200)
 }

@@ -1,4 +1,4 @@
-// Finding and dialling a callee, until there is a session with it.
+// Discovery of a callee's instances, and dialling them.
 
 import Identity
 import Primitives
@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// The workload needs `name` now: subscribe to its topic and dial it, from here on for the whole run.
+    /// Subscribes to a callee's topic and stays connected to it for the rest of the sidecar's life.
     mutating func want(_ name: WorkloadName) {
         guard callees[name] != nil else { return }
         callees[name]?.isWanted = true
@@ -24,13 +24,13 @@ extension SidecarCore {
     mutating func nodeConnected() {
         isNodeConnected = true
         register()
-        tellNodeHeads()
-        hearAnnouncements()
+        sendPolicyHeadsToNode()
+        resubscribe()
     }
 
-    /// Subscribes to all topics, even those already subscribed: the node then resends everything, so skipped
-    /// announcements are judged again by what is known now.
-    mutating func hearAnnouncements() {
+    /// Subscribes to all topics again. The node then resends all announcements, so that those skipped earlier
+    /// are reevaluated.
+    mutating func resubscribe() {
         guard isNodeConnected else { return }
         for name in callees.keys.sorted() {
             if let topic = callees[name]?.topic { effects.append(.subscribe(topic)) }
@@ -39,8 +39,8 @@ extension SidecarCore {
         subscribeToChannels()
     }
 
-    /// Takes the sessions that are there, and dials the instances that have none, unless a dial is under way
-    /// or backing off.
+    /// Reuses existing sessions and dials the remaining instances, unless a dial is in progress or backing
+    /// off.
     mutating func connect(_ name: WorkloadName) {
         guard !isStopping, !authorizer.isOwnRevoked, let callee = callees[name], callee.isWanted else {
             return
@@ -48,11 +48,11 @@ extension SidecarCore {
         for id in links.keys.sorted() where !callee.sessions.contains(id) {
             if let link = links[id], link.peer?.workload == name, !link.isRetired { use(id, for: name) }
         }
-        guard !isOwnCertificateOver, let topic = callee.topic else { return }
+        guard !isOwnCertificateExpired, let topic = callee.topic else { return }
         for instance in instancesToDial(name) { dial(instance, of: name, on: topic) }
     }
 
-    /// - Parameter isDirect: not through a relay.
+    /// - Parameter isDirect: whether to skip relays.
     mutating func dial(
         _ instance: InstanceID, of name: WorkloadName, on topic: TopicID, isDirect: Bool = false
     ) {
@@ -68,33 +68,33 @@ extension SidecarCore {
         target.instance = instance
         if !isDirect {
             target.relays = relays(of: provider, turn: provider.failures)
-            target.awaitsCall = mayAsk(provider)
+            target.awaitsCall = canRequestCallback(provider)
             target.relayTimeout = target.awaitsCall ? Limits.relayTimeout : Limits.callTimeout
-            considerCall(name, instance)
+            scheduleCallbackRequest(name, instance)
         }
         effects.append(.dial(id, target))
     }
 
-    /// All are dialled at once, so that an instance that hangs doesn't delay the others.
+    /// Returns the instances to dial. They are dialled in parallel, so a hung instance delays no others.
     private func instancesToDial(_ name: WorkloadName) -> [InstanceID] {
         guard let callee = callees[name] else { return [] }
         let reached = Set(
             callee.sessions.compactMap { id in
-                links[id].flatMap { $0.hearing.isMute ? nil : $0.session?.certificate.instance }
+                links[id].flatMap { $0.liveness.isUnresponsive ? nil : $0.session?.certificate.instance }
             })
         let dials = callee.providers.values.count { $0.link != nil }
         let room =
             Limits.calleeSessionsMaximum - dials
-            - callee.sessions.count { !isUseless($0) && links[$0]?.hearing.isMute != true }
+            - callee.sessions.count { !allowsNoPorts($0) && links[$0]?.liveness.isUnresponsive != true }
         let others = callee.providers.filter { id, provider in
             provider.link == nil && now.monotonic < provider.expiry && !reached.contains(id)
                 && timers[.redial(name, id)] == nil
-        }.keys.map { (dialPlace(of: $0, name), $0) }.sorted { $0.0 < $1.0 }.map(\.1)
+        }.keys.map { (dialPriority(of: $0, name), $0) }.sorted { $0.0 < $1.0 }.map(\.1)
         let first = Array(others.prefix(max(0, room)))
-        return first + indispensable(others.dropFirst(first.count), of: name, besides: first)
+        return first + requiredForSubsets(others.dropFirst(first.count), of: name, besides: first)
     }
 
-    /// After a failed dial or a lost session: at once at first, then ever later, up to a second.
+    /// Schedules a redial with exponential backoff after a failed dial or a lost session.
     mutating func redial(_ name: WorkloadName, _ instance: InstanceID) {
         guard let provider = callees[name]?.providers[instance], !isStopping else { return }
         callees[name]?.providers[instance]?.failures &+= 1
@@ -103,7 +103,7 @@ extension SidecarCore {
         timers.set(.redial(name, instance), at: now.monotonic + delay)
     }
 
-    /// A dial has ended, with a session or without.
+    /// Clears the provider's dial in progress, whether it succeeded or failed.
     mutating func dialEnded(_ id: LinkID, _ dialled: (name: WorkloadName, instance: InstanceID)?) {
         guard let dialled, callees[dialled.name]?.providers[dialled.instance]?.link == id else { return }
         callees[dialled.name]?.providers[dialled.instance]?.link = nil
@@ -116,7 +116,7 @@ extension SidecarCore {
 
     // MARK: Announcements
 
-    mutating func announced(_ bytes: [UInt8], _ certificates: [[UInt8]]) {
+    mutating func handleAnnouncement(_ bytes: [UInt8], _ certificates: [[UInt8]]) {
         guard let credential else { return }
         do {
             let announcement = try Announcement(canonical: bytes)
@@ -143,22 +143,22 @@ extension SidecarCore {
             let provider = Provider(
                 announcement: announcement, certificate: verified.certificate, host: chain.issuer.hostName,
                 expiry: now.monotonic + announcement.life(under: verified.certificate, at: now.wall))
-            if namespace != nil { return listenerAnnounced(provider) }
+            if namespace != nil { return subscriberAnnounced(provider) }
             if isReplica { replicaAnnounced(provider) }
-            if let callee { take(provider, of: name, callee.value) }
+            if let callee { addProvider(provider, of: name, callee.value) }
         } catch {
             log(.warning, "announcement refused: \(error)")
         }
     }
 
-    private mutating func take(_ provider: Provider, of name: WorkloadName, _ callee: Callee) {
+    private mutating func addProvider(_ provider: Provider, of name: WorkloadName, _ callee: Callee) {
         let id = provider.announcement.instance
         guard id != instance else { return }
         guard let subject = PolicySubject(provider.certificate), !authorizer.isRevoked(subject) else {
             return log(.warning, "ignoring announcement from \(name): its certificate is revoked")
         }
         if let known = callee.providers[id]?.announcement, known.supersedes(provider.announcement) { return }
-        guard callee.providers[id] != nil || hasRoom(for: name) else {
+        guard callee.providers[id] != nil || makeRoom(for: name) else {
             return log(
                 .warning, "ignoring an instance of \(name): more than \(Limits.providersMaximum) instances")
         }
@@ -178,7 +178,7 @@ extension SidecarCore {
     }
 
     /// Evicts an expired or unreachable instance if the table is full.
-    private mutating func hasRoom(for name: WorkloadName) -> Bool {
+    private mutating func makeRoom(for name: WorkloadName) -> Bool {
         guard let callee = callees[name], callee.providers.count >= Limits.providersMaximum else {
             return true
         }
@@ -194,7 +194,7 @@ extension SidecarCore {
         return true
     }
 
-    mutating func buried(_ bytes: [UInt8]) {
+    mutating func handleTombstone(_ bytes: [UInt8]) {
         guard let tombstone = try? Tombstone(canonical: bytes) else {
             return log(.warning, "ignoring malformed tombstone")
         }
@@ -207,7 +207,7 @@ extension SidecarCore {
             timers.remove(.redial(name, tombstone.instance))
             timers.remove(.call(name, tombstone.instance))
         }
-        buryReplica(tombstone)
-        buryListener(tombstone)
+        applyReplicaTombstone(tombstone)
+        applySubscriberTombstone(tombstone)
     }
 }

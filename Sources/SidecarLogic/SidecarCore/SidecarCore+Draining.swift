@@ -20,9 +20,10 @@ extension CloseReason {
 }
 
 extension SidecarCore {
-    // MARK: The own program has exited
+    // MARK: The local program has exited
 
-    /// Open flows continue under the policy. New callers are turned away, and find the instance's successor.
+    /// Starts draining. Open flows continue under the policy; new callers are refused and find the
+    /// replacement.
     mutating func startDraining() {
         guard !isDraining, !isStopping else { return }
         withdraw()
@@ -40,7 +41,8 @@ extension SidecarCore {
         return FlowSubject(direction: flow.direction, port: flow.port, peer: peer)
     }
 
-    /// Whether the config and the policy still allow the flow. The lease isn't required, because the peer may be gone.
+    /// Whether the config and the policy still allow the flow. The lease isn't required, because the peer may
+    /// be gone.
     package mutating func allows(_ subject: FlowSubject, at now: Now) -> Bool {
         var peer: Authorizer.Peer = subject.peer
         peer.leaseEnd = now.monotonic + Limits.lease
@@ -52,6 +54,7 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// How long a TCP flow may wait for its callee's program to accept it. The kernel retries a SYN for 127 s.
+    /// How long a TCP flow may wait for its callee's program to accept it. The kernel retries a SYN for 127
+    /// s.
     package static let backlogTimeout = MonotonicTime.Duration.seconds(130)
 }

@@ -9,7 +9,7 @@ extension SidecarCore {
     /// Effects are carried out in their order. `persistAddresses` completes before any effect that follows
     /// it; `record` is handed over before a `cut` or `closeLink` that follows it.
     package enum Effect {
-        /// Tell the node what this sidecar announces, and what it leaves behind should it die.
+        /// Send the node this sidecar's announcements, and the tombstone to publish if the sidecar dies.
         case register(announcements: [[UInt8]], certificates: [[UInt8]], tombstone: [UInt8])
         case withdraw(tombstone: [UInt8])
         case subscribe(TopicID)
@@ -17,60 +17,61 @@ extension SidecarCore {
         /// Ask the issuer for a new certificate.
         case renewCredential
         case persistAddresses([UInt8])
-        /// Make a `ReadPolicy` of these bytes in the background, and answer with `policyRead`.
+        /// Parse these bytes into a `ReadPolicy` in the background, and reply with `policyRead`.
         case readPolicy([UInt8], as: PolicyHead)
-        /// Keep this signed policy, for `Input.policy` of the next start. A second one of the same epoch
-        /// is kept beside the first.
+        /// Store this signed policy for `Input.policy` at the next start. Policies of the same epoch are
+        /// stored side by side.
         case persistPolicy([UInt8])
-        /// Answered, if at all, by `Input.nodePolicy`.
+        /// Send a policy message to the node. Any reply arrives as `Input.nodePolicy`.
         case tellNode(PolicyMessage)
         case answer(QueryID, NameAnswer)
-        /// Ask the host's resolver for the addresses of a name that `egress` permits, and hand in `lookedUp`.
+        /// Resolve a name that `egress` permits with the host's resolver, and reply with `lookedUp`.
         case lookUp(String)
         /// Open, or close, the workload's listener for a peer's virtual address. Opening one twice is fine.
         case listen(IPAddress, ServicePort)
         case unlisten(IPAddress, ServicePort)
         indirect case dial(LinkID, DialTarget)
-        /// Send this instance what `callRoute` gives, and begin a handshake with it over the connection that bears the
-        /// request's number.
+        /// Send the instance the request from `callRoute`, and start a handshake on the inbound connection
+        /// that presents the request's number.
         indirect case askForCall(LinkID, DialTarget)
-        /// Connect to a caller, say the number, and take the connection as one that was accepted.
+        /// Connect to a caller, send the number, and then treat the connection as inbound.
         case callBack(CallNumber, [Endpoint])
         case closeLink(LinkID, CloseReason)
         case send(LinkID, ControlFrame)
-        /// Open a stream for the workload's flow and begin to copy; answer with `streamOpened`.
+        /// Open a stream for the workload's flow and start copying; reply with `streamOpened`.
         case openStream(FlowHandle, LinkID, FlowOpen, FlowPermit)
-        /// Open a stream and keep the flow's bytes back: another instance may have to take it. Answer with
+        /// Open a stream but hold the flow's data back, so that another instance can be tried. Reply with
         /// `streamOpened` or `offerFailed`.
         case offerStream(FlowHandle, LinkID, FlowOpen, FlowPermit)
-        /// The instance took the flow that it was offered: begin to copy.
+        /// Start copying, because the instance has accepted the offered flow.
         case joinStream(FlowHandle)
-        /// Connect to the workload's port from `source`, a peer's virtual address (or, where the service
-        /// listens on 127.0.0.1 only, from `localSource`); answer with `delivered` or `deliveryFailed`.
+        /// Connect to the workload's port from `source`, a peer's virtual address, or from `localSource` if
+        /// the service listens only on 127.0.0.1. Reply with `delivered` or `deliveryFailed`.
         case deliver(
             FlowHandle, source: Endpoint, localSource: Endpoint, ServicePort, FlowPermit)
-        /// The same for a client outside the mesh, whose address a gateway has named.
+        /// Like `deliver`, for an outside client whose address a gateway has forwarded.
         case deliverClient(FlowHandle, Endpoint, ServicePort, FlowPermit)
-        /// End a flow at once, its workload's socket by a reset. The core has told the peer already.
+        /// Close a flow immediately and reset the workload's socket. The core has already notified the peer.
         case cut(FlowHandle, CloseReason)
         /// The user-space stack may open flows to this endpoint, until the time given or permanently.
         case allowEgress(Endpoint, until: MonotonicTime?)
-        /// Revoke that permission; open flows to the endpoint end, but for those that another permission covers.
+        /// Revoke that permission, and close open flows to the endpoint unless another permission covers
+        /// them.
         case revokeEgress(Endpoint)
-        /// The same for more than one address or port.
+        /// Like `allowEgress`, for a range of addresses or ports.
         case allowEgressRange(EgressRange, until: MonotonicTime?)
         case revokeEgressRange(EgressRange)
-        /// Take connections from outside the mesh by these rules, and end those that they no longer allow.
+        /// Apply these rules to outside clients, and close connections that are no longer allowed.
         indirect case openPortProxy(PortProxyRules)
-        /// See where the workload listens, and hand in `listens`.
+        /// Scan the workload's listening sockets, and reply with `listens`.
         case findPorts
-        /// See whether the workload listens on the port. Its program mustn't notice: no connection is made for it.
+        /// Check whether the workload listens on the port, without connecting to it.
         case probe(ServicePort)
-        /// Send `portsSeen` after the results that `findPorts` and `probe` have brought so far.
+        /// Send `portsSeen` after the results of all earlier `findPorts` and `probe` effects.
         case sayWhenSeen(LinkID)
-        /// Release what `dialHeld` reported: a listener that exists by now takes it, or else it is refused.
+        /// Release a dial reported by `dialHeld`. It is refused unless a listener exists by now.
         case releaseDial(HeldDialID)
-        /// Another replica of the own workload's state can be spoken to, or no longer; after `Input.stateBegan` only.
+        /// Another replica has become reachable or unreachable. Emitted only after `Input.stateBegan`.
         case replicaUp(InstanceID)
         case replicaDown(InstanceID)
         /// A message from another replica.
@@ -78,7 +79,7 @@ extension SidecarCore {
         indirect case record(FlowRecord)
         /// A line for the sidecar's log.
         case log(LogLevel, String)
-        /// Everything is closed and recorded; the process may end.
+        /// Everything is closed and recorded; the process may exit.
         case stopped
     }
 }

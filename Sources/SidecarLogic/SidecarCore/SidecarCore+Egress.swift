@@ -8,11 +8,11 @@ import Workloads
 extension SidecarCore {
     // MARK: Names
 
-    /// The workload asks for a name outside. Its IPv6 addresses would be of no use, since the user-space stack
-    /// speaks IPv4 only; whether the name exists is to be said all the same.
-    mutating func askedOutside(_ query: QueryID, _ question: NameQuestion) {
+    /// Handles a DNS query for a name outside the mesh. The user-space stack supports only IPv4, so an AAAA
+    /// query gets no addresses, but still learns whether the name exists.
+    mutating func handleExternalQuery(_ query: QueryID, _ question: NameQuestion) {
         let host = question.name
-        if !egress.hasRecords(host) { refused(name: question) }
+        if !egress.hasRecords(host) { recordRefusal(name: question) }
         switch question.kind {
         case .a, .aaaa:
             guard egress.mayResolve(host) else {
@@ -48,8 +48,7 @@ extension SidecarCore {
         egress.usesSearchList(for: host) || configuration.names.contains { $0.target == .host(host) }
     }
 
-    /// The host's resolver answered for a name that `egress` permits. The allow-list grows before the
-    /// workload learns the address.
+    /// Handles the host resolver's result. The allowlist is extended before the workload gets the address.
     mutating func lookedUp(_ host: String, _ result: NameLookup) {
         let (waiting, addresses) = egressNames.ended(host, result)
         egress.dropExpired(at: now.monotonic)
@@ -62,14 +61,14 @@ extension SidecarCore {
         }
         // The name may have been meant for a workload.
         if result == .noSuchName, !host.contains("."), !egress.isListed(host) {
-            refused(name: NameQuestion(kind: .a, name: host))
+            recordRefusal(name: NameQuestion(kind: .a, name: host))
         }
         let inward = addresses.filter { !egress.mayLead(host, to: $0) }
         if egress.isListed(host) {
-            tellOfInward(host, inward)
+            warnAboutInternalAddresses(host, inward)
         } else if egress.isPublic, usable.isEmpty {
             // Block lists answer with loopback addresses and 0.0.0.0, which no line of `egress` could allow.
-            refused(host, leadingTo: inward.first { !$0.isLoopback && $0.v4 != 0 })
+            recordRefusal(host, leadingTo: inward.first { !$0.isLoopback && $0.v4 != 0 })
         }
         for question in waiting {
             let answer: NameAnswer =
@@ -87,15 +86,15 @@ extension SidecarCore {
         timers.set(.egressName(host), at: now.monotonic + pause)
     }
 
-    /// The program may keep using an address, however long ago it resolved it.
+    /// Refreshes a listed name, because the program may cache its address indefinitely.
     mutating func lookUpAgain(_ host: String) {
         guard !isStopping else { return }
         guard egress.isListed(host) else { return egressNames.forget(host) }
         if egressNames.begin(host) { effects.append(.lookUp(host)) }
     }
 
-    /// A name may not lead inward by itself. The log says what to add, once.
-    private mutating func tellOfInward(_ host: String, _ addresses: [IPAddress]) {
+    /// Logs, once per address, the `egress` entry needed for a name that resolves to an internal address.
+    private mutating func warnAboutInternalAddresses(_ host: String, _ addresses: [IPAddress]) {
         for address in egressNames.refused(host, addresses) {
             for ports in egress.ports(of: host) {
                 let advice = EgressPolicy.advice(host, leadsTo: address, ports)
@@ -110,8 +109,9 @@ extension SidecarCore {
 
     // MARK: Permissions
 
-    /// While flows can't be recorded none is let out; those that are open go on.
-    mutating func adaptEgressToRecords() {
+    /// Blocks new egress flows while they can't be recorded, and unblocks them afterwards. Open flows
+    /// continue.
+    mutating func updateEgressForRecording() {
         for range in egress.grants.keys.sorted() {
             allow(range, until: mayLeave ? egress.grants[range]?.until : now.monotonic)
         }
@@ -129,20 +129,20 @@ extension SidecarCore {
     /// Whether new flows may leave the mesh: only if they can be recorded, and our certificate isn't revoked.
     package var mayLeave: Bool { !isUnrecordable && !isEgressRevoked }
 
-    /// Revocation of our own certificate ends egress flows, too. A policy that takes it back, or a certificate that it
-    /// doesn't name, lets new flows out again.
-    mutating func adaptEgressToRevocation() {
+    /// Closes egress flows if our certificate is revoked. New flows are allowed again once a policy lifts the
+    /// revocation or an unrevoked certificate arrives.
+    mutating func updateEgressForRevocation() {
         let wasRevoked = isEgressRevoked
         isEgressRevoked = authorizer.isOwnRevoked
         guard isEgressRevoked != wasRevoked else { return }
         if isEgressRevoked {
             for range in egress.ranges { revoke(range) }
         } else {
-            adaptEgressToRecords()
+            updateEgressForRecording()
         }
     }
 
-    /// Addresses and networks that the configuration lists literally are allowed from the start.
+    /// Allows the addresses and networks that the configuration lists literally.
     mutating func allowLiterals() {
         guard mayLeave else { return }
         for (range, grant) in egress.grants where grant.until == nil { allow(range, until: nil) }
@@ -158,12 +158,12 @@ extension SidecarCore {
         // Allow before revoking, so that a flow survives if another line allows it now.
         allowLiterals()
         for range in old.grants.keys.sorted() where egress.grants[range] == nil { revoke(range) }
-        // Another port of a name that is known, or an address that it may lead to now. Under `public` nobody
-        // kept in mind which names were asked for.
+        // A known name may now allow other ports or addresses. Under `public`, queried names weren't tracked,
+        // so all listed names are resolved.
         for host in old.isPublic ? egress.names : egressNames.hosts { lookUpAgain(host) }
     }
 
-    /// The user-space stack let a flow out, or refused it. Both are on record.
+    /// Records a flow that the user-space stack has allowed or refused.
     mutating func egressAttempted(
         _ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol, _ isAllowed: Bool
     ) {

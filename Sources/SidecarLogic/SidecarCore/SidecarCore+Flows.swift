@@ -8,7 +8,7 @@ import Workloads
 extension SidecarCore {
     // MARK: Outbound
 
-    mutating func dialled(
+    mutating func handleOutboundOpen(
         _ id: FlowHandle, _ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol
     ) {
         let port = ServicePort(destination.port, flowProtocol)
@@ -24,51 +24,53 @@ extension SidecarCore {
         begin(id, flow)
     }
 
-    /// Gives an outbound flow to an instance of its callee, or lets it wait for one.
+    /// Routes an outbound flow to an instance of its callee, or queues it until one is available.
     mutating func begin(_ id: FlowHandle, _ flow: Flow) {
         let name = flow.workload
         flows[id] = flow
         // A published port has a limit of its own.
-        guard flow.entrance != nil || (callees[name]?.waiting.count ?? 0) < Limits.waitingFlowsMaximum else {
-            return cut(id, .limit, tellPeer: false)
+        guard flow.publication != nil || (callees[name]?.waiting.count ?? 0) < Limits.waitingFlowsMaximum
+        else {
+            return cut(id, .limit, notifyPeer: false)
         }
         timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
-        if !isReached(name) { want(name) }
+        if !isFullyConnected(name) { want(name) }
         place(id)
     }
 
-    /// Each instance that is known has a session: there is nothing to look for, and nobody to dial.
-    private func isReached(_ name: WorkloadName) -> Bool {
+    /// Whether every known instance has a session, so that no discovery or dial is needed.
+    private func isFullyConnected(_ name: WorkloadName) -> Bool {
         guard let callee = callees[name] else { return false }
         return callee.isWanted && callee.isSettled && callee.providers.count <= callee.sessions.count
     }
 
-    /// Decides a flow of the own workload and asks an instance of its callee for it.
+    /// Authorizes an outbound flow and requests it from the instance at the other end of `link`.
     mutating func start(_ id: FlowHandle, on link: LinkID) {
         guard let flow = flows[id] else { return }
         let decision = decide(flow.direction, flow.workload, flow.port, on: link)
         flows.change(id) { ($0.link, $0.rule) = (link, decision.rule) }
-        guard !isUnrecordable else { return cut(id, .unrecorded, tellPeer: false) }
+        guard !isUnrecordable else { return cut(id, .unrecorded, notifyPeer: false) }
         guard let permit = authorizer.permit(for: decision) else {
-            return cut(id, decision.reason, tellPeer: false)
+            return cut(id, decision.reason, notifyPeer: false)
         }
         flows.change(id) { [now] in ($0.permit, $0.phase, $0.since) = (permit, .opening, now.monotonic) }
-        join(id, link)
+        trackFlowStart(id, link)
         awaitAcceptance(of: id, flow.port)
         // Set even for a callee's only instance, so that a new one is preferred to it at once.
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
         var open = FlowOpen(port: flow.port, sourcePort: flow.source.port)
-        if flow.entrance != nil, configuration.workload == .gateway { open.client = flow.source }
-        let isQuiet = isQuiet(link)
-        awaitWord(of: link)
-        guard isQuiet || hasOtherInstances(flow.workload) else {
+        if flow.publication != nil, configuration.workload == .gateway { open.client = flow.source }
+        let isIdle = isIdle(link)
+        expectReply(of: link)
+        guard isIdle || hasOtherInstances(flow.workload) else {
             return effects.append(.openStream(id, link, open, permit))
         }
         flows[id]?.isOffered = true
         effects.append(.offerStream(id, link, open, permit))
     }
 
-    /// A program whose backlog is full may take as long as the kernel would allow. The lease detects a dead session sooner.
+    /// Sets the accept timeout. A program with a full backlog gets as long as the kernel would allow; the
+    /// lease detects a dead session sooner.
     private mutating func awaitAcceptance(of id: FlowHandle, _ port: ServicePort) {
         let isConnection: Bool = port.protocol == .tcp && port != .channels
         timers.set(.wait(id), at: now.monotonic + (isConnection ? Limits.backlogTimeout : Limits.flowWait))
@@ -92,21 +94,21 @@ extension SidecarCore {
         open(id)
     }
 
-    /// The peer refused or cut the flow.
+    /// Handles the peer's refusal or reset of a flow.
     mutating func resetByPeer(_ stream: StreamID, _ reason: CloseReason, on link: LinkID) {
         guard let id = links[link]?.flows[stream] else { return }
         flows.change(id) { $0.route.isReset = true }
-        if flows[id]?.isOffered == true { return move(id, reason, tellPeer: false) }
-        cut(id, reason, tellPeer: false)
+        if flows[id]?.isOffered == true { return move(id, reason, notifyPeer: false) }
+        cut(id, reason, notifyPeer: false)
     }
 
     // MARK: Inbound
 
-    mutating func opened(_ id: FlowHandle, _ link: LinkID, _ stream: StreamID, _ open: FlowOpen) {
+    mutating func handleInboundOpen(_ id: FlowHandle, _ link: LinkID, _ stream: StreamID, _ open: FlowOpen) {
         guard !isStopping, let peer = links[link]?.peer else {
             return effects.append(.send(link, .reset(stream, .shutdown)))
         }
-        if open.port == .channels { return publisherCame(id, link, stream) }
+        if open.port == .channels { return handlePublisherOpen(id, link, stream) }
         guard !isWithheld else {
             return effects.append(.send(link, .reset(stream, .workloadRefused)))
         }
@@ -125,7 +127,7 @@ extension SidecarCore {
         let address: UInt32 = address(of: links[link]?.route.statement?.tag, of: peer.workload) ?? shared
         let client = peer.workload == .gateway ? open.client : nil
         let source = client ?? Endpoint(IPAddress(v4: address), open.sourcePort)
-        endFormer(source, open.port)
+        closeStaleAssociation(source, open.port)
         var flow = Flow(
             direction: .inbound, workload: peer.workload, port: open.port, source: source,
             destination: Endpoint(own, open.port.port), phase: .opening, link: link, stream: stream,
@@ -141,14 +143,15 @@ extension SidecarCore {
         effects.append(.deliver(id, source: source, localSource: local, open.port, permit))
     }
 
-    /// A UDP caller that lost a session continues on the next from the same port, which its former association still holds.
-    private mutating func endFormer(_ source: Endpoint, _ port: ServicePort) {
+    /// Closes a UDP association on a retired session, because its caller reuses the source port on the new
+    /// one.
+    private mutating func closeStaleAssociation(_ source: Endpoint, _ port: ServicePort) {
         guard port.protocol == .udp, links.values.contains(where: \.isRetired) else { return }
         let former = flows.first { _, flow in
             flow.direction == .inbound && flow.source == source && flow.port == port
                 && flow.link.flatMap { links[$0]?.isRetired } == true
         }
-        if let former { cut(former.key, .sessionLost, tellPeer: true) }
+        if let former { cut(former.key, .sessionLost, notifyPeer: true) }
     }
 
     private mutating func deny(
@@ -156,7 +159,7 @@ extension SidecarCore {
     ) {
         let reason = decision.isAllowed ? CloseReason.limit : decision.reason
         effects.append(.send(link, .reset(stream, reason)))
-        // The verdicts say it already, unless the peer didn't wait for them.
+        // The peer may have opened the flow without waiting for the current verdicts.
         sendVerdicts(on: link)
     }
 
@@ -165,25 +168,25 @@ extension SidecarCore {
         else { return }
         effects.append(.send(link, .accepted(stream)))
         open(id)
-        tellLoad(on: link)
-        seenUp(flow.port)
+        reportLoad(on: link)
+        markPortUp(flow.port)
     }
 
     mutating func deliveryFailed(_ id: FlowHandle, _ reason: CloseReason) {
         guard let flow = flows[id], flow.phase == .opening else { return }
-        cut(id, reason, tellPeer: true)
+        cut(id, reason, notifyPeer: true)
         guard reason == .workloadRefused, downPorts.insert(flow.port).inserted else { return }
         startingPorts[flow.port] = nil
         timers.set(.probe(flow.port), at: now.monotonic + Limits.probeInterval)
         sendAllVerdicts()
     }
 
-    // MARK: Ports that are closed
+    // MARK: Closed ports
 
     /// Whether the program refused the port, or hasn't opened it in time.
     package func isDown(_ port: ServicePort) -> Bool { downPorts.contains(port) }
 
-    /// Probes the closed ports now, since a caller wants to know about them.
+    /// Probes the closed ports immediately on behalf of a caller.
     mutating func probeClosedPorts() {
         for port in downPorts.union(startingPorts.keys).sorted() { probeDue(port) }
     }
@@ -200,7 +203,7 @@ extension SidecarCore {
     }
 
     mutating func probed(_ port: ServicePort, _ isUp: Bool) {
-        if isUp { return seenUp(port) }
+        if isUp { return markPortUp(port) }
         guard serves.contains(port), !downPorts.contains(port) else { return }
         guard let since = startingPorts[port] else {
             startingPorts[port] = now.monotonic
@@ -212,7 +215,7 @@ extension SidecarCore {
         sendAllVerdicts()
     }
 
-    private mutating func seenUp(_ port: ServicePort) {
+    private mutating func markPortUp(_ port: ServicePort) {
         guard !startingPorts.isEmpty || !downPorts.isEmpty else { return }
         let wasStarting = startingPorts.removeValue(forKey: port) != nil
         guard downPorts.remove(port) != nil || wasStarting else { return }
@@ -220,7 +223,7 @@ extension SidecarCore {
         sendAllVerdicts()
     }
 
-    // MARK: Life and end
+    // MARK: Lifecycle
 
     private mutating func open(_ id: FlowHandle) {
         guard flows[id]?.phase == .opening else { return }
@@ -237,25 +240,25 @@ extension SidecarCore {
         timers.set(.minute(id), at: now.monotonic + Limits.recordInterval)
     }
 
-    /// The shell says that a flow is over.
-    mutating func ended(_ id: FlowHandle, _ reason: CloseReason) {
+    /// Handles the shell's report that a flow has closed.
+    mutating func handleFlowEnded(_ id: FlowHandle, _ reason: CloseReason) {
         guard let flow = flows[id] else { return }
-        // The shell hasn't joined the two, and so can't end the stream.
+        // The shell hasn't attached an offered flow to its stream, so it can't reset the stream itself.
         if flow.isOffered, let link = flow.link, let stream = flow.stream {
             effects.append(.send(link, .reset(stream, reason)))
         }
         finish(id, reason)
     }
 
-    /// Ends a flow by our decision: no byte moves after this, and both workloads see a reset.
-    mutating func cut(_ id: FlowHandle, _ reason: CloseReason, tellPeer: Bool) {
+    /// Aborts a flow. No more data is transferred, and both workloads see a reset.
+    mutating func cut(_ id: FlowHandle, _ reason: CloseReason, notifyPeer: Bool) {
         guard let flow = flows[id] else { return }
         flow.permit?.revoke()
         if reason.allowsDelivery {
             let subject: FlowSubject? = subject(of: id)
             cutSubjects[id] = subject
         }
-        if tellPeer, let link = flow.link, let stream = flow.stream {
+        if notifyPeer, let link = flow.link, let stream = flow.stream {
             effects.append(.send(link, .reset(stream, reason)))
         }
         finish(id, reason)
@@ -266,7 +269,7 @@ extension SidecarCore {
         let open = flows.filter {
             $1.direction == .outbound && $1.workload == name && $1.port.port == port ?? $1.port.port
         }
-        for id in open.keys.sorted() { cut(id, .policy, tellPeer: true) }
+        for id in open.keys.sorted() { cut(id, .policy, notifyPeer: true) }
     }
 
     private mutating func finish(_ id: FlowHandle, _ reason: CloseReason) {
@@ -282,7 +285,7 @@ extension SidecarCore {
         timers.remove(.wait(id))
         timers.remove(.answer(id))
         timers.remove(.minute(id))
-        if flow.direction == .outbound { leave(id, reason) }
+        if flow.direction == .outbound { trackFlowEnd(id, reason) }
         flow.permit?.revoke()
         flows[id] = nil
         if let link = flow.link, let stream = flow.stream { links.change(link) { $0.flows[stream] = nil } }
@@ -310,7 +313,7 @@ extension SidecarCore {
         }
     }
 
-    /// Decides every live permit again: still allowed, it is confirmed; otherwise its flow is cut.
+    /// Reauthorizes all live flows: confirms the permits that are still allowed, and cuts the other flows.
     mutating func redecide() {
         var decisions: [DecisionKey: Decision] = [:]
         var losers: [(FlowHandle, CloseReason)] = []
@@ -329,13 +332,14 @@ extension SidecarCore {
             }
         }
         for (id, rule) in rules { flows[id]?.rule = rule }
-        // Each cut adds a record, a frame and the cut itself; with thousands, growing the array would double the cost.
+        // Each cut adds a record, a frame and the cut itself; with thousands, growing the array would double
+        // the cost.
         effects.reserveCapacity(effects.count + 3 * losers.count)
         for (id, reason) in losers.sorted(by: { $0.0 < $1.0 }) {
             if flows[id]?.isOffered == true {
-                move(id, reason, tellPeer: true)
+                move(id, reason, notifyPeer: true)
             } else {
-                cut(id, reason, tellPeer: true)
+                cut(id, reason, notifyPeer: true)
             }
         }
         decideReplicas()

@@ -1,4 +1,4 @@
-// Everything that can happen to a sidecar, as the core sees it.
+// The events that the shell passes to the core.
 
 import Identity
 import Primitives
@@ -10,35 +10,35 @@ extension SidecarCore {
     package enum Input: Sendable {
         /// The certificate at start, and each renewed one.
         indirect case credential(Credential)
-        /// The issuer gave no new certificate, or one that is of no use: why, and what to do.
+        /// The issuer returned no usable certificate. The text gives the reason and the fix.
         case renewalFailed(String)
-        /// The signed policy that was persisted, at start and before or after the first certificate.
+        /// The persisted signed policy. Sent at startup, before or after the first certificate.
         case policy([UInt8])
         /// A signed beacon.
         case beacon([UInt8])
         /// The result of `readPolicy`.
         indirect case policyRead(Result<ReadPolicy, PolicyError>, as: PolicyHead)
-        /// The node says something about policies; inside a session the same comes as a frame.
+        /// A policy message from the node. Peers send the same messages as frames.
         indirect case nodePolicy(PolicyMessage)
-        /// The sidecar listens for peers here; announced from now on.
+        /// The endpoints on which the sidecar accepts peers, to be announced.
         ///
-        /// - relays: those of them that are other hosts'.
-        /// - callable: where a callee may connect that is asked to.
-        /// - zone: of this host; nil where nobody has named one.
+        /// - relays: the endpoints that belong to other hosts.
+        /// - callable: the endpoints for callbacks.
+        /// - zone: this host's zone, if configured.
         indirect case listening(
             [Endpoint], relays: Set<Endpoint> = [], callable: [Endpoint] = [], zone: Zone? = nil)
-        /// Hosts that pass calls on to those that this one can't connect to; and whether others connect to this one.
+        /// Hosts that can relay to unreachable hosts, and whether this host accepts inbound connections.
         case detours([Endpoint], isOpen: Bool = true)
-        /// A new configuration that was accepted; at start the one of the launch is given to `init`.
+        /// A validated new configuration. The initial configuration is passed to `init`.
         indirect case configuration(WorkloadConfiguration)
         /// The datapath carries IPv6 too.
         case hasIPv6
-        /// The connection to the node is there (again): registrations and subscriptions must be repeated.
+        /// The node has connected or reconnected, so registrations and subscriptions must be repeated.
         case nodeConnected
         /// An announcement, with its leaf and issuer certificates, as encoded.
         case announcement([UInt8], certificates: [[UInt8]])
         case tombstone([UInt8])
-        /// A caller wants a call back. Its host has this issuer key id and these endpoints.
+        /// A callback request, with the issuer key ID and the endpoints of the caller's host.
         case callRequested([UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
         case nameQuery(QueryID, NameQuestion)
         /// The operator wants a session with a callee, as if the workload had asked for its name.
@@ -46,24 +46,24 @@ extension SidecarCore {
         /// The workload connected to a listener, or sent the first datagram of an association.
         case workloadDialled(FlowHandle, source: Endpoint, destination: Endpoint, FlowProtocol)
         indirect case linkEstablished(LinkID, SessionPeer, LinkPath = .direct)
-        /// The shell sees connections that find no listener, and tells of each.
+        /// The shell will report every connection that finds no listener.
         case seesRefusedDials
         case dialRefused(RefusedDial)
-        /// The workload has sent an echo request there.
+        /// The workload has sent an ICMP echo request to this address.
         case pinged(IPAddress)
         /// A connection or datagram that finds no listener, and waits for `releaseDial`.
         case dialHeld(HeldDialID, RefusedDial)
-        /// A session's peer proved itself again, with a renewed certificate.
+        /// A session's peer has reauthenticated with a renewed certificate.
         indirect case linkRenewed(LinkID, SessionPeer)
         /// The link is gone, or a dial failed; `detail` is for the log.
         case linkClosed(LinkID, CloseReason, detail: String)
         /// A frame other than `open`.
         case frame(LinkID, ControlFrame)
-        /// The peer asks for a flow; the shell has numbered it.
+        /// The peer requests a flow, to which the shell has assigned a handle.
         case inboundOpen(FlowHandle, LinkID, StreamID, FlowOpen)
         /// The stream that the shell opened for a flow of ours.
         case streamOpened(FlowHandle, StreamID)
-        /// No stream could be had for what `offerStream` asked.
+        /// The shell could not open a stream for `offerStream`.
         case offerFailed(FlowHandle, LinkID, CloseReason)
         /// The workload accepted, or refused, the connection of an inbound flow.
         case delivered(FlowHandle)
@@ -77,37 +77,38 @@ extension SidecarCore {
         indirect case egressEnded(
             source: Endpoint, destination: Endpoint, FlowProtocol, sent: UInt64, received: UInt64, CloseReason
         )
-        /// The answer to `Effect.probe`. Unasked, and down, before the program runs: it has yet to open the port.
+        /// The result of `Effect.probe`. Also sent as down before the program starts, to mark the port as
+        /// starting.
         case probed(ServicePort, isUp: Bool)
-        /// The workload's state is there, and hears what is said of other replicas. Before that nothing is.
+        /// The state store has started. No replica events are emitted before this input.
         case stateBegan
-        /// The state hears nothing any more, until the next `stateBegan`.
+        /// The state store has stopped, and receives no events until the next `stateBegan`.
         case stateEnded
-        /// A message of the state's gossip for another replica.
+        /// A gossip message from the state store to another replica.
         case replicate([UInt8], to: InstanceID)
-        /// Where the workload listens.
+        /// The workload's listening sockets.
         case listens([ProgramListener])
         /// The answer to `Effect.sayWhenSeen`.
         case portsSeen(LinkID)
-        /// Clients from outside the mesh came, were refused, or are gone.
+        /// Outside clients have connected, been refused or disconnected.
         case cameToPortProxy([PortProxyReport])
         /// A client connected, or sent its first datagram, to a published port that leads to a callee.
         indirect case clientCame(FlowHandle, Endpoint, by: Publication)
-        /// The program is about to be ended, and another instance takes its place.
+        /// The program is about to be stopped and replaced by another instance.
         case leaving
         /// The program has exited. Its open flows continue until `stop`.
         case programExited
-        /// The program's clients have lost their permission for what it has open at this callee; nil for all ports.
+        /// Cut the flows to this callee and port (nil for all): the program's clients have lost access to it.
         case cutCalls(WorkloadName, UInt16?)
-        /// Records are about to be lost, or no longer.
+        /// Whether flow records are about to be dropped.
         case recordsPressed(Bool)
-        /// Whether callers are to find the program.
+        /// Whether the program is ready for callers.
         case readiness(Bool)
         /// The wall clock stepped against the monotonic one.
         case clockStepped
-        /// `nextDeadline` has come.
+        /// `nextDeadline` has passed.
         case deadline
-        /// The workload has ended: close everything in order.
+        /// The workload has stopped: shut down cleanly.
         case stop
     }
 }

@@ -1,7 +1,8 @@
-// The addresses and names of single instances: `tasks.web`, `shop-web-2`, `web-2` and `web.i--2.mesh`.
+// The addresses and names of individual instances: `tasks.web`, `shop-web-2`, `web-2` and `web.i--2.mesh`.
 //
-// An instance states its tag in its announcements, and at the start of each session. Its address is a hash of that, and is never
-// probed for: an instance whose address is taken is seen at its workload's address, and is left out of lists.
+// An instance sends its tag in its announcements and at the start of each session. Its address is a hash of
+// the tag, without collision probing: on a collision, the instance appears at its workload's address and is
+// omitted from lists.
 
 import Identity
 import Primitives
@@ -9,8 +10,8 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// Takes the own address, before any other workload is given one.
-    mutating func takeInstanceAddress(in domain: TrustDomainID) {
+    /// Assigns this instance's address. Must run before any other workload is assigned one.
+    mutating func assignInstanceAddress(in domain: TrustDomainID) {
         guard let tag = statement?.tag else { return }
         let name: WorkloadName = configuration.workload
         ownInstanceAddress = VirtualAddresses.preferred(name, instance: tag, domain: domain, in: ranges.own)
@@ -19,7 +20,7 @@ extension SidecarCore {
         addresses?.own = nil
     }
 
-    /// The address of another instance; nil where that is taken. A predecessor has this instance's own tag.
+    /// Returns another instance's address, or nil if it is in use. A predecessor shares this instance's tag.
     @discardableResult
     mutating func address(of tag: InstanceTag?, of name: WorkloadName) -> UInt32? {
         guard let tag, let address = addresses?.assign(name, instance: tag), address != ownInstanceAddress
@@ -30,14 +31,14 @@ extension SidecarCore {
         return address
     }
 
-    /// A session has one statement, which comes before its flows and verdicts.
-    mutating func heard(_ statement: InstanceStatement, on id: LinkID) {
+    /// Stores the peer's statement, which is sent once per session, before any flows and verdicts.
+    mutating func receive(_ statement: InstanceStatement, on id: LinkID) {
         guard let name = links[id]?.peer?.workload, links[id]?.route.statement == nil else { return }
         links[id]?.route.statement = statement
         address(of: statement.tag, of: name)
     }
 
-    /// The callee's instances that take flows, or may be expected to.
+    /// Returns the tags of the callee's instances that accept flows or are expected to.
     private func liveTags(of name: WorkloadName) -> [InstanceTag] {
         guard let callee = callees[name] else { return [] }
         var providers: [InstanceID: Provider] = callee.providers
@@ -45,8 +46,8 @@ extension SidecarCore {
         for id in callee.sessions {
             guard let link = links[id], let tag = link.route.statement?.tag else { continue }
             if let instance = link.session?.certificate.instance { providers[instance] = nil }
-            let isClosed: Bool = link.verdicts?.ports.isEmpty == false && isUseless(id)
-            if !isClosed, !link.hearing.isMute { tags.insert(tag) }
+            let isClosed: Bool = link.verdicts?.ports.isEmpty == false && allowsNoPorts(id)
+            if !isClosed, !link.liveness.isUnresponsive { tags.insert(tag) }
         }
         for provider in providers.values where provider.failures == 0 && now.monotonic < provider.expiry {
             if let tag = provider.announcement.tag { tags.insert(tag) }
@@ -65,7 +66,7 @@ extension SidecarCore {
 
     // MARK: Names
 
-    /// The meaning of a name that is neither a workload's nor listed by `egress`; nil for a name outside the mesh.
+    /// Parses a name that is neither a workload's nor listed in `egress`. Returns nil for an external name.
     func instanceQuery(_ asked: String, _ query: QueryID) -> (name: WorkloadName, subject: HeldQuery.Subject)?
     {
         let namespace: String = configuration.workload.namespace
@@ -86,7 +87,7 @@ extension SidecarCore {
         return nil
     }
 
-    /// The addresses of all instances, the own one first and the others in turns.
+    /// Returns the addresses of all instances: this one first, then the others in rotating order.
     mutating func list(of name: WorkloadName, _ query: QueryID) -> [UInt32] {
         let others: [UInt32] = liveTags(of: name).compactMap { wantedAddress(of: $0, of: name) }
         let first: Int = others.isEmpty ? 0 : turn(of: query, among: others.count)
@@ -94,7 +95,8 @@ extension SidecarCore {
         return (own.map { [$0] } ?? []) + others[first...] + others[..<first]
     }
 
-    /// Whether the workload's instances say that this name of it lists them. An instance gets the list by its own name.
+    /// Whether this name of the workload resolves to all its instances, as they declare. It always does for
+    /// the workload's own instances.
     func isList(_ asked: String, of name: WorkloadName) -> Bool {
         guard !asked.hasSuffix(".mesh") else { return false }
         if name == configuration.workload { return statement != nil }
@@ -102,7 +104,7 @@ extension SidecarCore {
             ?? false
     }
 
-    /// Nil for an instance that has never been seen. A workload's only instance is its first.
+    /// Returns an instance's address, or nil if it has never been seen. A sole instance has the label 1.
     mutating func address(ofInstance label: String, of name: WorkloadName) -> UInt32? {
         if name == configuration.workload, label == statement?.tag.label ?? "1" { return ownAddress?.v4 }
         let live: InstanceTag? = liveTags(of: name).first { $0.label == label }
@@ -122,7 +124,7 @@ extension SidecarCore {
 
     // MARK: Dials to instances without a session
 
-    /// Holds a dial while its instance is looked for and dialled. False where nothing of that is under way.
+    /// Holds a dial while its instance is discovered and dialled. Returns false if neither is in progress.
     mutating func holdForInstance(_ id: HeldDialID, at address: UInt32) -> Bool {
         guard instanceDials.count < Limits.heldDialsMaximum else { return false }
         if addresses?.workload(at: address) == nil {
@@ -130,7 +132,7 @@ extension SidecarCore {
             let unasked: [WorkloadName] = callees.filter { !$0.value.isWanted }.keys.sorted()
             guard addresses?.isOfWorkloads(address) == true, !unasked.isEmpty else { return false }
             for name in unasked { want(name) }
-        } else if !isMeetingInstance(at: address) {
+        } else if !isConnectingToInstance(at: address) {
             return false
         }
         instanceDials[id] = address
@@ -138,19 +140,20 @@ extension SidecarCore {
         return true
     }
 
-    /// Wants the instance at this address. True while it is announced, and has yet to send its verdicts.
-    private mutating func isMeetingInstance(at address: UInt32) -> Bool {
+    /// Connects to the instance at this address. Returns true if it is announced but has sent no verdicts
+    /// yet.
+    private mutating func isConnectingToInstance(at address: UInt32) -> Bool {
         guard let name = addresses?.workload(at: address), let subset = subset(at: address), subset.isInstance
         else { return false }
         want(subset, of: name)
-        return isRun(subset, of: name)
+        return hasInstance(subset, of: name)
             && sessions(of: name, in: subset).allSatisfy { links[$0]?.verdicts == nil }
     }
 
-    /// An instance has announced itself, or has sent verdicts.
+    /// Releases the dials that needn't wait any longer, after an announcement or verdicts.
     mutating func reviewInstanceDials() {
         for (id, address) in instanceDials.sorted(by: { $0.key.number < $1.key.number })
-        where addresses?.workload(at: address) != nil && !isMeetingInstance(at: address) {
+        where addresses?.workload(at: address) != nil && !isConnectingToInstance(at: address) {
             releaseInstanceDial(id)
         }
     }

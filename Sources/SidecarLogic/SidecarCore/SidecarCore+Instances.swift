@@ -1,19 +1,19 @@
-// Which of a callee's instances takes a flow.
+// Selection of the callee instance for a flow.
 //
 // Theory of operation
 //
-//   A sidecar has a session with each instance of a callee, up to a limit, and each says for itself what it
-//   allows. A port is open where one of them takes flows to it, whatever the others say: one may deny this
-//   caller, serve other ports, be starting, or hang.
+//   A sidecar has a session with each instance of a callee, up to a limit, and each instance sends its own
+//   verdicts. A port is open if any instance accepts flows on it; others may deny this caller, serve other
+//   ports, be starting, or hang.
 //
-//   Where there are several, a flow is offered: the instance is asked, and gets no byte before it accepts.
-//   One that refuses, is lost, or leaves it unanswered for `answerTimeout`, loses the flow to another, and
-//   the workload sees nothing of it. No program ever gets the bytes of a flow that another got too.
+//   With several instances, a flow is offered: no data is sent until the instance accepts. If the instance
+//   refuses, disconnects or doesn't respond within `answerTimeout`, the flow is transparently retried on
+//   another. A flow's data never reaches two programs.
 //
-//   Among the instances that would take it at once +Routes chooses, by shares of versions, nearness, latency and load.
+//   +Routes chooses among the available instances by traffic split, locality, latency and load.
 //
-//   The first query or flow after a callee is wanted waits for its instances: until one
-//   takes what `calls` names, or all have spoken, or `instanceGrace` after the first has.
+//   The first query or flow to a callee waits until the ports in `calls` are open, all instances have sent
+//   verdicts, or `instanceGrace` has passed since the first verdicts.
 
 import Identity
 import Primitives
@@ -21,7 +21,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// How an instance would take a flow, the best first.
+    /// An instance's ability to accept a flow, from best to worst.
     enum Availability: Int, Comparable {
         case open
         /// The instance's program has yet to open the port.
@@ -33,8 +33,8 @@ extension SidecarCore {
         static func < (left: Availability, right: Availability) -> Bool { left.rawValue < right.rawValue }
     }
 
-    /// Nil where the instance hasn't said yet, or the two ends have never had one policy.
-    func welcome(_ port: ServicePort, on id: LinkID) -> Availability? {
+    /// Returns nil if the instance has sent no verdicts yet, or the two ends have never agreed on a policy.
+    func availability(_ port: ServicePort, on id: LinkID) -> Availability? {
         guard let link = links[id], let peer = link.peer, peer.hasAgreed, let verdicts = link.verdicts
         else { return nil }
         guard let stated = verdicts.ports.first(where: { $0.port == port }),
@@ -44,28 +44,28 @@ extension SidecarCore {
         case .deny: return .denied
         case .down: return .down
         case .allow:
-            return link.hearing.isSilent || link.hearing.isMute
+            return link.liveness.hasUnansweredFlow || link.liveness.isUnresponsive
                 ? .silent : stated.isStarting ? .starting : .open
         }
     }
 
-    private func bestInstance(for flow: Flow) -> (link: LinkID, welcome: Availability)? {
-        var best: (link: LinkID, welcome: Availability)?
+    private func bestInstance(for flow: Flow) -> (link: LinkID, availability: Availability)? {
+        var best: (link: LinkID, availability: Availability)?
         for id in sessions(of: flow.workload, in: flow.route.subset) where !flow.refusals.contains(id) {
-            guard let welcome = welcome(flow.port, on: id) else { continue }
-            if welcome == .open { return (id, welcome) }
-            if best.map({ welcome < $0.welcome }) ?? true { best = (id, welcome) }
+            guard let availability = availability(flow.port, on: id) else { continue }
+            if availability == .open { return (id, availability) }
+            if best.map({ availability < $0.availability }) ?? true { best = (id, availability) }
         }
         return best
     }
 
-    /// An instance that takes nothing needn't keep another from being tried.
-    func isUseless(_ id: LinkID) -> Bool {
+    /// Whether the instance allows no port. Its session then doesn't count toward the session limit.
+    func allowsNoPorts(_ id: LinkID) -> Bool {
         links[id]?.verdicts?.ports.contains { $0.verdict == .allow } == false
     }
 
     /// Whether an instance's verdicts are still outstanding.
-    private func isExpecting(_ callee: Callee) -> Bool {
+    private func isAwaitingVerdicts(_ callee: Callee) -> Bool {
         callee.providers.values.contains { $0.link != nil }
             || callee.sessions.contains { links[$0]?.verdicts == nil || links[$0]?.peer?.hasAgreed != true }
     }
@@ -82,11 +82,11 @@ extension SidecarCore {
         return best.values.sorted { $0.port < $1.port }
     }
 
-    func hasSpoken(_ name: WorkloadName) -> Bool {
+    func hasVerdicts(_ name: WorkloadName) -> Bool {
         callees[name]?.sessions.contains { links[$0]?.verdicts != nil } == true
     }
 
-    /// The progress of finding the callees whose ports only they can state.
+    /// The discovery progress of the callees for which `calls` lists no ports.
     package enum CalleeDiscovery: Comparable { case complete, unannounced, meeting }
 
     package var acquaintance: CalleeDiscovery {
@@ -99,20 +99,21 @@ extension SidecarCore {
         return unknown.contains { !$0.providers.isEmpty } ? .meeting : .unannounced
     }
 
-    /// Whether the callee stands for the other instances of a workload whose instances have addresses of their own.
+    /// Whether the callee stands for the other instances of a workload whose instances have addresses of
+    /// their own.
     func isSibling(_ name: WorkloadName) -> Bool { statement != nil && name == configuration.workload }
 
     // MARK: Waiting for instances
 
-    /// An instance has sent verdicts, or can't: what waits for the callee goes on, if nothing better is to come.
-    mutating func settle(_ name: WorkloadName) {
-        guard let callee = callees[name], hasSpoken(name) else { return }
+    /// Resumes the queries and flows that wait for a callee, unless a better instance may still respond.
+    mutating func resumeWaiters(_ name: WorkloadName) {
+        guard let callee = callees[name], hasVerdicts(name) else { return }
         if !callee.isSettled {
-            if !isExpecting(callee) || isContent(callee, name) {
+            if !isAwaitingVerdicts(callee) || areCalledPortsOpen(callee, name) {
                 callees[name]?.isSettled = true
-                timers.remove(.settling(name))
-            } else if timers[.settling(name)] == nil {
-                timers.set(.settling(name), at: now.monotonic + Limits.instanceGrace)
+                timers.remove(.discoveryGrace(name))
+            } else if timers[.discoveryGrace(name)] == nil {
+                timers.set(.discoveryGrace(name), at: now.monotonic + Limits.instanceGrace)
             }
         }
         if callees[name]?.isSettled == true, !isStarting(name) { answerQueries(about: name) }
@@ -130,15 +131,16 @@ extension SidecarCore {
         return !allowed.isEmpty && allowed.allSatisfy(\.isStarting)
     }
 
-    mutating func settlingDue(_ name: WorkloadName) {
-        guard hasSpoken(name) else { return }
+    mutating func discoveryGraceDue(_ name: WorkloadName) {
+        guard hasVerdicts(name) else { return }
         callees[name]?.isSettled = true
         if !isStarting(name) { answerQueries(about: name) }
         placeWaiting(for: name)
     }
 
-    /// Whether all that `calls` names is open. Without ports there, only all instances together can tell.
-    private func isContent(_ callee: Callee, _ name: WorkloadName) -> Bool {
+    /// Whether all ports listed in `calls` are open. False if it lists none, since any instance may add
+    /// ports.
+    private func areCalledPortsOpen(_ callee: Callee, _ name: WorkloadName) -> Bool {
         // Splitting flows among versions requires knowing all of them.
         guard case .ports(let numbers) = callee.interest, splits[name] == nil else { return false }
         let open = ports(of: name).filter { $0.verdict == .allow && !$0.isStarting }
@@ -147,9 +149,9 @@ extension SidecarCore {
 
     // MARK: Flows
 
-    /// Gives each flow that waits to an instance, or lets it wait on.
+    /// Tries again to route each waiting flow.
     mutating func placeWaiting(for name: WorkloadName) {
-        guard hasSpoken(name) else { return }
+        guard hasVerdicts(name) else { return }
         let waiting = callees[name]?.waiting ?? []
         callees[name]?.waiting = []
         for flow in waiting where flows[flow]?.phase == .waiting { place(flow) }
@@ -162,39 +164,40 @@ extension SidecarCore {
         let awaited =
             subset?.isVersion == false
             ? subset.flatMap { callee.routes.subsets[$0]?.awaited } : callee.awaited
-        if awaited?.contains(flow.port) == true, awaitsSuccessor(flow, best?.welcome) {
+        if awaited?.contains(flow.port) == true, awaitsSuccessor(flow, best?.availability) {
             callees[flow.workload]?.waiting.append(id)
             return
         }
-        let isComplete = callee.isSettled || !isExpecting(callee)
-        if let best, isComplete || (best.welcome == .open && splits[flow.workload] == nil) {
-            let hasChoice = best.welcome == .open && callee.sessions.count > 1 && subset?.isInstance != true
+        let isComplete = callee.isSettled || !isAwaitingVerdicts(callee)
+        if let best, isComplete || (best.availability == .open && splits[flow.workload] == nil) {
+            let hasChoice =
+                best.availability == .open && callee.sessions.count > 1 && subset?.isInstance != true
             return start(id, on: hasChoice ? choose(for: id) ?? best.link : best.link)
         }
-        if best == nil, let refusal = flow.refusal, !isExpecting(callee),
+        if best == nil, let refusal = flow.refusal, !isAwaitingVerdicts(callee),
             !callee.sessions.isEmpty || callee.providers.isEmpty
         {
-            return cut(id, refusal, tellPeer: false)
+            return cut(id, refusal, notifyPeer: false)
         }
-        if subset == .ownHost, callee.isSettled, !isRun(.ownHost, of: flow.workload) {
-            return cut(id, .unreachable, tellPeer: false)
+        if subset == .ownHost, callee.isSettled, !hasInstance(.ownHost, of: flow.workload) {
+            return cut(id, .unreachable, notifyPeer: false)
         }
         callees[flow.workload]?.waiting.append(id)
     }
 
-    /// Whether a flow that begins now may have to go elsewhere.
+    /// Whether the callee has several instances, so that a new flow could be retried on another.
     func hasOtherInstances(_ name: WorkloadName) -> Bool {
         guard let callee = callees[name] else { return false }
         return callee.sessions.count > 1 || callee.providers.count > 1
     }
 
-    /// The instance that was asked doesn't take the flow. None of its bytes have left.
-    mutating func move(_ id: FlowHandle, _ reason: CloseReason, tellPeer: Bool) {
+    /// Retries an offered flow on another instance. None of its data has been sent.
+    mutating func move(_ id: FlowHandle, _ reason: CloseReason, notifyPeer: Bool) {
         guard let flow = flows[id], flow.isOffered, let link = flow.link else { return }
-        leave(id, reason)
+        trackFlowEnd(id, reason)
         flow.permit?.revoke()
         if let stream = flow.stream {
-            if tellPeer { effects.append(.send(link, .reset(stream, reason))) }
+            if notifyPeer { effects.append(.send(link, .reset(stream, reason))) }
             links[link]?.flows[stream] = nil
         }
         timers.remove(.answer(id))
@@ -209,11 +212,12 @@ extension SidecarCore {
         place(id)
     }
 
-    /// A flow wasn't answered in time: it goes to an instance that seems better, if there is one.
+    /// Handles a flow that wasn't accepted in time, and moves it if another instance is at least as
+    /// available.
     mutating func answerOverdue(_ id: FlowHandle) {
         guard let flow = flows[id], let link = flow.link else { return }
-        if welcome(flow.port, on: link) == .open {
-            links[link]?.hearing.isSilent = true
+        if availability(flow.port, on: link) == .open {
+            links[link]?.liveness.hasUnansweredFlow = true
             if hasOtherInstances(flow.workload) {
                 log(.info, "an instance of \(flow.workload) is not responding; preferring other instances")
             }
@@ -222,14 +226,16 @@ extension SidecarCore {
         guard flow.isOffered else { return }
         var elsewhere = flow
         elsewhere.refusals.insert(link)
-        if let best = bestInstance(for: elsewhere), best.welcome <= welcome(flow.port, on: link) ?? .denied {
-            return move(id, .unreachable, tellPeer: true)
+        if let best = bestInstance(for: elsewhere),
+            best.availability <= availability(flow.port, on: link) ?? .denied
+        {
+            return move(id, .unreachable, notifyPeer: true)
         }
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
     }
 
     mutating func offerFailed(_ id: FlowHandle, _ link: LinkID, _ reason: CloseReason) {
-        if flows[id]?.link == link { move(id, reason, tellPeer: false) }
+        if flows[id]?.link == link { move(id, reason, notifyPeer: false) }
     }
 }
 

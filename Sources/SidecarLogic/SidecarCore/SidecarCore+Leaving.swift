@@ -1,13 +1,14 @@
-// The replacement of an instance, from its own side and from its callers'.
+// Graceful replacement of an instance, as callee and as caller.
 //
 // Theory of operation
 //
-//   The instance says of each port in VERDICTS that it is down and starting, which means "back in a moment". Earlier releases
-//   read that as down. It stays announced, so that new callers hear the same, and it takes the flows that still come.
+//   The instance marks each port in VERDICTS as both down and starting, which means "back shortly". Earlier
+//   releases read that as down. It stays announced, so that new callers get the same verdicts, and still
+//   accepts flows that arrive.
 //
-//   Its callers give their flows to other instances. Where none has the port open, the listener stays and flows wait, until an
-//   instance opens the port or `flowWait` has passed since the old one ended. The address of a single instance, and a port for
-//   the own host, wait in the same way for the successor that they lead to.
+//   Callers route new flows to other instances. If none has the port open, the listener stays open and flows
+//   wait until an instance opens the port, or for `flowWait` after the old instance exits. Flows to a single
+//   instance or to the local host wait for their replacement in the same way.
 
 import Identity
 import Primitives
@@ -38,12 +39,12 @@ extension SidecarCore {
         flow.direction == .inbound && flow.port.protocol == .tcp && flow.port != .channels
     }
 
-    /// Whether its readiness check keeps callers away.
+    /// Whether the readiness check hides the program from callers.
     package var isUnready: Bool { isWithheld }
 
     // MARK: As caller
 
-    /// An instance of the callee has sent verdicts, or is gone.
+    /// Updates the ports that wait for a replacement, after an instance sends verdicts or disconnects.
     mutating func reviewAwaited(of name: WorkloadName) {
         guard let callee = callees[name] else { return }
         let awaited: Set<ServicePort> = reviewed(callee.awaited, of: name, in: nil)
@@ -71,11 +72,11 @@ extension SidecarCore {
     }
 
     /// Whether a flow to an awaited port keeps waiting, given the best availability among the instances.
-    func awaitsSuccessor(_ flow: Flow, _ welcome: Availability?) -> Bool {
-        switch welcome {
+    func awaitsSuccessor(_ flow: Flow, _ availability: Availability?) -> Bool {
+        switch availability {
         case nil, .starting?, .down?: true
         case .open?, .silent?: false
-        // An instance whose ports are discovered names none that its program has yet to open.
+        // With port discovery, an instance doesn't list a port until its program opens it.
         case .denied?: !ports(of: flow.workload, in: flow.route.subset).contains { $0.port == flow.port }
         }
     }

@@ -1,4 +1,4 @@
-// Sessions: heads, leases, verdicts.
+// Sessions: policy heads, leases and verdicts.
 
 import Identity
 import Primitives
@@ -6,33 +6,33 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    mutating func established(_ id: LinkID, _ session: SessionPeer, _ path: LinkPath) {
-        guard !isStopping, let subject = PolicySubject(session.certificate), problem(of: session) == nil
+    mutating func handleLinkEstablished(_ id: LinkID, _ session: SessionPeer, _ path: LinkPath) {
+        guard !isStopping, let subject = PolicySubject(session.certificate), trustError(of: session) == nil
         else { return drop(id, .untrusted) }
-        guard !isOwnCertificateOver else { return drop(id, .expiry) }
+        guard !isOwnCertificateExpired else { return drop(id, .expiry) }
         let workload = subject.workload
         if authorizer.isRevoked(subject) || authorizer.isOwnRevoked {
             log(.warning, "session with \(workload) refused: the certificate is revoked")
             return drop(id, .revocation)
         }
-        let rival = rival(of: id, session)
+        let rival = duplicateSession(of: id, session)
         let dialled = dialledInstance(of: id)
         dialEnded(id, dialled)
         if let dialled { callees[dialled.name]?.providers[dialled.instance]?.failures = 0 }
         var link = Link(phase: .established, establishedAt: now.monotonic)
         link.path = path
-        link.hearing.heardAt = now.monotonic
-        link.ways.own = endpoints.addresses
+        link.liveness.lastReceivedAt = now.monotonic
+        link.initialAddresses.own = endpoints.addresses
         if let (name, instance) = dialled ?? awaitedInstance(of: id) {
             link.obstacle = obstacle(to: instance, of: name, path)
-            endAttempts(besides: id, to: instance, of: name)
+            cancelAttempts(besides: id, to: instance, of: name)
         }
-        timers.remove(.awaitedCall(id))
+        timers.remove(.callbackTimeout(id))
         link.session = session
         link.peer = Authorizer.Peer(
             subject: subject, notAfter: session.notAfter, head: nil,
             leaseEnd: now.monotonic + Limits.lease)
-        link.ways.theirs =
+        link.initialAddresses.theirs =
             dialled.flatMap { callees[$0.name]?.providers[$0.instance]?.announcement.addresses } ?? []
         link.route.version = VersionPrefix(stated: subject.version)
         link.route.zone = subject.instance.flatMap { callees[workload]?.providers[$0]?.announcement.zone }
@@ -40,18 +40,18 @@ extension SidecarCore {
         timers.set(.lease(id), at: now.monotonic + Limits.lease)
         armExpiry(of: id)
         if let statement { effects.append(.send(id, .instance(statement))) }
-        stateHead(on: id)
-        stateBundle(on: id)
+        sendPolicyHeads(on: id)
+        sendBundleNumber(on: id)
         if let beacon = exchange?.freshness.beacon { effects.append(.send(id, .policy(.beacon(beacon)))) }
         log(.info, "session with \(workload) established\(path == .direct ? "" : ", \(path.rawValue)")")
-        seekBetterWay(than: id)
+        scheduleDirectPathRetry(than: id)
         if let rival, isBetter(path, than: rival) {
             retire(rival, inFavourOf: id, or: rival)
         } else if let rival, isAbandoned(rival), links[rival]?.replicaPermit != nil {
-            // The state keeps its session until the new one has its permit.
+            // Replication continues on the old session until the new one has a permit.
             retire(rival, inFavourOf: id, or: rival)
         } else if let rival, isAbandoned(rival) {
-            giveWay(rival, to: id)
+            failOver(rival, to: id)
         } else if let rival {
             retire(loser(between: id, and: rival), inFavourOf: id, or: rival)
         } else if callees[workload] != nil {
@@ -60,8 +60,8 @@ extension SidecarCore {
         decideReplicas()
     }
 
-    /// Another session with the same instance, that new flows use.
-    private func rival(of id: LinkID, _ session: SessionPeer) -> LinkID? {
+    /// Returns another active session with the same instance.
+    private func duplicateSession(of id: LinkID, _ session: SessionPeer) -> LinkID? {
         links.first {
             $0.key != id && !$0.value.isRetired
                 && $0.value.session?.certificate.instance == session.certificate.instance
@@ -69,13 +69,13 @@ extension SidecarCore {
         }?.key
     }
 
-    /// An older session gives way to a new one at once: nobody would have dialled while it was of use.
+    /// Whether an older session is presumed dead. Neither end would have redialled while it worked.
     private func isAbandoned(_ rival: LinkID) -> Bool {
         guard let rival = links[rival] else { return false }
-        return rival.hearing.isMute || now.monotonic - rival.establishedAt > Limits.simultaneousDial
+        return rival.liveness.isUnresponsive || now.monotonic - rival.establishedAt > Limits.simultaneousDial
     }
 
-    /// Of two sessions dialled at once, the one dialled by the lower static key stays.
+    /// Breaks the tie between simultaneous dials: the session initiated by the lower static key wins.
     private func loser(between new: LinkID, and old: LinkID) -> LinkID {
         guard let first = links[old]?.session, let second = links[new]?.session, let credential else {
             return new
@@ -87,8 +87,8 @@ extension SidecarCore {
         return dialler(first).lexicographicallyPrecedes(dialler(second)) ? new : old
     }
 
-    /// Opens no more flows on `loser`. Those that it has go on, and the peer may open more until it has
-    /// seen the other session too; then, without flows, it is closed.
+    /// Stops opening flows on `loser`, and closes it once it has none. Its flows continue, and the peer may
+    /// open more until it sees the other session.
     mutating func retire(_ loser: LinkID, inFavourOf first: LinkID, or second: LinkID) {
         let winner = loser == first ? second : first
         links[loser]?.isRetired = true
@@ -96,12 +96,12 @@ extension SidecarCore {
         replace(loser, by: winner)
     }
 
-    /// The callee's verdicts on `old` hold until it sends some on `new`: listeners stay open.
+    /// Replaces a callee's session. The old verdicts apply until new ones arrive, so listeners stay open.
     private mutating func replace(_ old: LinkID, by new: LinkID) {
         guard let name = links[new]?.peer?.workload, let callee = callees[name] else { return }
-        let said = links[old]?.verdicts
-        if links[new]?.verdicts == nil { links[new]?.verdicts = said }
-        if let statement = links[old]?.route.statement { heard(statement, on: new) }
+        let reported = links[old]?.verdicts
+        if links[new]?.verdicts == nil { links[new]?.verdicts = reported }
+        if let statement = links[old]?.route.statement { receive(statement, on: new) }
         if let index = callee.sessions.firstIndex(of: old) {
             if callee.sessions.contains(new) {
                 callees[name]?.sessions.remove(at: index)
@@ -129,22 +129,22 @@ extension SidecarCore {
         dialEnded(id, dialled)
         guard let dialled else { return }
         redial(dialled.name, dialled.instance)
-        settle(dialled.name)
+        resumeWaiters(dialled.name)
     }
 
-    /// `id` may carry flows to `name` from now on.
+    /// Makes a session available for flows to `name`.
     mutating func use(_ id: LinkID, for name: WorkloadName) {
         guard let callee = callees[name] else { return }
         if !callee.sessions.contains(id) { callees[name]?.sessions.append(id) }
         address(of: links[id]?.route.statement?.tag, of: name)
         callees[name]?.problem = nil
         callees[name]?.isWanted = true
-        introduce(id, to: name)
+        sendCallInterest(id, to: name)
     }
 
-    mutating func renewed(_ id: LinkID, _ session: SessionPeer) {
+    mutating func handleLinkRenewed(_ id: LinkID, _ session: SessionPeer) {
         guard links[id]?.peer != nil else { return }
-        guard problem(of: session) == nil else { return close(id, .untrusted) }
+        guard trustError(of: session) == nil else { return close(id, .untrusted) }
         links[id]?.session = session
         links[id]?.peer?.notAfter = session.notAfter
         if let subject = PolicySubject(session.certificate) {
@@ -156,11 +156,11 @@ extension SidecarCore {
         redecide()
     }
 
-    mutating func closed(_ id: LinkID, _ reason: CloseReason, _ detail: String) {
+    mutating func handleLinkClosed(_ id: LinkID, _ reason: CloseReason, _ detail: String) {
         guard let link = links[id] else { return }
         let name = dialledInstance(of: id)?.name ?? link.peer?.workload
         let failures = dialFailures(before: id)
-        // A peer that has vanished is dialled for as long as it is announced: the 1st, 2nd, 4th, 8th … failure is told.
+        // A vanished peer is redialled while it is announced, so log only the 1st, 2nd, 4th, 8th … failure.
         if failures & (failures &+ 1) == 0 {
             let times = failures == 0 ? "" : " (\(failures + 1) consecutive failures)"
             log(
@@ -174,17 +174,17 @@ extension SidecarCore {
         forget(id, .sessionLost)
     }
 
-    /// How many dials of the same instance have failed before this one; 0 for what has been a session.
+    /// The number of earlier failed dials to the same instance; 0 for an established session.
     private func dialFailures(before id: LinkID) -> UInt64 {
         switch links[id]?.phase {
         case .dialling(let name, let instance)?: callees[name]?.providers[instance]?.failures ?? 0
         case .diallingReplica(let instance)?: replicas[instance]?.failures ?? 0
-        case .diallingListener(let instance)?: channels.listeners[instance]?.failures ?? 0
-        case .awaitingCall?, .established?, nil: 0
+        case .diallingSubscriber(let instance)?: channels.subscribers[instance]?.failures ?? 0
+        case .awaitingCallback?, .established?, nil: 0
         }
     }
 
-    /// Ends a session that is in use, and everything on it. `closeLink` says goodbye.
+    /// Closes a session and its flows. `closeLink` sends the GOODBYE frame.
     mutating func close(_ id: LinkID, _ reason: CloseReason) {
         forget(id, reason == .duplicate ? .sessionLost : reason)
         effects.append(.closeLink(id, reason))
@@ -194,16 +194,16 @@ extension SidecarCore {
         guard let link = links[id] else { return }
         let carried = link.flows.values.sorted()
         let offered = carried.filter { flows[$0]?.isOffered == true }
-        for flow in carried where flows[flow]?.isOffered != true { cut(flow, reason, tellPeer: false) }
+        for flow in carried where flows[flow]?.isOffered != true { cut(flow, reason, notifyPeer: false) }
         forgetReplica(on: id)
         let dialled = dialledInstance(of: id)
         links[id] = nil
         for timer in [Timer.lease(id), .headDue(id), .peerExpiry(id), .retirement(id)] {
             timers.remove(timer)
         }
-        timers.remove(.better(id))
-        timers.remove(.awaitedCall(id))
-        timers.remove(.word(id))
+        timers.remove(.directPathRetry(id))
+        timers.remove(.callbackTimeout(id))
+        timers.remove(.livenessProbe(id))
         reinstate(insteadOf: link)
         policyPeerLeft(.link(id))
         dialEnded(id, dialled)
@@ -211,37 +211,37 @@ extension SidecarCore {
         if let name = link.peer?.workload, callees[name]?.sessions.contains(id) == true {
             callees[name]?.sessions.removeAll { $0 == id }
             reviewAwaited(of: name)
-            noAnswerComes(from: id, name)
-            if !hasSpoken(name) { callees[name]?.isSettled = false }
+            stopAwaitingReply(from: id, name)
+            if !hasVerdicts(name) { callees[name]?.isSettled = false }
             if let instance = link.session?.certificate.instance { redial(name, instance) }
             refreshListeners(of: name)
             connect(name)
         }
         // A flow that was only offered goes to another instance, or waits for the next session.
-        for flow in offered { move(flow, reason, tellPeer: false) }
-        if let name = dialled?.name ?? link.peer?.workload { settle(name) }
+        for flow in offered { move(flow, reason, notifyPeer: false) }
+        if let name = dialled?.name ?? link.peer?.workload { resumeWaiters(name) }
         decideReplicas()
     }
 
     // MARK: Heads and leases
 
-    mutating func stateHead(on id: LinkID) {
+    mutating func sendPolicyHeads(on id: LinkID) {
         guard links[id]?.peer != nil, !policyHeads.isEmpty else { return }
-        // Two policies of one epoch are both stated: whoever has one of them hears of the other.
+        // Send the heads of all conflicting policies, so that a peer with one learns of the other.
         for head in policyHeads { effects.append(.send(id, .head(head))) }
         timers.set(.headDue(id), at: now.monotonic + Limits.lease / 3)
     }
 
-    private mutating func heard(_ head: PolicyHead, on id: LinkID) {
+    private mutating func receive(_ head: PolicyHead, on id: LinkID) {
         links[id]?.peer?.head = head
         links[id]?.peer?.statedAt = now.monotonic
         agree(on: head, statedAt: now.monotonic, on: id)
         policyOffered(head, by: .link(id))
         decideReplicas(afterHeadOn: id)
-        if let name = links[id]?.peer?.workload { settle(name) }
+        if let name = links[id]?.peer?.workload { resumeWaiters(name) }
     }
 
-    mutating func leaseEnded(_ id: LinkID) {
+    mutating func leaseExpired(_ id: LinkID) {
         guard let link = links[id] else { return }
         log(
             .warning,
@@ -253,22 +253,22 @@ extension SidecarCore {
 
     // MARK: Frames
 
-    mutating func received(_ frame: ControlFrame, on id: LinkID) {
+    mutating func handleFrame(_ frame: ControlFrame, on id: LinkID) {
         guard links[id]?.peer != nil else { return }
-        heard(from: id)
+        receive(from: id)
         switch frame {
-        case .head(let head): heard(head, on: id)
-        case .policy(.head(let head)): heard(head, on: id)
+        case .head(let head): receive(head, on: id)
+        case .policy(.head(let head)): receive(head, on: id)
         case .policy(let message): policyMessage(message, from: .link(id))
-        case .instance(let statement): heard(statement, on: id)
+        case .instance(let statement): receive(statement, on: id)
         case .bundle(let number): links[id]?.peerBundle = number
         // The link handles these frames itself, as it does datagrams.
         case .port, .socket, .account, .borrows, .finishesStreams: break
-        case .calls(let interest): wanted(interest, nil, by: id)
-        case .ask(let interest, let question): wanted(interest, question, by: id)
+        case .calls(let interest): handleCallInterest(interest, nil, by: id)
+        case .ask(let interest, let question): handleCallInterest(interest, question, by: id)
         case .verdicts(let verdicts):
-            if isDomainStore, let peer = replica(at: id) { heardWord(of: peer, on: id) }
-            heard(verdicts, on: id)
+            if isDomainStore, let peer = replica(at: id) { recordReply(of: peer, on: id) }
+            receive(verdicts, on: id)
         case .accepted(let stream): accepted(stream, on: id)
         case .reset(let stream, let reason): resetByPeer(stream, reason, on: id)
         case .goodbye(let reason):
@@ -280,16 +280,16 @@ extension SidecarCore {
 
     // MARK: Verdicts, as callee
 
-    private mutating func wanted(_ interest: CallInterest, _ question: UInt64?, by id: LinkID) {
+    private mutating func handleCallInterest(_ interest: CallInterest, _ question: UInt64?, by id: LinkID) {
         links[id]?.interest = interest
-        number(id)
+        assignCallerNumber(id)
         links[id]?.sentVerdicts = nil
         if let question, question > 0 || links[id]?.question == nil {
             links[id]?.question = Link.Question(number: question)
         }
-        lookForPorts()
+        requestPortScan()
         probeClosedPorts()
-        // A question is answered by what is seen now.
+        // A port query must be answered from a fresh scan.
         if question == nil { sendVerdicts(on: id) } else { effects.append(.sayWhenSeen(id)) }
     }
 
@@ -298,7 +298,7 @@ extension SidecarCore {
         sendVerdicts(on: id)
     }
 
-    /// Tells the peer what it may do here, where that differs from what it was told last.
+    /// Sends the peer its verdicts if they have changed or it has a query pending.
     mutating func sendVerdicts(on id: LinkID) {
         guard let link = links[id], let peer = link.peer, let interest = link.interest,
             let head = policyHead, !isAwaitingPorts
@@ -311,7 +311,7 @@ extension SidecarCore {
                 port: port, verdict: verdict, rule: decision.rule,
                 isStarting: verdict == .allow ? startingPorts[port] != nil : verdict == .down && isLeaving)
         }
-        let load = load(toldOn: link)
+        let load = load(reportedOn: link)
         let question = link.question.flatMap { $0.isSeen ? $0.number : nil }
         guard
             question != nil || link.sentVerdicts?.ports != ports || link.sentVerdicts?.head != head
@@ -344,14 +344,14 @@ extension SidecarCore {
 
     // MARK: Verdicts, as caller
 
-    private mutating func heard(_ verdicts: Verdicts, on id: LinkID) {
+    private mutating func receive(_ verdicts: Verdicts, on id: LinkID) {
         guard let link = links[id], let name = link.peer?.workload, let callee = callees[name],
             callee.sessions.contains(id)
         else { return }
         let lost = Set((link.verdicts?.ports ?? []).filter { $0.verdict != .deny }.map(\.port))
         links[id]?.verdicts = verdicts
-        if verdicts.question != nil { links[id]?.answersQuestions = true }
-        heard(verdicts.load, on: id)
+        if verdicts.question != nil { links[id]?.supportsPortQueries = true }
+        receive(verdicts.load, on: id)
         let open = ports(of: name).filter { $0.verdict != .deny }.map(\.port)
         // If the shell reports refused dials, only ports that were really tried are recorded.
         for port in verdicts.ports
@@ -367,11 +367,11 @@ extension SidecarCore {
             authorizer.raise()
             redecide()
         }
-        answered(verdicts.question, by: id, name)
+        handlePortQueryReply(verdicts.question, by: id, name)
         reviewInstanceDials()
-        // An instance that takes nothing leaves room for another.
-        if isUseless(id) { connect(name) }
-        settle(name)
+        // An instance that allows no port frees a session slot.
+        if allowsNoPorts(id) { connect(name) }
+        resumeWaiters(name)
     }
 
     /// Writes one record per denied port, session and decision epoch.

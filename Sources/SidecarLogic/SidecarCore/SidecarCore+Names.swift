@@ -1,4 +1,4 @@
-// Questions of the workload's resolver, and the listeners behind their answers.
+// The workload's DNS queries, and the listeners on the addresses that they return.
 
 import Identity
 import Primitives
@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    mutating func asked(_ query: QueryID, _ question: NameQuestion) {
+    mutating func handleNameQuery(_ query: QueryID, _ question: NameQuestion) {
         let namespace = configuration.workload.namespace
         if question.type == DNSQuestion.services {
             let places = services(called: question.name)
@@ -21,10 +21,10 @@ extension SidecarCore {
             return effects.append(.answer(query, question.kind == .a ? address : .noData))
         }
         switch MeshNames.read(question.name, namespace: namespace) {
-        case .workload(let name): asked(query, question, about: name, .workload(spoken))
-        case .version(let name, let version): asked(query, question, about: name, .version(version))
+        case .workload(let name): handleNameQuery(query, question, about: name, .workload(spoken))
+        case .version(let name, let version): handleNameQuery(query, question, about: name, .version(version))
         case .instance(let name, let label):
-            asked(query, question, about: name, .instance(label, otherwise: nil))
+            handleNameQuery(query, question, about: name, .instance(label, otherwise: nil))
         case .meshOther:
             effects.append(.answer(query, question.name == "mesh" ? .noData : .nameError))
         case .reverse(let address) where !isInMesh(address):
@@ -38,8 +38,8 @@ extension SidecarCore {
         case .outside:
             guard spoken == question.name, !egress.isListed(spoken),
                 let (name, subject) = instanceQuery(spoken, query)
-            else { return askedOutside(query, question) }
-            asked(query, question, about: name, subject)
+            else { return handleExternalQuery(query, question) }
+            handleNameQuery(query, question, about: name, subject)
         }
     }
 
@@ -59,8 +59,8 @@ extension SidecarCore {
                 namespace: configuration.workload.namespace))
     }
 
-    /// `db.mesh` for `db`, where that is a workload which this one may know; else, by the host's own search list, a
-    /// name that `egress` lists.
+    /// Expands a short name: `db` to `db.mesh` if that is a known workload, or else, using the host's search
+    /// list, to a name listed in `egress`.
     func fullName(_ name: String, _ query: QueryID) -> String {
         switch target(of: name, query) {
         case .workload(let workload):
@@ -79,7 +79,7 @@ extension SidecarCore {
         return searchDomains.lazy.map { "\(name).\($0)" }.first(where: egress.isListed) ?? name
     }
 
-    /// Where a name stands several times, its workloads take turns: those that answer, before others.
+    /// Looks up a name in `names`. Rotates among multiple targets, preferring workloads with open ports.
     private func target(of name: String, _ query: QueryID) -> KnownName.Target? {
         let known = configuration.names.filter { $0.name == name }.map(\.target)
         guard known.count > 1 else { return known.first }
@@ -91,14 +91,15 @@ extension SidecarCore {
         return choice[turn(of: query, among: choice.count)]
     }
 
-    /// IPv4 and IPv6 queries alternate, which mustn't bias the choice.
+    /// Returns a rotation index. The query number is hashed, since alternating A and AAAA queries would bias
+    /// it.
     func turn(of query: QueryID, among count: Int) -> Int {
         Int((query.number &* 0x9E37_79B9_7F4A_7C15) >> 33) % count
     }
 
-    /// A name of several workloads that each have a name below it, as `db-0.db` is below `db`, has the addresses of all
-    /// that listen, and of this one. Nil for any other name, and for a client that knows none of them yet: its question is
-    /// held as usual.
+    /// Resolves a group name, such as `db` for `db-0.db` and `db-1.db`, to the members that listen and to
+    /// this workload. Returns nil for other names or if no member is known yet; the query is then held as
+    /// usual.
     private func addresses(ofGroup question: NameQuestion, _ query: QueryID) -> NameAnswer? {
         let wantsV6 = question.kind == .aaaa && hasIPv6 && !question.isPaired
         let targets = configuration.names.filter { $0.name == question.name }.map(\.target)
@@ -129,11 +130,11 @@ extension SidecarCore {
         name == configuration.workload || callees[name] != nil || callers[name] != nil
     }
 
-    private mutating func asked(
+    private mutating func handleNameQuery(
         _ query: QueryID, _ question: NameQuestion, about name: WorkloadName, _ subject: HeldQuery.Subject
     ) {
         guard isKnown(name) else {
-            refused(name, question)
+            recordRefusal(name, question)
             return effects.append(.answer(query, .nameError))
         }
         guard question.kind == .a || (question.kind == .aaaa && hasIPv6 && !question.isPaired) else {
@@ -148,7 +149,7 @@ extension SidecarCore {
         guard callee.queries.count < Limits.heldQueriesMaximum else {
             return effects.append(.answer(query, .serverFailure))
         }
-        // A resolver that gives up sooner asks again: then the callee's time has run since the first question.
+        // A resolver with a short timeout retries, so the hold time counts from its first query.
         let isFresh = callee.askedAt.map { now.monotonic - $0 >= Limits.queryPause } ?? true
         let since = isFresh ? now.monotonic : callee.askedAt ?? now.monotonic
         callees[name]?.askedAt = since
@@ -165,7 +166,7 @@ extension SidecarCore {
         case .workload(let spoken): if isList(spoken, of: name) { found = list(of: name, query) }
         case .list: found = list(of: name, query)
         case .version(let version):
-            guard isRun(.version(version), of: name) else {
+            guard hasInstance(.version(version), of: name) else {
                 return effects.append(.answer(query, .nameError))
             }
             guard let address = address(of: version, of: name) else {
@@ -175,7 +176,8 @@ extension SidecarCore {
         case .instance(let label, let otherwise):
             guard let address = address(ofInstance: label, of: name) else {
                 guard let otherwise else { return effects.append(.answer(query, .nameError)) }
-                return askedOutside(query, NameQuestion(kind: held.wantsV6 ? .aaaa : .a, name: otherwise))
+                return handleExternalQuery(
+                    query, NameQuestion(kind: held.wantsV6 ? .aaaa : .a, name: otherwise))
             }
             found = [address]
         }
@@ -189,7 +191,7 @@ extension SidecarCore {
         effects.append(.answer(query, all.count == 1 ? .address(all[0]) : .addresses(all)))
     }
 
-    /// The one address that stands for a workload.
+    /// Returns the single address that represents a workload.
     private func address(answering name: WorkloadName) -> UInt32? {
         guard name == configuration.workload else {
             return callees[name]?.address ?? callers[name] ?? addresses?.address(of: name)
@@ -208,7 +210,7 @@ extension SidecarCore {
         }
     }
 
-    /// Held long enough: the address is answered without a listener behind it.
+    /// Answers a held query after its timeout, even if the address has no listener.
     mutating func queryTimedOut(_ query: QueryID) {
         guard let held = queries.removeValue(forKey: query) else { return }
         callees[held.name]?.queries.removeAll { $0 == query }
@@ -217,7 +219,7 @@ extension SidecarCore {
 
     // MARK: Listeners
 
-    /// Opens and closes the listeners of a callee so that they say what its verdicts say.
+    /// Opens and closes a callee's listeners to match its verdicts.
     mutating func refreshListeners(of name: WorkloadName) {
         guard let callee = callees[name] else { return }
         let wanted = isStopping ? [] : wantedListeners(of: callee, name).union(callee.awaited)
@@ -226,7 +228,7 @@ extension SidecarCore {
         refreshSubsetListeners(of: name)
     }
 
-    /// Changes the listeners at an address, and at its twins.
+    /// Updates the listeners on an address, its alias and its IPv6 equivalent.
     mutating func changeListeners(
         at address: UInt32, from open: Set<ServicePort>, to wanted: Set<ServicePort>
     ) {
@@ -245,13 +247,13 @@ extension SidecarCore {
         addresses?.v4(of: address).flatMap { addresses?.workload(at: $0) }.flatMap { callees[$0] } != nil
     }
 
-    /// The IPv6 twin of a virtual address; nil where the datapath has no IPv6.
+    /// Returns the IPv6 equivalent of a virtual address, or nil if the datapath has no IPv6.
     package func ipv6Twin(of address: IPAddress) -> IPAddress? {
         guard hasIPv6, let domain = addresses?.domain, let number = address.v4 else { return nil }
         return VirtualAddresses.v6(of: number, domain: domain)
     }
 
-    /// The namespaces have IPv6 between them: listeners that are open get their twins.
+    /// Enables IPv6, and opens an IPv6 listener for each existing listener.
     mutating func openIPv6() {
         guard !hasIPv6, let addresses else { return }
         hasIPv6 = true
@@ -265,21 +267,21 @@ extension SidecarCore {
     }
 
     private func wantedListeners(of callee: Callee, _ name: WorkloadName) -> Set<ServicePort> {
-        if hasSpoken(name) {
-            // A caller that names no port is told by its first connection that nobody listens yet; else it would wait.
-            // A port that was open stays so while another instance starts.
-            let said = ports(of: name).filter { stated in
+        if hasVerdicts(name) {
+            // If `calls` lists no port, connections to a starting port are refused instead of waiting. A port
+            // that was open stays open while another instance starts.
+            let reported = ports(of: name).filter { stated in
                 let isKnown = !stated.isStarting || callee.interest != .anyPort
                 return stated.verdict == .allow && (isKnown || callee.listeners.contains(stated.port))
             }
-            return Set(said.map(\.port).filter(callee.interest.covers))
+            return Set(reported.map(\.port).filter(callee.interest.covers))
         }
-        // Without the callee's verdicts, only ports that the config names have listeners: they wait for those.
+        // Until verdicts arrive, only configured ports have listeners, and their flows wait.
         guard case .ports(let ports) = callee.interest else { return [] }
         return Set(ports.map { ServicePort($0, .tcp) })
     }
 
-    /// Gives every callee of the configuration its address, and its listeners where it names ports.
+    /// Assigns each configured callee an address, and opens listeners for its configured ports.
     mutating func openCallees() {
         guard addresses != nil else { return }
         var hasNew = false
@@ -291,8 +293,8 @@ extension SidecarCore {
         if hasNew { persistAddresses() }
         for name in callees.keys.sorted() {
             refreshListeners(of: name)
-            // A program may know its address from an earlier run, or from somebody else, and never ask for the
-            // name. Ports that `calls` names have listeners; others are known once the callee says them.
+            // A program may use a cached or forwarded address without a DNS query. Ports that `calls` doesn't
+            // list are known only from verdicts, so connect eagerly.
             let isPublished = configuration.publish.contains { $0.callee == name }
             if configuration.publish.contains(where: { $0.callee == name && $0.isOnOwnHost }),
                 callees[name]?.routes.subsets[.ownHost] == nil
@@ -307,7 +309,7 @@ extension SidecarCore {
         if let addresses { effects.append(.persistAddresses(addresses.encoded())) }
     }
 
-    /// `calls`, gathered by callee; a call without a port covers those with one.
+    /// `calls`, grouped by callee. An entry without a port subsumes those with one.
     var interests: [WorkloadName: CallInterest] {
         var interests: [WorkloadName: CallInterest] = [:]
         let callsOwn: Bool = configuration.callsOwnInstances || statement != nil

@@ -1,12 +1,12 @@
-// Echo requests of the workload. The kernel or the user-space stack answers for every address of the mesh, so a request is
-// let through only where its callee runs and accepts this workload.
+// The workload's ICMP echo requests. The kernel or the user-space stack replies for every mesh address, so a
+// request passes only if the callee is running and accepts this workload.
 
 import Identity
 import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// Whether an echo request to this address may go on.
+    /// Whether an echo request to this address may pass.
     package func passesPing(to address: IPAddress) -> Bool {
         guard let number = addresses?.v4(of: address), ranges.own.isDialled(IPv4Address(number: number))
         else {
@@ -17,14 +17,14 @@ extension SidecarCore {
         if twin == ranges.own.state.address { return configuration.hasState }
         guard let name = addresses?.workload(at: number) else { return false }
         return sessions(of: name, in: subset(at: number)).contains { id in
-            guard let link = links[id], !link.hearing.isMute, let ports = link.verdicts?.ports else {
+            guard let link = links[id], !link.liveness.isUnresponsive, let ports = link.verdicts?.ports else {
                 return false
             }
             return ports.isEmpty || ports.contains { $0.verdict != .deny }
         }
     }
 
-    /// Looks for the callee and tries its sessions, as a new flow does: later requests find out whether it is there.
+    /// Discovers the callee and probes its sessions, so that later echo requests reflect its state.
     mutating func pinged(_ address: IPAddress) {
         guard !isStopping, let number = addresses?.v4(of: address),
             let name = addresses?.workload(at: number),
@@ -32,6 +32,6 @@ extension SidecarCore {
         else { return }
         if callee.sessions.isEmpty { want(name) }
         if let subset = subset(at: number) { want(subset, of: name) }
-        for link in callee.sessions { awaitWord(of: link) }
+        for link in callee.sessions { expectReply(of: link) }
     }
 }

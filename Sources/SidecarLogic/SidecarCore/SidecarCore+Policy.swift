@@ -1,22 +1,22 @@
-// The signed policy: where it comes from, and what a new one does.
+// Distribution and enforcement of the signed policy.
 //
 // Theory of operation
 //
-//   Policies come by themselves at start (what was persisted), from the node, and from the peer of any
-//   session that states a newer head. A new one is in force from the input that completes it: the decision
-//   epoch rises, every live permit is decided again, sessions with revoked certificates are closed, and then
-//   the new head goes to every peer and the node, who ask for the policy if they lack it.
+//   A policy arrives from disk at startup, from the node, or from any peer that reports a newer head. It
+//   takes effect with the input that completes it: the decision epoch increases, all permits are
+//   reauthorized, and sessions with revoked certificates are closed. The new head is then sent to all peers
+//   and the node, which fetch the policy if they lack it.
 //
-//   A policy with many rules takes long to read and to index. The shell does that on a thread of its own
-//   (`readPolicy`, `policyRead`); until it is done, the one before it is in force, and is what is stated.
+//   The shell parses and indexes a large policy on a background thread (`readPolicy`, `policyRead`). Until it
+//   finishes, the previous policy is enforced and reported.
 //
-//   While a policy is on its way between two sidecars their heads differ. What both allowed under the
-//   older one goes on, each end by the newest that it has, until the lease ends that the last equal heads
-//   gave; a new flow waits until they are equal, if they never were in that session.
+//   While a policy propagates, two sidecars' heads differ. Their flows continue, each end enforcing its
+//   latest policy, until the lease from the last matching heads expires. If the heads have never matched in a
+//   session, new flows wait until they do.
 //
-//   A certificate names the newest policy that its issuer knew. With its first certificate a sidecar lets
-//   nothing through before it has that policy. With a renewed one, it first has the time to fetch it: what
-//   it decides by until then is what it decided by before.
+//   A certificate names the latest policy known to its issuer, the policy floor. With its first certificate,
+//   a sidecar allows nothing until it has that policy. After a renewal, the previous policy applies for a
+//   grace period while the sidecar fetches the new one.
 
 import Identity
 import Primitives
@@ -29,43 +29,44 @@ extension SidecarCore {
         case link(LinkID)
     }
 
-    /// The policy heads that are stated to peers.
+    /// The policy heads reported to peers.
     var policyHeads: [PolicyHead] { authorizer.heads }
 
     /// The head for records and verdicts.
     var policyHead: PolicyHead? { authorizer.heads.first }
 
-    // MARK: What comes in
+    // MARK: Inputs
 
-    /// A whole policy, as persisted.
-    mutating func policyCame(_ bytes: [UInt8]) {
+    /// Loads a persisted policy, or defers it until the first certificate arrives.
+    mutating func handleStoredPolicy(_ bytes: [UInt8]) {
         guard let bundle = credential?.bundle, exchange != nil else {
             earlyPolicy = bytes
             return
         }
-        follow(exchange?.take(bytes, from: nil, bundle: bundle) ?? [])
+        apply(exchange?.take(bytes, from: nil, bundle: bundle) ?? [])
     }
 
-    mutating func beaconCame(_ bytes: [UInt8]) {
-        follow(exchange?.take(beacon: bytes, from: nil, at: now) ?? [])
+    mutating func handleBeacon(_ bytes: [UInt8]) {
+        apply(exchange?.take(beacon: bytes, from: nil, at: now) ?? [])
     }
 
     mutating func policyMessage(_ message: PolicyMessage, from peer: PolicyPeer) {
         guard let bundle = credential?.bundle else { return }
-        follow(exchange?.handle(message, from: peer, bundle: bundle, at: now) ?? [])
-        follow(exchange?.judgeEarlyBeacon(at: now) ?? [])
+        apply(exchange?.handle(message, from: peer, bundle: bundle, at: now) ?? [])
+        apply(exchange?.judgeEarlyBeacon(at: now) ?? [])
     }
 
-    /// A large policy was read, beside the event loop.
+    /// Handles a large policy that was parsed in the background.
     mutating func policyRead(_ result: Result<ReadPolicy, PolicyError>, as head: PolicyHead) {
         guard let bundle = credential?.bundle else { return }
         readPolicy = try? result.get()
-        follow(exchange?.read(result.map(\.signed), as: head, bundle: bundle, at: now.monotonic) ?? [])
+        apply(exchange?.read(result.map(\.signed), as: head, bundle: bundle, at: now.monotonic) ?? [])
         readPolicy = nil
-        follow(exchange?.judgeEarlyBeacon(at: now) ?? [])
+        apply(exchange?.judgeEarlyBeacon(at: now) ?? [])
     }
 
-    /// Reuses an index built in the background. A policy whose key is revoked keeps its head, and refuses nothing.
+    /// Compiles a policy, reusing an existing index. A policy whose key is revoked keeps its head but denies
+    /// nothing.
     private func compiled(_ policy: SignedPolicy) -> CompiledPolicy {
         guard exchange?.store.policies.standing.contains(where: { $0.head == policy.head }) != false else {
             let ended = policy.document
@@ -80,20 +81,20 @@ extension SidecarCore {
         return CompiledPolicy(policy)
     }
 
-    /// `peer` states a head.
+    /// Handles a policy head reported by `peer`.
     mutating func policyOffered(_ head: PolicyHead, by peer: PolicyPeer) {
-        follow(exchange?.heard(head, from: peer, at: now.monotonic) ?? [])
+        apply(exchange?.heard(head, from: peer, at: now.monotonic) ?? [])
     }
 
     mutating func policyPeerLeft(_ peer: PolicyPeer) {
-        follow(exchange?.left(peer, at: now.monotonic) ?? [])
+        apply(exchange?.left(peer, at: now.monotonic) ?? [])
     }
 
-    mutating func policyAnswerDue() { follow(exchange?.deadline(at: now.monotonic) ?? []) }
+    mutating func policyAnswerDue() { apply(exchange?.deadline(at: now.monotonic) ?? []) }
 
-    // MARK: One's own certificate
+    // MARK: The policy floor
 
-    /// Takes over what the certificate says of the newest policy.
+    /// Adopts the minimum policy that the certificate requires.
     mutating func adoptFloor(of credential: Credential, isFirst: Bool) {
         if isFirst { exchange = PolicyExchange(domain: credential.bundle.id, readsAside: true) }
         exchange?.trustChanged()
@@ -103,23 +104,23 @@ extension SidecarCore {
             adoptStanding(credential, floor: known)
         } else if !isFirst, let known, exchange?.store.wants(head) == true {
             adoptStanding(credential, floor: known)
-            isPolicyFloorProlonged = false
+            isPolicyDeadlineExtended = false
             timers.set(.policyFloor, at: now.monotonic + Limits.policyArrivalDuration)
         } else {
             adoptStanding(credential, floor: head)
         }
         if let early = earlyPolicy {
             earlyPolicy = nil
-            policyCame(early)
+            handleStoredPolicy(early)
         }
         if exchange?.store.wants(head) == true, isNodeConnected { policyOffered(head, by: .node) }
     }
 
-    /// The policy that a renewed certificate names should have arrived by now.
+    /// Enforces a renewed certificate's policy floor once the grace period is over.
     mutating func policyFloorDue() {
         guard let credential else { return }
-        if exchange?.isReading == true, !isPolicyFloorProlonged {
-            isPolicyFloorProlonged = true
+        if exchange?.isReading == true, !isPolicyDeadlineExtended {
+            isPolicyDeadlineExtended = true
             return timers.set(.policyFloor, at: now.monotonic + Limits.policyReadingDuration)
         }
         adoptStanding(credential, floor: credential.policyHead)
@@ -144,7 +145,7 @@ extension SidecarCore {
 
     // MARK: Results of the exchange
 
-    private mutating func follow(_ events: [PolicyExchange<PolicyPeer>.Event]) {
+    private mutating func apply(_ events: [PolicyExchange<PolicyPeer>.Event]) {
         for event in events {
             switch event {
             case .send(.node, let message):
@@ -153,7 +154,7 @@ extension SidecarCore {
             case .toBeRead(let bytes, let head): effects.append(.readPolicy(bytes, as: head))
             case .adopted(let policy): adopt(policy)
             case .conflict(let policy): adopt(rival: policy)
-            case .beacon(let bytes, let sender): prolong(by: bytes, from: sender)
+            case .beacon(let bytes, let sender): extendFreshness(by: bytes, from: sender)
             case .refused(let error, let peer): log(.warning, "policy\(origin(peer)) refused: \(error)")
             }
         }
@@ -172,7 +173,7 @@ extension SidecarCore {
         }
     }
 
-    /// A head that answers a request is a statement like any other.
+    /// Sends a policy message. A head is always sent as an ordinary HEAD frame, even in a reply.
     private mutating func send(_ message: PolicyMessage, on id: LinkID) {
         guard links[id]?.peer != nil else { return }
         if case .head(let head) = message {
@@ -184,7 +185,7 @@ extension SidecarCore {
 
     private mutating func adopt(_ policy: SignedPolicy) {
         let asksAgain = authorizer.policy?.asksForBeacons != true && !policy.document.freshnessKeys.isEmpty
-        // A change of the own certificate: flows live that never needed a beacon. At start, none does.
+        // Open flows never needed a beacon, so they get a grace period. At startup there are no such flows.
         if asksAgain, let floor = authorizer.standing?.head, policy.head.epoch > floor.epoch {
             exchange?.beginFreshness(at: now.monotonic)
         }
@@ -222,15 +223,15 @@ extension SidecarCore {
         adoptSplits()
         redecide()
         closeRevoked()
-        agreeAgain()
+        recheckPolicyAgreement()
         armPolicyChange()
         sendAllVerdicts()
-        for id in links.keys.sorted() { stateHead(on: id) }
-        tellNodeHeads()
-        for name in callees.keys.sorted() { settle(name) }
+        for id in links.keys.sorted() { sendPolicyHeads(on: id) }
+        sendPolicyHeadsToNode()
+        for name in callees.keys.sorted() { resumeWaiters(name) }
     }
 
-    mutating func tellNodeHeads() {
+    mutating func sendPolicyHeadsToNode() {
         guard isNodeConnected else { return }
         for message in exchange?.openingMessages ?? [] { effects.append(.tellNode(message)) }
         if let head = credential?.policyHead, exchange?.store.wants(head) == true {
@@ -238,7 +239,7 @@ extension SidecarCore {
         }
     }
 
-    /// A session with a revoked certificate ends; one's own revocation ends all of them.
+    /// Closes the sessions with revoked peers, or all sessions if our certificate is revoked.
     private mutating func closeRevoked() {
         let isOwn = authorizer.isOwnRevoked
         if isOwn { log(.error, "this workload's certificate is revoked: all sessions closed") }
@@ -252,21 +253,21 @@ extension SidecarCore {
             }
             callees[name]?.providers = kept
         }
-        adaptEgressToRevocation()
+        updateEgressForRevocation()
         if isOwn { register() }
     }
 
     // MARK: Agreement
 
-    /// Peers that have stated the head which is now one's own were ahead, and agree from that time on.
-    private mutating func agreeAgain() {
+    /// Renews the leases of peers that reported our new head before we had it, from the time of their report.
+    private mutating func recheckPolicyAgreement() {
         for (id, link) in links {
             guard let peer = link.peer, let head = peer.head else { continue }
             agree(on: head, statedAt: peer.statedAt, on: id)
         }
     }
 
-    /// Only an equal head renews the lease: permits need both ends to decide by one policy.
+    /// Renews the lease if the head matches ours. Permits require both ends to enforce the same policy.
     mutating func agree(on head: PolicyHead, statedAt: MonotonicTime, on id: LinkID) {
         guard let peer = links[id]?.peer, policyHeads.contains(head) else { return }
         links[id]?.peer?.hasAgreed = true
@@ -285,15 +286,15 @@ extension SidecarCore {
         }
     }
 
-    /// A window has begun or ended, a lock has ended, or beacons have stopped.
-    mutating func policyTimeCame() {
+    /// Reauthorizes flows when a time window opens or closes, or a lock or the last beacon expires.
+    mutating func policyChangeDue() {
         authorizer.raise()
         redecide()
         sendAllVerdicts()
         armPolicyChange()
     }
 
-    private mutating func prolong(by beacon: [UInt8], from sender: PolicyPeer?) {
+    private mutating func extendFreshness(by beacon: [UInt8], from sender: PolicyPeer?) {
         let wasFresh = authorizer.policy?.freshUntil.map { now.monotonic < $0 } ?? false
         authorizer.prolong(until: exchange?.freshness.until)
         armPolicyChange()

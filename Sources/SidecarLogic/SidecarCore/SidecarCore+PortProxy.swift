@@ -1,4 +1,4 @@
-// Clients from outside the mesh: by which rules they come in, and their records.
+// Admission rules and flow records for outside clients.
 
 import Identity
 import Primitives
@@ -6,8 +6,8 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// Hands the port proxy new rules where anything has changed that they rest on.
-    mutating func adaptPortProxy() {
+    /// Sends the port proxy its rules if they have changed, and cuts the flows that they no longer allow.
+    mutating func updatePortProxy() {
         let rules = PortProxyRules(
             entries: configuration.publish.enumerated().map { index, publication in
                 PortProxyRules.Entry(
@@ -19,16 +19,16 @@ extension SidecarCore {
             }, own: ownAddress)
         guard rules != portProxyRules else { return }
         portProxyRules = rules
-        for id in flows.filter({ $0.value.entrance != nil }).keys.sorted() {
-            guard let flow = flows[id], let line = flow.entrance else { continue }
+        for id in flows.filter({ $0.value.publication != nil }).keys.sorted() {
+            guard let flow = flows[id], let line = flow.publication else { continue }
             let decision = rules.decision(line, client: flow.source.address)
-            if !decision.isAllowed { cut(id, decision.reason, tellPeer: true) }
+            if !decision.isAllowed { cut(id, decision.reason, notifyPeer: true) }
         }
         effects.append(.openPortProxy(rules))
     }
 
-    /// A client came to a port that leads to a callee: its connection is a flow like one of the own program.
-    mutating func clientCame(_ id: FlowHandle, _ client: Endpoint, by line: Publication) {
+    /// Handles a client of a published port that forwards to a callee, as an ordinary outbound flow.
+    mutating func handleOutsideClient(_ id: FlowHandle, _ client: Endpoint, by line: Publication) {
         let decision = portProxyRules.decision(line, client: client.address)
         guard decision.isAllowed else { return effects.append(.cut(id, decision.reason)) }
         guard !isStopping, let name = line.callee, let callee = callees[name] else {
@@ -38,18 +38,18 @@ extension SidecarCore {
             direction: .outbound, workload: name, port: ServicePort(line.target, line.port.protocol),
             source: client, destination: Endpoint(IPAddress(v4: callee.address), line.target),
             phase: .waiting, since: now.monotonic)
-        flow.entrance = line
+        flow.publication = line
         if line.isOnOwnHost { flow.route.subset = .ownHost }
         begin(id, flow)
     }
 
-    mutating func cameToPortProxy(_ reports: [PortProxyReport]) {
+    mutating func handlePortProxyReports(_ reports: [PortProxyReport]) {
         for report in reports {
             if let record = record(of: report, at: now) { effects.append(.record(record)) }
         }
     }
 
-    /// Nil before the first certificate, when nobody comes in.
+    /// Returns the record for a report, or nil before the first certificate, when no client is admitted.
     package func record(of report: PortProxyReport, at now: Now) -> FlowRecord? {
         guard let credential else { return nil }
         let own = credential.certificate

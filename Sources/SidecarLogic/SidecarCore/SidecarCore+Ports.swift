@@ -1,4 +1,4 @@
-// A workload whose configuration names callers and no ports serves those on which its program listens.
+// Port discovery: a workload configured with callers but no ports serves the ports its program listens on.
 
 import Identity
 import Primitives
@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 extension WorkloadConfiguration {
-    /// Whether the program's UDP sockets count among those that say what it serves.
+    /// Whether port discovery includes the program's UDP sockets.
     package var findsDatagramPorts: Bool {
         serves.contains(.any) || network.lastPorts.keys.contains { $0.protocol == .udp }
     }
@@ -18,20 +18,20 @@ extension WorkloadConfiguration {
         }
         let named = servesNamed + listeners.map(\.port).filter(isInRange)
         guard serves.contains(.any) else { return Set(named).sorted() }
-        // A port that a program opens on 127.0.0.1 beside a port for others isn't meant for others; nor is anything
-        // there in a container, for which programs of images are made.
+        // A port on 127.0.0.1 is private if the program also listens on an external address. It is always
+        // private in an image, whose programs are written for containers.
         let isLocal = image.name.isEmpty && listeners.allSatisfy { $0.isLocal || $0.mayBeClient }
         let open = listeners.filter { $0.mayBeClient ? !$0.isLocal : $0.isLocal == isLocal }
         return Set(open.map(\.port) + named).sorted()
     }
 }
 
-/// A socket on which the workload's program waits for others.
+/// A listening socket of the workload's program.
 package struct ProgramListener: Hashable, Sendable {
     package let port: ServicePort
-    /// Whether it is for the workload's own processes, thus on 127.0.0.1 or ::1.
+    /// Whether the socket is bound to 127.0.0.1 or ::1.
     package let isLocal: Bool
-    /// Whether it takes the datagrams of one peer alone.
+    /// Whether this is a UDP socket connected to a single peer.
     package let isConnected: Bool
 
     package init(_ port: ServicePort, isLocal: Bool, isConnected: Bool = false) {
@@ -40,7 +40,7 @@ package struct ProgramListener: Hashable, Sendable {
         self.isConnected = isConnected
     }
 
-    /// A UDP socket that waits for an answer looks like one whose port two programs have agreed on.
+    /// Whether this may be a UDP client socket, which looks the same as a server on a negotiated port.
     var mayBeClient: Bool {
         port.protocol == .udp && (isConnected || port.port >= Limits.ephemeralPortsBegin)
     }
@@ -50,14 +50,14 @@ extension SidecarCore {
     /// The ports that callers may be allowed to use, configured or discovered.
     package var serves: [ServicePort] { authorizer.serves }
 
-    /// The program runs, and listens there.
-    mutating func listens(on listeners: [ProgramListener]) {
-        // A program that leaves closes its ports, and callers are to go on waiting for them.
+    /// Updates the served ports from a scan of the program's sockets.
+    mutating func updateListeningPorts(on listeners: [ProgramListener]) {
+        // A program that is being replaced closes its ports, but callers must keep waiting for them.
         guard configuration.servesWhatListens, !isStopping, !isLeaving else { return }
         let since = portsAwaitedSince ?? now.monotonic
         portsAwaitedSince = since
         let open = configuration.served(of: withoutClients(listeners))
-        // A program may close a port behind its caller, and goes on speaking with that one.
+        // A program may close its listener and keep using the connections that it has accepted.
         let left = authorizer.found.filter { port in
             !open.contains(port) && flows.values.contains { $0.direction == .inbound && $0.port == port }
         }
@@ -73,13 +73,13 @@ extension SidecarCore {
         downPorts.formUnion(published.subtracting(found))
         downPorts.subtract(listeners.map(\.port))
         downPorts.formUnion(left)
-        // Callers wait for the first port for as long as a program may take to begin.
+        // Callers wait for the first port until the start timeout.
         if isChanged || !isAwaitingPorts { sendAllVerdicts() }
-        lookAgain()
+        schedulePortScan()
     }
 
-    /// Each lookup of a name opens a UDP socket for a moment, and callers needn't hear of those. So such a socket counts
-    /// once it has lasted, or when a caller asks because its datagram found no listener.
+    /// Filters out short-lived UDP sockets, such as those of DNS lookups. A possible client socket counts
+    /// once it has stayed open, or when a caller sends a port query because its datagram found no listener.
     private mutating func withoutClients(_ listeners: [ProgramListener]) -> [ProgramListener] {
         let doubtful = listeners.filter { $0.mayBeClient && !configuration.isInRange($0.port) }
         clientPortsSince = Dictionary(doubtful.map { ($0.port, clientPortsSince[$0.port] ?? now.monotonic) })
@@ -102,9 +102,9 @@ extension SidecarCore {
         return now.monotonic - since < Limits.startTimeout
     }
 
-    /// Checks the ports often while somebody waits for a port and while the program is young, else now and then; never
-    /// while nobody is connected.
-    private mutating func lookAgain() {
+    /// Schedules the next scan: soon if a port is awaited or the program has just started, and otherwise
+    /// later. Scanning stops while no caller is connected.
+    private mutating func schedulePortScan() {
         let interests = links.values.compactMap(\.interest)
         let found = Set((authorizer.found + openGatewayPorts).map(\.port))
         let isMissed =
@@ -116,23 +116,24 @@ extension SidecarCore {
                 }
             }
         guard isMissed || !interests.isEmpty else { return timers.remove(.ports) }
-        let isYoung = portsAwaitedSince.map { now.monotonic - $0 < Limits.portsYouth } ?? true
+        let isYoung = portsAwaitedSince.map { now.monotonic - $0 < Limits.portStartupDuration } ?? true
         timers.set(
-            .ports, at: now.monotonic + (isMissed || isYoung ? Limits.portsLookQuick : Limits.portsLook))
+            .ports,
+            at: now.monotonic + (isMissed || isYoung ? Limits.fastPortScanInterval : Limits.portScanInterval))
     }
 
-    /// A caller says what it wants.
-    mutating func lookForPorts() {
+    /// Asks the shell to scan the program's sockets, if port discovery is enabled.
+    mutating func requestPortScan() {
         if configuration.servesWhatListens, !isStopping { effects.append(.findPorts) }
     }
 }
 
 extension Limits {
-    /// A UDP socket that is open for so long waits for more than one answer.
+    /// A UDP socket that stays open this long is treated as a server socket.
     static let lastingSocketDuration = MonotonicTime.Duration.milliseconds(500)
-    /// How often the program's listening sockets are looked at: while a caller wants a port that isn't there, and else.
-    static let portsLookQuick = MonotonicTime.Duration.milliseconds(50)
-    static let portsLook = MonotonicTime.Duration.seconds(1)
+    /// The scan intervals while a caller waits for a port, and otherwise.
+    static let fastPortScanInterval = MonotonicTime.Duration.milliseconds(50)
+    static let portScanInterval = MonotonicTime.Duration.seconds(1)
     /// The time in which most programs open all of their ports.
-    static let portsYouth = MonotonicTime.Duration.seconds(10)
+    static let portStartupDuration = MonotonicTime.Duration.seconds(10)
 }

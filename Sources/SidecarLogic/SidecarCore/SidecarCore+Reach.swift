@@ -1,17 +1,16 @@
-// Callees that can't be connected to, and better ways to those that are reached by a detour.
+// Callbacks and relays for callees that can't be dialled directly, and upgrades to a direct path.
 //
 // Theory of operation
 //
-//   dial ──(nothing for `callTimeout`)──▶ ask for a call ──▶ the callee connects ──▶ the handshake, begun here
-//     └──(nothing for longer)──▶ the callee's relays, which the same dial tries last
+//     dial ──(no response in `callTimeout`)──▶ callback request ──▶ callee connects ──▶ we start the handshake
+//       └──(still no response)──▶ the callee's relays, which the same dial tries last
 //
-//   A request is made only where others can connect to this host. Relays are the callee's, and hosts that this one reaches
-//   (+Detours). The first session that comes about ends the other
-//   attempts. One through a relay is replaced once a direct one has been had: new flows take it, old ones end where
-//   they are.
+//   A callback is requested only if this host accepts inbound connections. The relays are the callee's, plus
+//   other reachable hosts (+Detours). The first session established cancels the other attempts. A direct
+//   session replaces a relayed one for new flows; existing flows stay on the relayed session.
 //
-//   As callee, a sidecar connects to accepted callers only, at addresses that the caller's host names as its own,
-//   and never to its own host or to a link-local address.
+//   A callee calls back only accepted callers, only at addresses that the caller's host announces, and never
+//   at its own host or a link-local address.
 
 import Identity
 import Primitives
@@ -19,7 +18,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// Where this sidecar is reached.
+    /// The endpoints at which this sidecar is reachable.
     struct OwnEndpoints {
         var all: [Endpoint] = []
         /// The endpoints that belong to relays.
@@ -31,24 +30,24 @@ extension SidecarCore {
 
     // MARK: As caller
 
-    /// Whether an instance may be asked to connect to this one: on one host nobody has to be.
-    func mayAsk(_ provider: Provider) -> Bool {
+    /// Whether the instance can be asked to call back. Instances on this host never need to.
+    func canRequestCallback(_ provider: Provider) -> Bool {
         isNodeConnected && (endpoints.relays.isEmpty || detours.isOpen) && !endpoints.callable.isEmpty
             && provider.certificate.issuerKeyID != credential?.certificate.issuerKeyID
     }
 
-    /// A dial has begun.
-    mutating func considerCall(_ name: WorkloadName, _ instance: InstanceID) {
-        guard let provider = callees[name]?.providers[instance], mayAsk(provider),
+    /// Schedules a callback request, with backoff, for a dial that has just started.
+    mutating func scheduleCallbackRequest(_ name: WorkloadName, _ instance: InstanceID) {
+        guard let provider = callees[name]?.providers[instance], canRequestCallback(provider),
             timers[.call(name, instance)] == nil
         else { return }
         let pause = min(Limits.callTimeout * (1 << min(provider.requests * 2, 16)), Limits.callPauseMaximum)
         timers.set(.call(name, instance), at: now.monotonic + pause)
     }
 
-    mutating func callDue(_ name: WorkloadName, _ instance: InstanceID) {
+    mutating func callbackRequestDue(_ name: WorkloadName, _ instance: InstanceID) {
         guard !isStopping, let callee = callees[name], let provider = callee.providers[instance],
-            mayAsk(provider), now.monotonic < provider.expiry,
+            canRequestCallback(provider), now.monotonic < provider.expiry,
             !callee.sessions.contains(where: { isDirect($0, to: instance) })
         else { return }
         callees[name]?.providers[instance]?.requests &+= 1
@@ -59,8 +58,8 @@ extension SidecarCore {
         guard let topic = callees[name]?.topic else { return }
         lastLink += 1
         let id = LinkID(number: lastLink)
-        links[id] = Link(phase: .awaitingCall(name, instance), establishedAt: now.monotonic)
-        timers.set(.awaitedCall(id), at: now.monotonic + Limits.callBackDuration)
+        links[id] = Link(phase: .awaitingCallback(name, instance), establishedAt: now.monotonic)
+        timers.set(.callbackTimeout(id), at: now.monotonic + Limits.callBackDuration)
         let announcement = provider.announcement
         effects.append(
             .askForCall(
@@ -70,14 +69,14 @@ extension SidecarCore {
                     versions: announcement.versions)))
     }
 
-    /// The request that `askForCall` wants; nil where it is of no use any more.
+    /// Builds the request for `askForCall`, or returns nil if it is no longer needed.
     ///
     /// - Parameters:
-    ///   - number: random, as the ephemeral key is, and for this request alone.
+    ///   - number: random and unique to this request, like the ephemeral key.
     package func callRoute(
         for id: LinkID, _ number: CallNumber, ephemeral: X25519KeyPair, at now: Now
     ) -> CallRoute? {
-        guard case .awaitingCall(let name, let instance)? = links[id]?.phase, let credential,
+        guard case .awaitingCallback(let name, let instance)? = links[id]?.phase, let credential,
             let provider = callees[name]?.providers[instance]
         else { return nil }
         let request = CallRequest(
@@ -90,8 +89,8 @@ extension SidecarCore {
         }
     }
 
-    mutating func awaitedCallDue(_ id: LinkID) {
-        guard case .awaitingCall? = links[id]?.phase else { return }
+    mutating func callbackTimedOut(_ id: LinkID) {
+        guard case .awaitingCallback? = links[id]?.phase else { return }
         links[id] = nil
         effects.append(.closeLink(id, .unreachable))
     }
@@ -100,29 +99,29 @@ extension SidecarCore {
         links[id]?.session?.certificate.instance == instance && links[id]?.path != .relayed
     }
 
-    /// The instance that an attempt is for, other than a dial.
+    /// Returns the instance whose callback this link waits for.
     func awaitedInstance(of id: LinkID) -> (name: WorkloadName, instance: InstanceID)? {
-        if case .awaitingCall(let name, let instance)? = links[id]?.phase { return (name, instance) }
+        if case .awaitingCallback(let name, let instance)? = links[id]?.phase { return (name, instance) }
         return nil
     }
 
-    /// An attempt has led to a session: the others would only lead to a second one.
-    mutating func endAttempts(besides id: LinkID, to instance: InstanceID, of name: WorkloadName) {
+    /// Cancels the other connection attempts to an instance once one has succeeded.
+    mutating func cancelAttempts(besides id: LinkID, to instance: InstanceID, of name: WorkloadName) {
         callees[name]?.providers[instance]?.requests = 0
         timers.remove(.call(name, instance))
         for other in links.keys.sorted() where other != id {
             let attempt = dialledInstance(of: other) ?? awaitedInstance(of: other)
             guard let attempt, attempt == (name, instance) else { continue }
             dialEnded(other, dialledInstance(of: other))
-            timers.remove(.awaitedCall(other))
+            timers.remove(.callbackTimeout(other))
             links[other] = nil
             effects.append(.closeLink(other, .duplicate))
         }
     }
 
-    // MARK: Better ways
+    // MARK: Upgrading to a direct path
 
-    /// Why a session goes by a detour: what became of the direct way.
+    /// Describes why the direct path failed. Returns nil for a direct session.
     func obstacle(to instance: InstanceID, of name: WorkloadName, _ path: LinkPath) -> String? {
         guard path != .direct, let callee = callees[name] else { return nil }
         let endpoints = callee.providers[instance]?.announcement.ownEndpoints.filter {
@@ -133,33 +132,34 @@ extension SidecarCore {
         return (direct.map { $0 + ", and " } ?? "") + "this host cannot accept inbound connections"
     }
 
-    /// A session through a relay: tries the direct way now and then.
-    mutating func seekBetterWay(than id: LinkID) {
+    /// Schedules the next attempt to replace a relayed session with a direct one.
+    mutating func scheduleDirectPathRetry(than id: LinkID) {
         guard let link = links[id], link.path == .relayed, link.session?.isInitiator == true else { return }
         let age = now.monotonic - link.establishedAt
         timers.set(
-            .better(id),
-            at: now.monotonic + min(max(age, Limits.betterWayPause), Limits.betterWayPauseMaximum))
+            .directPathRetry(id),
+            at: now.monotonic + min(max(age, Limits.directPathRetryDelay), Limits.directPathRetryDelayMaximum)
+        )
     }
 
-    mutating func betterWayDue(_ id: LinkID) {
+    mutating func directPathRetryDue(_ id: LinkID) {
         guard !isStopping, let link = links[id], link.path == .relayed, !link.isRetired,
             let name = link.peer?.workload, let instance = link.session?.certificate.instance
         else { return }
-        seekBetterWay(than: id)
+        scheduleDirectPathRetry(than: id)
         guard let provider = callees[name]?.providers[instance], let topic = callees[name]?.topic else {
-            return seekReplica(instance)
+            return dialReplicaDirectly(instance)
         }
         if provider.link == nil { dial(instance, of: name, on: topic, isDirect: true) }
-        if mayAsk(provider) { ask(instance, of: name, provider) }
+        if canRequestCallback(provider) { ask(instance, of: name, provider) }
     }
 
-    /// Whether `old`, with the same instance, goes on only for the flows that it has.
+    /// Whether a new session on `path` supersedes `old`, because only `old` is relayed.
     func isBetter(_ path: LinkPath, than old: LinkID) -> Bool {
         path != .relayed && links[old]?.path == .relayed
     }
 
-    /// A session has ended: one that had given way to it is the best again.
+    /// Reactivates a retired session after the session that replaced it has closed.
     mutating func reinstate(insteadOf link: Link) {
         guard !link.isRetired, let instance = link.session?.certificate.instance else { return }
         let old = links.keys.sorted().first {
@@ -173,14 +173,16 @@ extension SidecarCore {
 
     // MARK: As callee
 
+    /// Validates a callback request and connects to the caller.
+    ///
     /// - Parameters:
-    ///   - issuerKeyID: by which the node knows the caller's host.
-    ///   - endpoints: where that host says that it is.
+    ///   - issuerKeyID: identifies the caller's host to the node.
+    ///   - endpoints: the endpoints that the caller's host announces.
     mutating func callRequested(_ sealed: [UInt8], _ issuerKeyID: [UInt8], _ endpoints: [Endpoint]) {
         guard let credential, !isStopping else { return }
         do throws(CallRefusal) {
-            guard callAllowance.take(at: now.monotonic) else { throw .tooOften }
-            let keys = [credential.staticKey] + (formerStaticKey.map { [$0] } ?? [])
+            guard callbackRateLimit.take(at: now.monotonic) else { throw .tooOften }
+            let keys = [credential.staticKey] + (previousStaticKey.map { [$0] } ?? [])
             let (request, caller) = try CallRequest.opened(
                 sealed, by: keys, trusting: credential.bundle, at: now.wall)
             guard request.callee == instance else { throw .otherCallee }
@@ -188,12 +190,12 @@ extension SidecarCore {
             guard age.magnitude <= Limits.peerClockSkew.milliseconds else {
                 throw .otherTime(milliseconds: age)
             }
-            guard answeredCalls.insert(request.number) else { throw .repeated }
-            try judge(caller)
+            guard handledCallbacks.insert(request.number) else { throw .repeated }
+            try validate(caller)
             guard caller.certificate.issuerKeyID == issuerKeyID else {
                 throw .untrusted("the certificate's issuer doesn't match the host reported by mesh-node")
             }
-            for endpoint in request.endpoints { try judge(endpoint, endpoints) }
+            for endpoint in request.endpoints { try validate(endpoint, endpoints) }
             effects.append(.callBack(request.number, request.endpoints))
         } catch {
             refusedCalls &+= 1
@@ -201,8 +203,8 @@ extension SidecarCore {
         }
     }
 
-    /// A callee calls back only callers that it accepts.
-    private func judge(_ caller: VerifiedIdentity) throws(CallRefusal) {
+    /// Throws unless this workload accepts the caller.
+    private func validate(_ caller: VerifiedIdentity) throws(CallRefusal) {
         guard let subject = PolicySubject(caller.certificate) else {
             throw .untrusted("not a workload certificate")
         }
@@ -215,7 +217,7 @@ extension SidecarCore {
         guard isAccepted else { throw .notAccepted(name) }
     }
 
-    private func judge(_ endpoint: Endpoint, _ endpoints: [Endpoint]) throws(CallRefusal) {
+    private func validate(_ endpoint: Endpoint, _ endpoints: [Endpoint]) throws(CallRefusal) {
         let own = self.endpoints.all.filter { !self.endpoints.relays.contains($0) }
         guard endpoint.address.isOfOthers, !own.contains(where: { $0.address == endpoint.address }) else {
             throw .near(endpoint)
@@ -225,7 +227,8 @@ extension SidecarCore {
 }
 
 extension IPAddress {
-    /// Whether another host may have this address: not loopback, link-local, multicast, or a cloud's metadata service.
+    /// Whether another host may have this address: not loopback, link-local, multicast, or a cloud's metadata
+    /// service.
     var isOfOthers: Bool {
         if let v4 {
             let number = IPv4Address(number: v4)
@@ -236,12 +239,12 @@ extension IPAddress {
 }
 
 extension Limits {
-    /// A dial that has led to nothing for so long: the callee is asked to connect. Quadrupled each time.
+    /// How long a dial may take before a callback is requested. Quadruples with each request.
     static let callTimeout = MonotonicTime.Duration.milliseconds(250)
     static let callPauseMaximum = MonotonicTime.Duration.seconds(60)
-    /// The time that a call back is given before a relay is tried; without one relays have their turn after `callTimeout`.
+    /// How long to wait for a callback before trying relays. Without a callback, `callTimeout` applies.
     static let relayTimeout = MonotonicTime.Duration.milliseconds(1_000)
-    /// How often a direct way is looked for, where there is a relayed one: doubled each time.
-    static let betterWayPause = MonotonicTime.Duration.seconds(5)
-    static let betterWayPauseMaximum = MonotonicTime.Duration.seconds(300)
+    /// The delay before a relayed session retries the direct path. Doubles with each attempt.
+    static let directPathRetryDelay = MonotonicTime.Duration.seconds(5)
+    static let directPathRetryDelayMaximum = MonotonicTime.Duration.seconds(300)
 }

@@ -6,13 +6,13 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// - Parameter isCounted: with what has moved so far, for which the kernel may have to be asked.
+    /// - Parameter isCounted: whether to include byte counts, which may require a system call.
     mutating func record(
         _ event: FlowRecord.Event, flow id: FlowHandle, reason: CloseReason?, isCounted: Bool = true
     ) {
         guard let flow = flows[id] else { return }
-        // Without a callee nobody has decided.
-        let rule = event == .refused && flow.rule.isEmpty ? absence(of: flow.workload) : flow.rule
+        // A flow that never reached an instance has no rule.
+        let rule = event == .refused && flow.rule.isEmpty ? unreachableReason(of: flow.workload) : flow.rule
         record(
             event, direction: flow.direction, port: flow.port.recorded, workload: flow.workload,
             link: flow.link,
@@ -24,7 +24,7 @@ extension SidecarCore {
     /// Whether no flow may open, since its records might be lost.
     var isUnrecordable: Bool { isRecordingPressed && configuration.records == .required }
 
-    mutating func recordsPressed(_ isPressed: Bool) {
+    mutating func setRecordQueueFull(_ isPressed: Bool) {
         let before = isUnrecordable
         isRecordingPressed = isPressed
         guard isUnrecordable != before else { return }
@@ -32,11 +32,11 @@ extension SidecarCore {
             isPressed
             ? "cannot write flow records, which the config requires: refusing new connections"
             : "flow records can be written again: accepting new connections"
-        adaptEgressToRecords()
+        updateEgressForRecording()
         log(isPressed ? .error : .notice, what)
     }
 
-    /// Nil where there is no such session any more.
+    /// Returns the flow ID of a stream, or nil if the session has closed.
     func flowID(of stream: StreamID, on link: LinkID) -> FlowID? {
         links[link]?.session.map { FlowID(handshakeHash: $0.handshakeHash, stream: stream) }
     }

@@ -1,5 +1,5 @@
-// The workload's attempts that never become flows: names that it may not resolve, and ports that nobody listens on.
-// Each is on record once, with the line that would allow it.
+// Refused attempts that never become flows: forbidden names, and ports without a listener. Each is recorded
+// once, with the configuration entry that would allow it.
 
 import Identity
 import Primitives
@@ -7,48 +7,48 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// A name outside the mesh that `egress` doesn't list.
-    mutating func refused(name question: NameQuestion) {
+    /// Records a query for an external name that `egress` doesn't list.
+    mutating func recordRefusal(name question: NameQuestion) {
         guard question.kind != .ptr else { return }
-        note(
+        recordAttempt(
             tried: question.name, port: ServicePort(0, .tcp), rule: Remedy.noEgress, workload: nil,
             isSecondHalf: question.kind == .aaaa)
     }
 
-    /// A name that only `public` permits, and that has no public address: it leads to this one, or to none at all.
-    mutating func refused(_ host: String, leadingTo address: IPAddress?) {
+    /// Records a name that only `public` permits, but that resolves to the private `address`.
+    mutating func recordRefusal(_ host: String, leadingTo address: IPAddress?) {
         guard let address else { return }
-        note(
+        recordAttempt(
             tried: "\(address)", port: ServicePort(0, .tcp),
             rule: "\(Remedy.noEgress): public excludes private addresses, and \(host) resolves to one",
             workload: nil)
     }
 
-    /// A workload that `calls` doesn't name.
-    mutating func refused(_ name: WorkloadName, _ question: NameQuestion) {
-        note(
+    /// Records a query for a workload that `calls` doesn't list.
+    mutating func recordRefusal(_ name: WorkloadName, _ question: NameQuestion) {
+        recordAttempt(
             tried: MeshNames.spell(name, namespace: configuration.workload.namespace),
             port: ServicePort(0, .tcp), rule: authorizer.mayName(name, port: 0).rule, workload: name,
             isSecondHalf: question.kind == .aaaa)
     }
 
-    /// A connection, or a datagram, to a virtual address without a listener.
-    mutating func refused(_ dial: RefusedDial) {
+    /// Records a connection or datagram to a virtual address without a listener.
+    mutating func recordRefusal(_ dial: RefusedDial) {
         let port = ServicePort(dial.destination.port, dial.flowProtocol)
-        guard !dial.destination.address.isForMany else { return refused(multicast: dial) }
+        guard !dial.destination.address.isForMany else { return recordRefusal(multicast: dial) }
         guard let address = addresses?.v4(of: dial.destination.address),
             let name = addresses?.workload(at: address), name != configuration.workload,
             callees[name]?.listeners.contains(port) != true
         else { return }
-        let rule = why(name, port)
-        note(
+        let rule = refusalReason(name, port)
+        recordAttempt(
             tried: MeshNames.spell(name, namespace: configuration.workload.namespace) + ":\(port.port)",
             port: port, rule: rule, workload: name, source: dial.source, destination: dial.destination)
     }
 
-    /// A multicast or broadcast datagram. Its sender hears of no error, and so the log says it, once.
-    private mutating func refused(multicast dial: RefusedDial) {
-        // Programs send the same by IPv6, which adds nothing.
+    /// Records a multicast or broadcast datagram. The sender gets no error, so it is also logged once.
+    private mutating func recordRefusal(multicast dial: RefusedDial) {
+        // Programs repeat discovery messages over IPv6, so those count as the same group.
         let group = DiscoveryGroup.allCases.first {
             dial.destination.address.isV6
                 ? $0.endpoint.port == dial.destination.port : $0.endpoint == dial.destination
@@ -56,7 +56,7 @@ extension SidecarCore {
         guard group == nil || !configuration.network.discovers else { return }
         let rule = group == nil ? Remedy.noMulticast : Remedy.noDiscovery
         let count = effects.count
-        note(
+        recordAttempt(
             tried: "\(dial.destination)", port: ServicePort(dial.destination.port, .udp), rule: rule,
             workload: nil,
             source: dial.source, destination: dial.destination)
@@ -68,10 +68,10 @@ extension SidecarCore {
     }
 
     /// Why there is no listener for a port of `name`.
-    private func why(_ name: WorkloadName, _ port: ServicePort) -> String {
+    private func refusalReason(_ name: WorkloadName, _ port: ServicePort) -> String {
         let named = authorizer.mayName(name, port: port.port)
         guard named.isAllowed, callees[name] != nil else { return named.rule }
-        guard hasSpoken(name) else { return absence(of: name) }
+        guard hasVerdicts(name) else { return unreachableReason(of: name) }
         guard let verdict = ports(of: name).first(where: { $0.port == port }) else { return Remedy.notServed }
         switch verdict.verdict {
         case .deny: return verdict.rule
@@ -82,11 +82,11 @@ extension SidecarCore {
     }
 
     /// Why there is no session with a callee.
-    func absence(of name: WorkloadName) -> String {
+    func unreachableReason(of name: WorkloadName) -> String {
         callees[name]?.providers.isEmpty == false ? Remedy.notReached : Remedy.notRunning
     }
 
-    private mutating func note(
+    private mutating func recordAttempt(
         tried name: String, port: ServicePort, rule: String, workload: WorkloadName?,
         source: Endpoint? = nil, destination: Endpoint? = nil, isSecondHalf: Bool = false
     ) {
@@ -97,7 +97,7 @@ extension SidecarCore {
         let identity = workload.map {
             SPIFFEIdentity(trustDomain: own.trustDomain, subject: .workload($0)).description
         }
-        // Names come from the workload, and go to a terminal.
+        // Names are untrusted input, and are printed on a terminal.
         let visible = String(name.map { $0.isASCII && $0 > " " && $0 != "\u{7F}" ? $0 : "?" })
         let record = FlowRecord(
             time: now.wall, event: .denied, flow: nil, direction: .outbound, port: port,

@@ -1,17 +1,17 @@
-// Expiry of certificates: our own, which is renewed beforehand, and the peers'.
+// Renewal of our certificate, and expiry of ours and the peers'.
 //
 // Theory of operation
 //
-//   One's own leaf is renewed at half of its life, by a new one with new keys, and asked for again until it
-//   comes. Where it hasn't come at 66 % of its life, somebody must know: a warning, a metric, a line of
-//   `mesh check`. At its end, or that of the issuer or root above it, everything is cut.
+//   Our leaf certificate is renewed with new keys at half of its lifetime, with retries until that succeeds.
+//   At 66 % a warning, a metric and `mesh check` report it as overdue. When the leaf, its issuer or the root
+//   expires, all flows are cut.
 //
-//   Ends are moments of the wall clock, and timers count on one that never steps. The wall clock may be
-//   slewed against it, by a second in half an hour. So a timer for an end is set in steps, each most of
-//   what is left, and the last one is so short that it is exact.
+//   Expiry uses the wall clock, but timers use the monotonic clock, and slewing can separate the two by a
+//   second in half an hour. An expiry timer is therefore set repeatedly for most of the remaining time, until
+//   the remainder is too short to drift.
 //
-//   A credential brings the domain's newest trust bundle along. Where that has changed, every
-//   peer is verified again: a root that was taken out of it takes its sessions with it.
+//   Each credential includes the domain's latest trust bundle. If the bundle has changed, all peers are
+//   verified again, and sessions that depend on a removed root are closed.
 
 import Identity
 import Primitives
@@ -20,20 +20,20 @@ import SidecarProtocol
 extension SidecarCore {
     mutating func armOwnTimers() {
         guard let life = credential?.life else { return }
-        timers.set(.ownExpiry, at: approach(life.end))
+        timers.set(.ownExpiry, at: nextExpiryCheck(life.end))
         timers.set(.renewal, at: monotonic(life.renewal(at: now.wall)))
         timers.set(.renewalAlarm, at: monotonic(life.alarm))
     }
 
     mutating func armExpiry(of id: LinkID) {
-        if let peer = links[id]?.peer { timers.set(.peerExpiry(id), at: approach(peer.notAfter)) }
+        if let peer = links[id]?.peer { timers.set(.peerExpiry(id), at: nextExpiryCheck(peer.notAfter)) }
     }
 
     private func monotonic(_ wall: WallTime) -> MonotonicTime {
         now.monotonic + now.wall.duration(until: wall)
     }
 
-    private func approach(_ wall: WallTime) -> MonotonicTime {
+    private func nextExpiryCheck(_ wall: WallTime) -> MonotonicTime {
         let left = now.wall.duration(until: wall)
         return now.monotonic + (left > SidecarCore.exactDuration ? left / 16 * 15 : left)
     }
@@ -65,24 +65,24 @@ extension SidecarCore {
                 + (renewalProblem ?? "the issuer has not responded; run mesh check and see the node's log"))
     }
 
-    /// Whether two thirds of the own certificate's life are over.
+    /// Whether two thirds of our certificate's lifetime have passed.
     package func isRenewalAlarming(at now: WallTime) -> Bool {
         credential?.life.isAlarming(at: now) ?? false
     }
 
-    // MARK: Ends
+    // MARK: Expiry
 
-    var isOwnCertificateOver: Bool {
+    var isOwnCertificateExpired: Bool {
         guard let standing = authorizer.standing else { return true }
         return now.wall >= standing.notAfter
     }
 
     mutating func ownExpiryDue() {
-        if isOwnCertificateOver {
+        if isOwnCertificateExpired {
             log(.error, "this workload's certificate has expired: all sessions are closed until renewal")
             expiryReached()
         } else if let end = authorizer.standing?.notAfter {
-            timers.set(.ownExpiry, at: approach(end))
+            timers.set(.ownExpiry, at: nextExpiryCheck(end))
         }
     }
 
@@ -96,14 +96,14 @@ extension SidecarCore {
         redecide()
         for id in links.keys.sorted() {
             guard let peer = links[id]?.peer else { continue }
-            if now.wall >= peer.notAfter || isOwnCertificateOver { close(id, .expiry) }
+            if now.wall >= peer.notAfter || isOwnCertificateExpired { close(id, .expiry) }
         }
     }
 
-    /// More than a clock is slewed by between two inputs.
+    /// The change in clock offset that counts as a step. Slewing between two inputs stays below it.
     static let stepMilliseconds: Int64 = 1000
 
-    /// The wall clock jumped: every deadline that comes from it is set again, and every permit decided.
+    /// Resets wall-clock deadlines and reauthorizes all flows after a clock step.
     mutating func clockStepped() {
         log(.notice, "the clock stepped; rechecking certificates and open connections")
         armOwnTimers()
@@ -113,27 +113,27 @@ extension SidecarCore {
         sendAllVerdicts()
     }
 
-    // MARK: Another trust bundle
+    // MARK: Trust bundle changes
 
     /// Closes the sessions whose peers the newest bundle doesn't trust.
     mutating func verifyPeers() {
         for id in links.keys.sorted() {
-            guard let session = links[id]?.session, let problem = problem(of: session) else { continue }
+            guard let session = links[id]?.session, let problem = trustError(of: session) else { continue }
             let name = links[id]?.peer?.workload.description ?? "a peer"
             log(.warning, "session with \(name) closed: rejected by the current trust bundle: \(problem)")
             close(id, .untrusted)
         }
-        for id in links.keys.sorted() { stateBundle(on: id) }
+        for id in links.keys.sorted() { sendBundleNumber(on: id) }
     }
 
-    /// Sends our bundle's number, so that a rotation's rehearsal on the peer's host knows how far it got here.
-    mutating func stateBundle(on id: LinkID) {
+    /// Sends our bundle's number, so that a dry run of a root rotation on the peer's host sees our progress.
+    mutating func sendBundleNumber(on id: LinkID) {
         guard links[id]?.peer != nil, let number = credential?.bundle.sequence else { return }
         effects.append(.send(id, .bundle(number)))
     }
 
-    /// Nil where the newest bundle trusts the peer.
-    func problem(of session: SessionPeer) -> TrustError? {
+    /// Returns why the current bundle rejects the peer, or nil if it trusts the peer.
+    func trustError(of session: SessionPeer) -> TrustError? {
         guard let bundle = credential?.bundle, bundle.sequence != session.bundle else { return nil }
         do {
             _ = try bundle.verify(session.chain, at: now.wall)

@@ -1,21 +1,20 @@
-// The other replicas of the own workload's state: finding them, dialling them, and what may pass.
+// Discovery, dialling and authorization of the other replicas of this workload's state store.
 //
 // Theory of operation
 //
-//   Replicas are instances of one identity whose certificates carry the right `replica`, with one group.
-//   They announce themselves on their workload's state topic, and every one has a session with every
-//   other: the one with the lower instance id dials, the other only if nothing comes of that.
+//   Replicas are instances of one identity whose certificates have the `replica` right for the same group.
+//   They announce themselves on the workload's state topic and form a full mesh. The lower instance ID dials;
+//   the other dials only after a timeout.
 //
-//   State passes under a permit, as a flow's bytes do: it needs both certificates, both rights, equal
-//   policy heads and a lease, and is decided again with everything else. While two sessions lead to one
-//   replica (simultaneous dials), either may carry a message, and the older gives way in its time.
+//   Replication needs a permit, as a flow does: valid certificates and rights at both ends, matching policy
+//   heads and a lease. It is reauthorized together with the flows. After simultaneous dials, either session
+//   may carry messages until the retired one closes.
 //
-//   A session with a permit is enough for a replica to be spoken to: whether its announcement has come, and has found
-//   room here, only decides whether it is dialled. The state is told of all that can be spoken to once it is there,
-//   however long their sessions have been up.
+//   A replica is reachable if it has a session with a permit; its announcement is needed only to dial it.
+//   When the state store starts, it is notified of all replicas that are already reachable.
 //
-//   A replica that has vanished is announced for some minutes more, and dialled ever more seldom. Where sessions or
-//   announcements are too many, those that don't answer give way to those that come.
+//   A vanished replica stays announced for some minutes, and is redialled with backoff. At the limits on
+//   sessions and announcements, new replicas displace unresponsive ones.
 
 import Identity
 import Primitives
@@ -28,12 +27,12 @@ extension SidecarCore {
         var provider: Provider
         /// The session that we dial or have dialled.
         var link: LinkID?
-        /// Dials and sessions that have ended since it was last reached, and when the first of them did.
+        /// The number of failed dials and lost sessions since the replica was last reachable.
         var failures: UInt64 = 0
-        /// Dials made beside the replica's session since its last message.
-        var dialsBeside: UInt64 = 0
-        var awaySince: MonotonicTime?
-        /// The replica waits to be dialled, since there are too many sessions.
+        /// The number of dials in parallel to the session since the replica's last message.
+        var parallelDials: UInt64 = 0
+        var unreachableSince: MonotonicTime?
+        /// Whether the dial is queued because of the session limit.
         var isWaiting = false
     }
 
@@ -50,7 +49,7 @@ extension SidecarCore {
 
     // MARK: Announcements
 
-    /// - Parameter provider: verified, of the own workload.
+    /// Handles a verified announcement from an instance of this workload.
     mutating func replicaAnnounced(_ provider: Provider) {
         let id = provider.announcement.instance
         guard id != instance, isReplica,
@@ -65,7 +64,7 @@ extension SidecarCore {
             known?.incarnation != provider.announcement.incarnation
             || known?.endpoints != provider.announcement.endpoints
         guard isNew, replicas[id]?.link == nil, replicaLinks(to: id).isEmpty else { return }
-        // The lower instance id dials, so that two sessions at once are rare; the other waits for it a while.
+        // The lower instance ID dials first, so that duplicate sessions are rare.
         if instance.bytes.lexicographicallyPrecedes(id.bytes) {
             timers.remove(.redialReplica(id))
             connectReplica(id)
@@ -83,7 +82,7 @@ extension SidecarCore {
         replicas[last] = nil
     }
 
-    /// Which of two is more likely to answer.
+    /// Whether `one` is more likely to respond than `other`.
     private static func isLikelier(
         _ one: (key: InstanceID, value: Replica), than other: (key: InstanceID, value: Replica)
     ) -> Bool {
@@ -91,8 +90,8 @@ extension SidecarCore {
         return one.key.bytes.lexicographicallyPrecedes(other.key.bytes)
     }
 
-    /// The replica's session, if there still is one, ends by itself.
-    mutating func buryReplica(_ tombstone: Tombstone) {
+    /// Forgets a replica that has withdrawn. Any remaining session closes by itself.
+    mutating func applyReplicaTombstone(_ tombstone: Tombstone) {
         guard let replica = replicas[tombstone.instance],
             (try? tombstone.verify(certificate: replica.provider.certificate)) != nil,
             tombstone.buries(replica.provider.announcement)
@@ -109,30 +108,30 @@ extension SidecarCore {
             replicas[id] = nil
             return
         }
-        let hasPlace = replicaPlaces > 0
-        replicas[id]?.isWaiting = !hasPlace
-        guard hasPlace else { return }
+        let hasSlot = freeReplicaSlots > 0
+        replicas[id]?.isWaiting = !hasSlot
+        guard hasSlot else { return }
         dial(replica: id)
     }
 
     /// Free slots for further sessions, or dials.
-    private var replicaPlaces: Int {
+    private var freeReplicaSlots: Int {
         let dialled = replicas.count { $0.value.link != nil && reachedReplicas[$0.key] == nil }
         return max(0, replicaPeersMaximum - reachedReplicas.count - dialled)
     }
 
-    /// Slots may have become free.
+    /// Dials as many queued replicas as there are free slots.
     private mutating func connectWaitingReplicas() {
         let waiting = replicas.filter { $0.value.isWaiting }
         guard !waiting.isEmpty else { return }
-        for (id, _) in waiting.sorted(by: { SidecarCore.isLikelier($0, than: $1) }).prefix(replicaPlaces) {
+        for (id, _) in waiting.sorted(by: { SidecarCore.isLikelier($0, than: $1) }).prefix(freeReplicaSlots) {
             connectReplica(id)
         }
     }
 
-    /// A link is about to be forgotten.
+    /// Revokes the replication permit of a link that is being removed, and schedules a redial.
     mutating func forgetReplica(on id: LinkID) {
-        forgetListener(on: id)
+        forgetSubscriber(on: id)
         links[id]?.replicaPermit?.revoke()
         links[id]?.replicaPermit = nil
         guard let peer = dialledReplica(of: id) ?? replica(at: id), var replica = replicas[peer] else {
@@ -140,17 +139,17 @@ extension SidecarCore {
         }
         if replica.link == id { replica.link = nil }
         replica.failures &+= 1
-        let awaySince = replica.awaySince ?? now.monotonic
-        replica.awaySince = awaySince
+        let unreachableSince = replica.unreachableSince ?? now.monotonic
+        replica.unreachableSince = unreachableSince
         replicas[peer] = replica
         // A replica that returns soon is found at once; after a long absence, within a fraction of that time.
-        let timeout = min((now.monotonic - awaySince) / 16, Limits.replicaRedialDelayMaximum)
+        let timeout = min((now.monotonic - unreachableSince) / 16, Limits.replicaRedialDelayMaximum)
         let delay = min(
             Limits.redialDelayFirst * (1 << min(replica.failures, 10)),
             max(timeout, Limits.replicaRedialDelay))
         timers.set(
             .redialReplica(peer),
-            at: now.monotonic + min(delay * crowding, Limits.replicaRedialDelayMaximum * 3))
+            at: now.monotonic + min(delay * backoffFactor, Limits.replicaRedialDelayMaximum * 3))
     }
 
     private func dialledReplica(of id: LinkID) -> InstanceID? {
@@ -160,7 +159,7 @@ extension SidecarCore {
 
     // MARK: Permits
 
-    /// The replica at the other end of an established session; nil where it is none of ours.
+    /// Returns the replica at the other end of a session, or nil if the peer isn't in our replica group.
     func replica(at id: LinkID) -> InstanceID? {
         guard let link = links[id], link.peer?.workload == configuration.workload,
             let certificate = link.session?.certificate.contents, let own = credential?.certificate.contents,
@@ -174,7 +173,7 @@ extension SidecarCore {
         links.keys.filter { replica(at: $0) == peer }.sorted()
     }
 
-    /// Decides again which sessions may carry state, and tells the shell what changed.
+    /// Reauthorizes replication on all sessions, and reports changes to the shell.
     mutating func decideReplicas() {
         decideChannels()
         guard isReplica else { return }
@@ -190,11 +189,11 @@ extension SidecarCore {
             case (false, nil): break
             }
         }
-        tellReplicas()
+        updateReachableReplicas()
     }
 
-    /// A head that renews a lease changes nothing for the other sessions. Each session brings one every few seconds, so deciding
-    /// all of them would cost a large domain the square of its size on each host.
+    /// Reauthorizes only the session that received a HEAD frame, if possible. Each session receives one every
+    /// few seconds, so checking all of them would be quadratic in the domain's size.
     mutating func decideReplicas(afterHeadOn id: LinkID) {
         guard let permit = links[id]?.replicaPermit, let peer = links[id]?.peer,
             authorizer.mayReplicate(peer, at: now).isAllowed
@@ -203,19 +202,19 @@ extension SidecarCore {
         decideChannels()
     }
 
-    /// The shell has a state from here on, which hears of all reachable replicas.
+    /// Reports all reachable replicas to the state store that has just started.
     mutating func stateBegan() {
-        hasStateBegun = true
-        tellReplicas()
+        isStateRunning = true
+        updateReachableReplicas()
     }
 
-    /// Other replicas learn of it by the end of their sessions, and send a hello to the next state on new ones.
+    /// Closes the replica sessions, so that peers reconnect and send a hello to the restarted store.
     mutating func stateEnded() {
-        hasStateBegun = false
+        isStateRunning = false
         for id in links.keys.sorted() where replica(at: id) != nil { close(id, .sessionLost) }
     }
 
-    private mutating func tellReplicas() {
+    private mutating func updateReachableReplicas() {
         var open: [InstanceID: LinkID] = [:]
         for id in links.keys.sorted() where links[id]?.replicaPermit != nil {
             guard let peer = replica(at: id) else { continue }
@@ -224,7 +223,7 @@ extension SidecarCore {
             }
             open[peer] = id
             replicas[peer]?.failures = 0
-            replicas[peer]?.awaySince = nil
+            replicas[peer]?.unreachableSince = nil
             replicas[peer]?.isWaiting = false
             timers.remove(.redialReplica(peer))
         }
@@ -232,7 +231,7 @@ extension SidecarCore {
             reachedReplicas[peer] = open.removeValue(forKey: peer)
             if reachedReplicas[peer] == nil { effects.append(.replicaDown(peer)) }
         }
-        if hasStateBegun {
+        if isStateRunning {
             for peer in SidecarCore.ordered(open.keys)
             where reachedReplicas.count < replicaPeersMaximum {
                 reachedReplicas[peer] = open[peer]
@@ -243,8 +242,8 @@ extension SidecarCore {
     }
 
     /// - Parameters:
-    ///   - peers: that there are sessions with.
-    ///   - known: whose announcements are kept.
+    ///   - peers: the maximum number of connected replicas.
+    ///   - known: the maximum number of stored announcements.
     package mutating func limitReplicas(peers: Int, known: Int) {
         replicaPeersMaximum = peers
         knownReplicasMaximum = known
@@ -256,7 +255,8 @@ extension SidecarCore {
 
     // MARK: Messages
 
-    /// Nothing is kept for a replica that can't be reached: gossip repeats what it lacks.
+    /// Sends a message to a replica. Drops it if the replica is unreachable, since gossip resends missing
+    /// data.
     mutating func replicate(_ message: [UInt8], to peer: InstanceID) {
         guard message.count <= Limits.stateMessageBytesMaximum else {
             return log(.error, "cannot send state message: too large (\(message.count) bytes)")
@@ -264,7 +264,7 @@ extension SidecarCore {
         guard let link = reachedReplicas[peer],
             links[link]?.replicaPermit?.admitSent(message.count) == true
         else { return }
-        awaitWord(of: peer, on: link)
+        expectReply(of: peer, on: link)
         effects.append(.send(link, .state(message)))
     }
 
@@ -275,7 +275,7 @@ extension SidecarCore {
                 "state from \(links[id]?.peer?.workload.description ?? "a peer") refused: not a replica")
             return close(id, .protocolError)
         }
-        heardWord(of: peer, on: id)
+        recordReply(of: peer, on: id)
         // A message that arrives before the state knows its sender will be sent again.
         guard reachedReplicas[peer] != nil,
             links[id]?.replicaPermit?.admitReceived(message.count) == true
@@ -285,7 +285,7 @@ extension SidecarCore {
 }
 
 extension Authorizer {
-    /// May the own workload's state pass to and from another instance that holds it?
+    /// Decides whether this workload's state may be exchanged with the peer.
     func mayReplicate(_ peer: Peer, at now: Now) -> Decision {
         guard peer.workload == configuration.workload else { return .deny("another workload's replica") }
         if let refusal = refusal(of: peer, at: now) { return refusal }
@@ -295,14 +295,14 @@ extension Authorizer {
 }
 
 extension Limits {
-    /// Other replicas that one has sessions with: one on each host of a domain.
+    /// The maximum number of connected replicas: one on each other host of a domain.
     package static let replicaPeersMaximum = registeredHostsMaximum - 1
-    /// Announcements of replicas that are kept, those of vanished ones among them.
+    /// The maximum number of stored replica announcements, including those of vanished replicas.
     package static let knownReplicasMaximum = 4 * registeredHostsMaximum
     /// How long the instance with the higher id waits for the other one to dial.
     package static let replicaDialTimeout = MonotonicTime.Duration.seconds(1)
-    /// A partition isn't over for replicas before they are dialled. So the pause between dials stays short at first, and
-    /// then grows with the time for which the other has been away.
+    /// Replicas recover from a partition only when redialled, so the delay starts short and grows with the
+    /// outage.
     package static let replicaRedialDelay = MonotonicTime.Duration.milliseconds(250)
     package static let replicaRedialDelayMaximum = MonotonicTime.Duration.seconds(5)
 }

@@ -1,8 +1,8 @@
-// Flows among the instances of a callee: what is known of each, and which one is chosen.
+// Load balancing across a callee's instances.
 //
-// `InstanceChoice` has the rules. What they go by comes from three places: the policy (shares of versions), the instance
-// (its version by its certificate, its host by the issuer, its zone by its announcement, its load by its verdicts) and
-// the own flows (latency and failures).
+// `InstanceChoice` implements the algorithm. Its inputs come from the policy (traffic splits), from the
+// instance (version in its certificate, host from its issuer, zone in its announcement, load in its verdicts)
+// and from local flows (latency and failures).
 
 import Identity
 import Primitives
@@ -10,11 +10,11 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// The state by which flows to a callee are routed.
+    /// The load-balancing state for a callee.
     struct CalleeRoutes {
         /// Keyed by instance and port, for instances that are announced or connected.
-        var experiences: [InstancePort: InstanceStatistics] = [:]
-        /// Begins with the first flow that has a choice of versions.
+        var statistics: [InstancePort: InstanceStatistics] = [:]
+        /// Created for the first flow that is subject to a traffic split.
         var spread: FlowSpread?
         var subsets: [Subset: SubsetRoute] = [:]
     }
@@ -26,22 +26,22 @@ extension SidecarCore {
 
     struct LinkRoute {
         var version: VersionPrefix?
-        /// Nil for an instance with its workload's address.
+        /// Nil if the instance has no address of its own.
         var statement: InstanceStatement?
-        /// As it was announced when the session began.
+        /// The zone announced when the session was established.
         var zone: Zone?
-        /// The number by which this sidecar knows its caller.
+        /// The number that this sidecar has assigned to the caller.
         var number: UInt32?
         /// The load that the instance last reported; `others` excludes this sidecar's flows.
-        var told: (load: InstanceLoad, others: Int, at: MonotonicTime)?
+        var reportedLoad: (load: InstanceLoad, others: Int, at: MonotonicTime)?
     }
 
     struct FlowRoute {
-        /// Set if the flow is for some of the instances alone.
+        /// Set if the flow is restricted to a subset of the instances.
         var subset: Subset?
         /// The point that selects the flow's share; it stays the same if the flow moves.
         var point: UInt64?
-        /// The instance that has the flow, or is asked.
+        /// The instance that the flow was sent or offered to.
         var target: InstancePort?
         var acceptedAt: MonotonicTime?
         var isMeasured = false
@@ -49,9 +49,9 @@ extension SidecarCore {
         var isReset = false
     }
 
-    // MARK: The choice
+    // MARK: Selection
 
-    /// Chooses among the instances that take the flow at once.
+    /// Chooses among the instances that can accept the flow immediately.
     mutating func choose(for id: FlowHandle) -> LinkID? {
         guard let flow = flows[id] else { return nil }
         let all = candidates(for: flow)
@@ -68,7 +68,7 @@ extension SidecarCore {
     private func candidates(for flow: Flow) -> [InstanceChoice.Candidate] {
         (callees[flow.workload]?.sessions ?? []).compactMap { id in
             guard !flow.refusals.contains(id), has(flow.route.subset, id),
-                welcome(flow.port, on: id) == .open
+                availability(flow.port, on: id) == .open
             else { return nil }
             return candidate(id, flow.workload, flow.port)
         }
@@ -81,14 +81,14 @@ extension SidecarCore {
         let place = InstancePort(instance: instance, port: port)
         return InstanceChoice.Candidate(
             link: id, locality: locality(of: id), version: link.route.version,
-            experience: reviewed(callees[name]?.routes.experiences[place] ?? InstanceStatistics()),
-            others: link.route.told.map { told in
-                Double(told.others)
-                    / (1 + (now.monotonic - told.at).seconds / InstanceStatistics.memory.seconds)
+            experience: reviewed(callees[name]?.routes.statistics[place] ?? InstanceStatistics()),
+            others: link.route.reportedLoad.map { reportedLoad in
+                Double(reportedLoad.others)
+                    / (1 + (now.monotonic - reportedLoad.at).seconds / InstanceStatistics.memory.seconds)
             } ?? 0)
     }
 
-    /// A probing flow may have been answered and still be open.
+    /// Counts a trial flow as a success if it has had a response, even though it is still open.
     private func reviewed(_ experience: InstanceStatistics) -> InstanceStatistics {
         guard let trial = experience.pause?.trial, flows[trial]?.permit?.bytesReceived ?? 0 > 0 else {
             return experience
@@ -107,10 +107,10 @@ extension SidecarCore {
     /// If several instances have numbered this caller, all callers use the same instance's number.
     private mutating func newSpread(of name: WorkloadName) -> FlowSpread {
         let numbers = (callees[name]?.sessions ?? []).compactMap { id -> (InstanceID, UInt32)? in
-            guard let link = links[id], let told = link.route.told,
+            guard let link = links[id], let reportedLoad = link.route.reportedLoad,
                 let instance = link.session?.certificate.instance
             else { return nil }
-            return (instance, told.load.caller)
+            return (instance, reportedLoad.load.caller)
         }
         let first = numbers.min { $0.0.bytes.lexicographicallyPrecedes($1.0.bytes) }
         return first.map { FlowSpread(caller: UInt64($0.1)) } ?? FlowSpread(at: chances.next())
@@ -133,8 +133,9 @@ extension SidecarCore {
         return provider.map(\.announcement.zone) ?? link.route.zone
     }
 
-    /// Near instances first, then in an order unique to this caller: the first to answer gets a short-lived caller's only flow.
-    func dialPlace(of instance: InstanceID, _ name: WorkloadName) -> UInt64 {
+    /// The dial order: nearest first, then shuffled per caller, because the first instance to respond gets a
+    /// short-lived caller's only flow.
+    func dialPriority(of instance: InstanceID, _ name: WorkloadName) -> UInt64 {
         let provider = callees[name]?.providers[instance]
         let locality = locality(
             issuerKeyID: provider?.certificate.issuerKeyID, provider?.announcement.zone)

@@ -1,13 +1,13 @@
-// Flows that are for some of a callee's instances alone: those of a version, a single one, or those of the own host.
+// Flows restricted to a subset of a callee's instances: a version, a single instance, or the local host.
 //
 // Theory of operation
 //
-//   A version and a single instance have an address of their own, with listeners for what their instances allow. Whoever may
-//   call `web` may call those addresses, and nobody else. A subset that the program uses gets a session, however many other
-//   instances have one.
+//   Each version and each instance has its own address, with listeners for the ports that its members allow.
+//   These addresses have the same access rules as the workload. A subset in use gets a session even beyond
+//   the session limit.
 //
-//   An instance's address never leads to an instance of another label. Its flows wait while it is replaced (+Leaving), and are
-//   refused after a stop or a crash.
+//   An instance's address never routes to an instance with another label. Its flows wait during a replacement
+//   (+Leaving), and are refused after a stop or a crash.
 
 import Identity
 import Primitives
@@ -25,18 +25,18 @@ extension SidecarCore {
     }
 
     struct SubsetRoute {
-        /// Nil for the own host, whose flows come by a published port.
+        /// Nil for `.ownHost`, whose flows arrive through a published port.
         var address: UInt32?
-        /// Whether the program has asked for it, or has dialled it.
+        /// Whether the program has resolved or dialled the subset.
         var isWanted: Bool
         var listeners: Set<ServicePort> = []
-        /// As `Callee.awaited`.
+        /// See `Callee.awaited`.
         var awaited: Set<ServicePort> = []
     }
 
     // MARK: Members
 
-    /// Nil for the address of all of a workload's instances.
+    /// Returns the subset that an address represents, or nil for a whole workload's address.
     func subset(at address: UInt32) -> Subset? {
         addresses?.instance(at: address).map { .instance($0) }
             ?? addresses?.version(at: address).map { .version($0) }
@@ -60,7 +60,8 @@ extension SidecarCore {
         }
     }
 
-    /// The sessions that a flow may take. Two instances with one label never take turns: the lower id comes first.
+    /// Returns the sessions available to a flow. If two instances share a label, the lower ID always comes
+    /// first.
     func sessions(of name: WorkloadName, in subset: Subset?) -> [LinkID] {
         let all: [LinkID] = callees[name]?.sessions ?? []
         guard let subset else { return all }
@@ -70,15 +71,17 @@ extension SidecarCore {
         return members.sorted { id($0).lexicographicallyPrecedes(id($1)) }
     }
 
-    /// Whether one of its instances announces itself, or has a session.
-    func isRun(_ subset: Subset, of name: WorkloadName) -> Bool {
+    /// Whether any instance in the subset is announced or connected.
+    func hasInstance(_ subset: Subset, of name: WorkloadName) -> Bool {
         guard let callee = callees[name] else { return false }
         return callee.sessions.contains { has(subset, $0) }
             || callee.providers.values.contains { has(subset, $0) }
     }
 
-    /// Among the instances beyond the session limit: the first of each wanted subset that no other instance is of.
-    func indispensable(_ others: ArraySlice<InstanceID>, of name: WorkloadName, besides dialled: [InstanceID])
+    /// Returns the instances to dial beyond the session limit, so that each wanted subset has a session.
+    func requiredForSubsets(
+        _ others: ArraySlice<InstanceID>, of name: WorkloadName, besides dialled: [InstanceID]
+    )
         -> [InstanceID]
     {
         guard !others.isEmpty, let callee = callees[name] else { return [] }
@@ -90,7 +93,9 @@ extension SidecarCore {
         for subset in wanted {
             func isMember(_ id: InstanceID) -> Bool { callee.providers[id].map { has(subset, $0) } ?? false }
             guard
-                !callee.sessions.contains(where: { has(subset, $0) && (subset.isVersion || !isUseless($0)) }),
+                !callee.sessions.contains(where: {
+                    has(subset, $0) && (subset.isVersion || !allowsNoPorts($0))
+                }),
                 !coming.contains(where: isMember), let first = others.first(where: isMember)
             else { continue }
             coming.append(first)
@@ -98,7 +103,7 @@ extension SidecarCore {
         return Array(coming[known...])
     }
 
-    /// The program uses this subset from now on.
+    /// Marks a subset as in use, and connects to it.
     mutating func want(_ subset: Subset, of name: WorkloadName) {
         guard callees[name]?.routes.subsets[subset]?.isWanted == false else { return }
         callees[name]?.routes.subsets[subset]?.isWanted = true
@@ -108,14 +113,14 @@ extension SidecarCore {
 
     // MARK: Listeners
 
-    /// As `refreshListeners` does it for the callee's own address.
+    /// Opens and closes each subset's listeners to match its members' verdicts.
     mutating func refreshSubsetListeners(of name: WorkloadName) {
         guard let callee = callees[name], !callee.routes.subsets.isEmpty else { return }
         for (subset, route) in callee.routes.subsets.sorted(by: { $0.key < $1.key }) {
             guard let address = route.address else { continue }
-            let said = ports(of: name, in: subset).filter { $0.verdict == .allow }
-            var wanted = Set(said.map(\.port).filter(callee.interest.covers)).union(route.awaited)
-            if isStopping || !route.isWanted && wanted.count > Limits.unaskedListenersMaximum { wanted = [] }
+            let reported = ports(of: name, in: subset).filter { $0.verdict == .allow }
+            var wanted = Set(reported.map(\.port).filter(callee.interest.covers)).union(route.awaited)
+            if isStopping || !route.isWanted && wanted.count > Limits.eagerListenersMaximum { wanted = [] }
             changeListeners(at: address, from: route.listeners, to: wanted)
             callees[name]?.routes.subsets[subset]?.listeners = wanted
         }
@@ -131,6 +136,7 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// Programs dial instances by addresses that others have told them. So these listeners open unasked, unless there are more.
-    static let unaskedListenersMaximum = 16
+    /// The most listeners opened for a subset before its first use. Programs may learn instance addresses
+    /// from peers instead of DNS.
+    static let eagerListenersMaximum = 16
 }

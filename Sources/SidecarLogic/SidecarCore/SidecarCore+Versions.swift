@@ -1,6 +1,6 @@
-// Versions of callees: their shares of the flows, and names that mean one version alone (`web.v--2.mesh`).
+// Traffic splits between a callee's versions, and version names such as `web.v--2.mesh`.
 //
-// Such a name exists while an instance that announces itself, or has a session, is of that version. It is a subset (+Subsets).
+// A version name resolves while an instance of that version is announced or connected. See +Subsets.
 
 import Identity
 import Primitives
@@ -8,9 +8,9 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    // MARK: Shares
+    // MARK: Traffic splits
 
-    /// A policy has come into force.
+    /// Applies the traffic splits of the current policy.
     mutating func adoptSplits() {
         let stated = exchange?.store.leading?.document.splits ?? []
         let before = splits
@@ -27,9 +27,10 @@ extension SidecarCore {
 
     // MARK: Names
 
-    /// The version's address, given now where it had none; nil where nobody has the version, or there are too many names.
+    /// Returns a version's address, assigning one if needed. Nil if no instance runs it or the limit is
+    /// reached.
     mutating func address(of version: VersionPrefix, of name: WorkloadName) -> UInt32? {
-        guard let callee = callees[name], isRun(.version(version), of: name) else { return nil }
+        guard let callee = callees[name], hasInstance(.version(version), of: name) else { return nil }
         if let known = callee.routes.subsets[.version(version)] { return known.address }
         guard callee.routes.subsets.keys.count(where: \.isVersion) < Limits.versionNamesMaximum,
             let (address, isNew) = addresses?.assign(name, version: version)
@@ -42,6 +43,6 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// Names of versions of one callee that a workload may have asked for.
+    /// The maximum number of version names per callee.
     package static let versionNamesMaximum = 32
 }

@@ -1,9 +1,9 @@
-// The sidecar's core: names, sessions, permits and flows, as one state machine.
+// The sidecar's core: a state machine for name resolution, sessions, permits and flows.
 //
 // Theory of operation
 //
-//   Inputs come in one at a time with the time; effects go out in the order in which the shell must
-//   carry them out. Nothing here reads a clock, opens a socket or copies a flow's bytes.
+//   The shell (the I/O layer) passes in one input at a time, with the current time, and performs the
+//   resulting effects in order. The core never reads a clock, opens a socket or copies a flow's bytes.
 //
 //       name query ──▶ callee wanted ──▶ topic subscribed ──▶ announcement ──▶ dial
 //                                                                               │
@@ -12,20 +12,16 @@
 //       workload dials a listener ──▶ decision ──▶ permit ──▶ stream opened ──▶ accepted ──▶ open
 //       peer opens a stream       ──▶ decision ──▶ permit ──▶ delivered     ──▶ accepted ──▶ open
 //
-//   A flow is waiting (for an instance that takes it), opening (one has been asked), or open. It
-//   holds a permit from opening on. Whatever may change a decision ends in `redecide`, which confirms or
-//   revokes every live permit in one pass, before the shell reads another byte. A flow is cut at both
-//   ends: by each end's own decision, and by the RESET that the first one sends.
+//   A flow is waiting (for an instance), opening (requested from an instance) or open. It holds a permit once
+//   it is opening. Every change that can affect authorization calls `redecide`, which confirms or revokes all
+//   permits before the shell reads another byte. Each end cuts a flow on its own decision or on a RESET.
 //
-//   Each session is kept alive by HEAD frames, one a third of the lease. A peer that falls silent for a
-//   lease loses its flows, whatever its TCP connection says. New ones go by another session long before (+Silence).
+//   HEAD frames, sent three times per lease, keep a session alive. A peer that is silent for a whole lease
+//   loses its flows, whatever the TCP state. New flows fail over much sooner (+Liveness).
 //
-//   The parts: SidecarCore+Names (questions, callees, listeners), +Dialling (announcements, dials), +Links
-//   (sessions, heads, verdicts), +Instances (which of a callee's takes a flow), +Routes, +Experience and +Versions
-//   (by what it is chosen), +Subsets and +InstanceNames (addresses of some instances), +Shown (what is told of them), +Reach (callees that can't be dialled),
-//   +Questions (connections that find no listener), +Flows (permits and their ends), +Standing (certificates, announcing),
-//   +Leaving (instances that are replaced), +Renewal (ends of certificates), +Configuration (reload), +Policy (the signed policy), MeshStatus (what
-//   the admin socket shows).
+//   Start with SidecarCore+Input and +Effect. A connection then passes through +Names (DNS, listeners),
+//   +Dialling (discovery), +Links (sessions, verdicts), +Instances and +Routes (load balancing) and +Flows
+//   (permits). The other extensions each describe their topic in their first comment.
 
 import Identity
 import Primitives
@@ -37,25 +33,26 @@ package struct SidecarCore {
     package let incarnation: UInt64
     var authorizer: Authorizer
     var credential: Credential?
-    /// Why the newest attempt to renew the certificate failed; nil where none did since it came.
+    /// The error of the last failed renewal, or nil if none has failed for the current certificate.
     package internal(set) var renewalProblem: String?
-    /// Set before the first certificate comes.
+    /// The virtual address ranges. Set before the first certificate arrives.
     package var ranges = LaunchRanges()
-    /// Set before the first certificate comes, where this instance has an address of its own.
+    /// Identifies this instance to peers if it has its own address. Set before the first certificate arrives.
     package var statement: InstanceStatement?
     var ownInstanceAddress: UInt32?
     /// Dials that wait for a session with the instance at their address.
     var instanceDials: [HeldDialID: UInt32] = [:]
     var addresses: VirtualAddresses?
-    /// The table of an earlier incarnation, taken over once the trust domain is known.
+    /// The previous incarnation's address table, adopted once the trust domain is known.
     let restoredAddresses: VirtualAddresses?
     var endpoints = OwnEndpoints()
     var detours = Detours()
-    /// The static key before the newest: a request to call back may have been sealed to it.
-    var formerStaticKey: X25519KeyPair?
-    var answeredCalls = PassedCalls()
-    var callAllowance = TokenBucket(burst: Limits.callRequestsBurst, perSecond: Limits.callRequestsPerSecond)
-    /// Requests to call back that weren't followed.
+    /// Retained because a callback request may have been encrypted to this key.
+    var previousStaticKey: X25519KeyPair?
+    var handledCallbacks = PassedCalls()
+    var callbackRateLimit = TokenBucket(
+        burst: Limits.callRequestsBurst, perSecond: Limits.callRequestsPerSecond)
+    /// The number of refused callback requests.
     package internal(set) var refusedCalls: UInt64 = 0
     var isNodeConnected = false
     var announcedSequence: UInt64 = 0
@@ -63,44 +60,44 @@ package struct SidecarCore {
     var callees: [WorkloadName: Callee] = [:]
     var links: [LinkID: Link] = [:]
     var flows: [FlowHandle: Flow] = [:]
-    /// The other instances of the own workload that hold its state; empty without one.
+    /// The other replicas of this workload's state store. Empty if it has no store.
     var replicas: [InstanceID: Replica] = [:]
-    /// The replicas that the state has been told it can speak to, each with the session that carries it.
+    /// The replicas reported to the state store as reachable, and the session used for each.
     var reachedReplicas: [InstanceID: LinkID] = [:]
     var replicaPeersMaximum = Limits.replicaPeersMaximum
     var knownReplicasMaximum = Limits.knownReplicasMaximum
-    /// The shell has a state that hears of replicas.
-    var hasStateBegun = false
+    /// Whether the state store is running and receives replica events.
+    var isStateRunning = false
     var replicaTopic: TopicID?
     var channels = Channels()
     var queries: [QueryID: HeldQuery] = [:]
-    /// Whether the datapath carries IPv6, once the shell has said so.
+    /// Whether the shell has reported that the datapath supports IPv6.
     var hasIPv6 = false
     var wantsIPv6 = false
-    /// Ports of the own workload that refused their last delivery, or haven't been opened in time.
+    /// Local ports that refused their last connection or weren't opened in time.
     var downPorts: Set<ServicePort> = []
-    /// Ports that the program hasn't opened yet, and since when they are waited for.
+    /// Ports that the program hasn't opened yet, and when the wait for each started.
     var startingPorts: [ServicePort: MonotonicTime] = [:]
-    /// Workloads that have called this one, and the address by which the program last asked for their name.
+    /// Workloads that have called this one, and the address in the program's last reverse lookup of each.
     var callers: [WorkloadName: UInt32] = [:]
     var egress: EgressPolicy
     var egressNames = EgressNames()
-    /// Where the workload's resolver looks for short names.
+    /// The DNS search list for short names.
     package var searchDomains: [String] = []
-    /// The own certificate is revoked, and nothing leaves the mesh.
+    /// Whether egress is blocked because our certificate is revoked.
     var isEgressRevoked = false
     var timers = TimerQueue<Timer, MonotonicTime>()
     var lastLink: UInt64 = 0
     var isStopping = false
-    /// The policy's traffic splits, and randomness for the choices that they leave open.
+    /// The policy's traffic splits, and the random source for load balancing.
     var splits: [WorkloadName: VersionShares] = [:]
     var chances: SeededRandom
-    /// How many callers have been given a number.
+    /// The number of callers that have been assigned a caller number.
     var callerCount: UInt32 = 0
-    /// The runner says that callers aren't to find the program. A sidecar that takes over begins as if they were: the
-    /// program runs already.
+    /// Whether the program is hidden from callers because it isn't ready. A replacement sidecar starts with
+    /// false, because its program is already running.
     var isWithheld: Bool
-    /// Callers have been told that another instance takes this one's place.
+    /// Whether callers have been notified that this instance is being replaced.
     var isLeaving = false
     /// The program has exited, and its last bytes are being delivered.
     var isDraining = false
@@ -108,31 +105,31 @@ package struct SidecarCore {
     var cutSubjects: [FlowHandle: FlowSubject] = [:]
     /// Nil before the first certificate.
     var exchange: PolicyExchange<PolicyPeer>?
-    /// The policy that the certificate names was being read when it was due.
-    var isPolicyFloorProlonged = false
-    /// The policy that `policyRead` brings, while it is handled.
+    /// Whether the policy deadline was extended once, because the policy was still loading.
+    var isPolicyDeadlineExtended = false
+    /// The parsed policy, set only while `policyRead` is being handled.
     var readPolicy: ReadPolicy?
-    /// A policy that came before the first certificate.
+    /// A policy that arrived before the first certificate.
     var earlyPolicy: [UInt8]?
-    /// The shell can't keep records as they come.
+    /// Whether the shell can't write flow records as fast as they are produced.
     package internal(set) var isRecordingPressed = false
     /// The workload's refused attempts.
     package internal(set) var refusals = RefusalTable()
-    /// The shell tells of connections that found no listener.
+    /// Whether the shell reports connections that found no listener.
     var seesRefusedDials = false
-    /// How often callees were asked where they listen.
-    var lastQuestion: UInt64 = 0
+    /// The sequence number of the last port query.
+    var lastPortQuery: UInt64 = 0
 
     /// When the program started, if its ports are discovered.
     var portsAwaitedSince: MonotonicTime?
-    /// Since when each UDP socket is open that may be a mere client's.
+    /// When each UDP socket that may be a client socket was first seen.
     var clientPortsSince: [ServicePort: MonotonicTime] = [:]
     /// The `gatewayPorts` at which the program listens.
     var openGatewayPorts: Set<ServicePort> = []
-    /// The rules that the port proxy decides by.
+    /// The rules that the port proxy enforces.
     package internal(set) var portProxyRules = PortProxyRules()
-    /// The inputs of those rules: the epoch of decisions, whether records were kept, and the newest beacon.
-    private var portProxyBasis: (DecisionEpoch, Bool, MonotonicTime?)?
+    /// The inputs of those rules: the decision epoch, `isUnrecordable`, and the latest beacon's expiry.
+    private var portProxyInputs: (DecisionEpoch, Bool, MonotonicTime?)?
 
     /// The time of the input that is being handled.
     var now: Now
@@ -143,13 +140,13 @@ package struct SidecarCore {
         case wait(FlowHandle)
         case minute(FlowHandle)
         case redial(WorkloadName, InstanceID)
-        case settling(WorkloadName)
+        case discoveryGrace(WorkloadName)
         case answer(FlowHandle)
         case redialReplica(InstanceID)
-        case listener(InstanceID)
+        case subscriberRetry(InstanceID)
         case call(WorkloadName, InstanceID)
-        case awaitedCall(LinkID)
-        case better(LinkID)
+        case callbackTimeout(LinkID)
+        case directPathRetry(LinkID)
         case headDue(LinkID)
         case lease(LinkID)
         case peerExpiry(LinkID)
@@ -165,12 +162,12 @@ package struct SidecarCore {
         case egressName(String)
         case ports
         case question(WorkloadName)
-        case word(LinkID)
-        case replicaWord(LinkID)
+        case livenessProbe(LinkID)
+        case replicaProbe(LinkID)
         indirect case successor(WorkloadName, Subset?)
         case instanceDial(HeldDialID)
 
-        /// Each flow sets and removes its three timers; see `CountedName`.
+        /// A fast hash for the three timers that every flow sets and removes; see `CountedName`.
         func _rawHashValue(seed: Int) -> Int {
             switch self {
             case .wait(let flow): return flow._rawHashValue(seed: seed)
@@ -186,8 +183,8 @@ package struct SidecarCore {
     }
 
     /// - Parameters:
-    ///   - gate: shared with nothing but the permits that this node issues.
-    ///   - addresses: what an earlier incarnation had its shell persist; ignored where it can't be read.
+    ///   - gate: shared only with the permits that this core issues.
+    ///   - addresses: the table persisted by the previous incarnation; ignored if malformed.
     package init(
         configuration: WorkloadConfiguration, instance: InstanceID, incarnation: UInt64,
         addresses: [UInt8]?, gate: DecisionGate = DecisionGate(), now: Now
@@ -195,7 +192,7 @@ package struct SidecarCore {
         self.instance = instance
         self.incarnation = incarnation
         self.now = now
-        // An instance's id is random, and so are the choices that begin with it.
+        // The instance ID is random, so it can serve as the seed.
         chances = SeededRandom(seed: instance.bytes.reduce(incarnation) { $0 &* 31 &+ UInt64($1) })
         authorizer = Authorizer(configuration: configuration, gate: gate)
         egress = EgressPolicy(configuration)
@@ -209,12 +206,13 @@ package struct SidecarCore {
         (ownInstanceAddress ?? addresses?.address(of: configuration.workload)).map { IPAddress(v4: $0) }
     }
 
-    /// Where a delivery goes. Mutating, like all of the shell's per-flow queries: a non-mutating call would copy the core.
+    /// Returns the local destination of an inbound flow. Like all per-flow queries it is mutating, because a
+    /// non-mutating call would copy the core.
     package mutating func place(of port: ServicePort) -> (address: IPAddress?, port: UInt16) {
         (ownAddress, authorizer.configuration.programPort(of: port).port)
     }
 
-    /// When the shell must hand in `.deadline`, unless another input comes first.
+    /// When the shell must send `.deadline`, unless another input arrives first.
     package var nextDeadline: MonotonicTime? {
         mutating get { timers.next }
     }
@@ -230,9 +228,9 @@ package struct SidecarCore {
         handle(input)
         fireTimers()
         let basis = (decisionEpoch, isUnrecordable, authorizer.policy?.freshUntil)
-        if portProxyBasis.map({ $0 != basis }) ?? true {
-            portProxyBasis = basis
-            adaptPortProxy()
+        if portProxyInputs.map({ $0 != basis }) ?? true {
+            portProxyInputs = basis
+            updatePortProxy()
         }
     }
 
@@ -240,9 +238,9 @@ package struct SidecarCore {
         switch input {
         case .credential(let credential): adopt(credential)
         case .renewalFailed(let problem): renewalFailed(problem)
-        case .policy(let bytes): policyCame(bytes)
+        case .policy(let bytes): handleStoredPolicy(bytes)
         case .policyRead(let result, let head): policyRead(result, as: head)
-        case .beacon(let bytes): beaconCame(bytes)
+        case .beacon(let bytes): handleBeacon(bytes)
         case .nodePolicy(let message): policyMessage(message, from: .node)
         case .listening(let endpoints, let relays, let callable, let zone):
             announce(at: OwnEndpoints(all: endpoints, relays: relays, callable: callable, zone: zone))
@@ -252,28 +250,29 @@ package struct SidecarCore {
             wantsIPv6 = true
             openIPv6()
         case .nodeConnected: nodeConnected()
-        case .announcement(let bytes, let certificates): announced(bytes, certificates)
-        case .tombstone(let bytes): buried(bytes)
+        case .announcement(let bytes, let certificates): handleAnnouncement(bytes, certificates)
+        case .tombstone(let bytes): handleTombstone(bytes)
         case .callRequested(let sealed, let issuer, let places): callRequested(sealed, issuer, places)
-        case .nameQuery(let query, let question): asked(query, question)
+        case .nameQuery(let query, let question): handleNameQuery(query, question)
         case .wanted(let name): want(name)
         case .seesRefusedDials: seesRefusedDials = true
-        case .dialHeld(let id, let dial): held(id, dial)
+        case .dialHeld(let id, let dial): handleHeldDial(id, dial)
         case .portsSeen(let link): portsSeen(by: link)
-        case .dialRefused(let dial): refused(dial)
+        case .dialRefused(let dial): recordRefusal(dial)
         case .pinged(let address): pinged(address)
         case .workloadDialled(let flow, let source, let destination, let flowProtocol):
-            dialled(flow, source, destination, flowProtocol)
-        case .linkEstablished(let link, let peer, let path): established(link, peer, path)
-        case .linkRenewed(let link, let peer): renewed(link, peer)
-        case .linkClosed(let link, let reason, let detail): closed(link, reason, detail)
-        case .frame(let link, let frame): received(frame, on: link)
-        case .inboundOpen(let flow, let link, let stream, let open): opened(flow, link, stream, open)
+            handleOutboundOpen(flow, source, destination, flowProtocol)
+        case .linkEstablished(let link, let peer, let path): handleLinkEstablished(link, peer, path)
+        case .linkRenewed(let link, let peer): handleLinkRenewed(link, peer)
+        case .linkClosed(let link, let reason, let detail): handleLinkClosed(link, reason, detail)
+        case .frame(let link, let frame): handleFrame(frame, on: link)
+        case .inboundOpen(let flow, let link, let stream, let open):
+            handleInboundOpen(flow, link, stream, open)
         case .streamOpened(let flow, let stream): streamOpened(flow, stream)
         case .offerFailed(let flow, let link, let reason): offerFailed(flow, link, reason)
         case .delivered(let flow): delivered(flow)
         case .deliveryFailed(let flow, let reason): deliveryFailed(flow, reason)
-        case .flowEnded(let flow, let reason): ended(flow, reason)
+        case .flowEnded(let flow, let reason): handleFlowEnded(flow, reason)
         case .lookedUp(let host, let result): lookedUp(host, result)
         case .egressAttempted(let source, let destination, let flowProtocol, let isAllowed):
             egressAttempted(source, destination, flowProtocol, isAllowed)
@@ -283,15 +282,15 @@ package struct SidecarCore {
         case .stateBegan: stateBegan()
         case .stateEnded: stateEnded()
         case .replicate(let message, let replica): replicate(message, to: replica)
-        case .cameToPortProxy(let reports): cameToPortProxy(reports)
-        case .clientCame(let flow, let client, let line): clientCame(flow, client, by: line)
+        case .cameToPortProxy(let reports): handlePortProxyReports(reports)
+        case .clientCame(let flow, let client, let line): handleOutsideClient(flow, client, by: line)
         case .leaving: beginLeaving()
         case .programExited: startDraining()
         case .cutCalls(let name, let port): cutCalls(to: name, port)
-        case .listens(let listeners): listens(on: listeners)
-        case .recordsPressed(let isPressed): recordsPressed(isPressed)
+        case .listens(let listeners): updateListeningPorts(on: listeners)
+        case .recordsPressed(let isPressed): setRecordQueueFull(isPressed)
         case .clockStepped: clockStepped()
-        case .readiness(let isReady): readiness(isReady)
+        case .readiness(let isReady): setReadiness(isReady)
         case .deadline: break
         case .stop: stop()
         }
@@ -301,18 +300,18 @@ package struct SidecarCore {
         while let timer = timers.popDue(at: now.monotonic) {
             switch timer {
             case .query(let query): queryTimedOut(query)
-            case .wait(let flow): cut(flow, .unreachable, tellPeer: true)
+            case .wait(let flow): cut(flow, .unreachable, notifyPeer: true)
             case .minute(let flow): minutePassed(flow)
             case .redial(let callee, _): connect(callee)
-            case .settling(let callee): settlingDue(callee)
+            case .discoveryGrace(let callee): discoveryGraceDue(callee)
             case .answer(let flow): answerOverdue(flow)
             case .redialReplica(let instance): connectReplica(instance)
-            case .listener(let instance): listenerDue(instance)
-            case .call(let name, let instance): callDue(name, instance)
-            case .awaitedCall(let link): awaitedCallDue(link)
-            case .better(let link): betterWayDue(link)
-            case .headDue(let link): stateHead(on: link)
-            case .lease(let link): leaseEnded(link)
+            case .subscriberRetry(let instance): subscriberRetryDue(instance)
+            case .call(let name, let instance): callbackRequestDue(name, instance)
+            case .callbackTimeout(let link): callbackTimedOut(link)
+            case .directPathRetry(let link): directPathRetryDue(link)
+            case .headDue(let link): sendPolicyHeads(on: link)
+            case .lease(let link): leaseExpired(link)
             case .peerExpiry(let link): peerExpiryDue(link)
             case .ownExpiry: ownExpiryDue()
             case .retirement(let link): retirementDue(link)
@@ -321,13 +320,13 @@ package struct SidecarCore {
             case .renewalAlarm: renewalAlarmDue()
             case .announcement: register()
             case .policyAnswer: policyAnswerDue()
-            case .policyChange: policyTimeCame()
+            case .policyChange: policyChangeDue()
             case .policyFloor: policyFloorDue()
             case .egressName(let host): lookUpAgain(host)
-            case .ports: lookForPorts()
-            case .question(let callee): questionDue(callee)
-            case .word(let link): wordDue(link)
-            case .replicaWord(let link): replicaWordDue(link)
+            case .ports: requestPortScan()
+            case .question(let callee): finishPortQuery(callee)
+            case .livenessProbe(let link): livenessProbeDue(link)
+            case .replicaProbe(let link): replicaProbeDue(link)
             case .successor(let callee, let subset): successorDue(callee, subset)
             case .instanceDial(let dial): releaseInstanceDial(dial)
             }
@@ -337,42 +336,42 @@ package struct SidecarCore {
     mutating func log(_ level: LogLevel, _ text: String) { effects.append(.log(level, text)) }
 }
 
-// MARK: - What it holds
+// MARK: - State
 
 extension SidecarCore {
-    /// A workload that `calls` names.
+    /// A workload listed in `calls`.
     struct Callee {
         var interest: CallInterest
         var address: UInt32
-        /// Set where `calls` names no port, or a query or a connection asked for it; for the rest of the run.
+        /// Whether to connect. Set permanently on first use, or at startup if `calls` lists no port.
         var isWanted = false
         var topic: TopicID?
         var providers: [InstanceID: Provider] = [:]
-        /// The sessions that flows may take, one per instance; where they are equal the first is taken.
+        /// The sessions available to flows, one per instance. The first wins a tie.
         var sessions: [LinkID] = []
-        /// The callee's instances have said what they allow, or had their time to: nothing waits for more of them.
+        /// Whether initial discovery is over: the instances have sent their verdicts or timed out.
         var isSettled = false
         var listeners: Set<ServicePort> = []
         var queries: [QueryID] = []
-        /// When the first of the queries came that the callee hasn't answered.
+        /// When the oldest pending DNS query arrived.
         var askedAt: MonotonicTime?
         var waiting: [FlowHandle] = []
         /// The error of the last dial, until one succeeds.
         var problem: String?
         var routes = CalleeRoutes()
         var held = HeldDials()
-        /// Ports of an instance that has left, at which flows wait for its successor.
+        /// Ports of a departed instance, on which flows wait for its replacement.
         var awaited: Set<ServicePort> = []
     }
 
-    /// A question that waits for its callee's verdicts.
+    /// A DNS query that waits for its callee's verdicts.
     struct HeldQuery {
         enum Subject {
-            /// The workload, by the name that the program has asked for.
+            /// The workload, with the name as the program queried it.
             case workload(String)
             case version(VersionPrefix)
             case list
-            /// `otherwise` is looked up outside the mesh where no instance has the label.
+            /// A single instance. `otherwise` is resolved outside the mesh if no instance has the label.
             case instance(String, otherwise: String?)
         }
 
@@ -385,32 +384,32 @@ extension SidecarCore {
     struct Provider {
         var announcement: Announcement
         var certificate: Certificate
-        /// The host's name, by its issuer's certificate.
+        /// The host name from the issuer's certificate.
         var host: String?
         var expiry: MonotonicTime
-        /// The dial that is under way.
+        /// The dial in progress.
         var link: LinkID?
         var failures: UInt64 = 0
-        /// How often it was asked to call back, since it was last reached.
+        /// The number of callback requests since the last successful connection.
         var requests: UInt64 = 0
     }
 
     struct Link {
-        /// A caller's question where the program listens.
+        /// A caller's query for the program's listening ports.
         struct Question {
             var number: UInt64
-            /// The program's ports have been checked since the question came.
+            /// Whether the ports have been scanned since the query arrived.
             var isSeen = false
         }
 
         enum Phase {
             case dialling(WorkloadName, InstanceID)
-            /// Another instance of the own workload.
+            /// Dialling another instance of this workload.
             case diallingReplica(InstanceID)
-            /// A subscriber of channels.
-            case diallingListener(InstanceID)
-            /// An instance was asked to connect.
-            case awaitingCall(WorkloadName, InstanceID)
+            /// Dialling a channel subscriber.
+            case diallingSubscriber(InstanceID)
+            /// Waiting for an instance to call back.
+            case awaitingCallback(WorkloadName, InstanceID)
             case established
         }
 
@@ -422,28 +421,28 @@ extension SidecarCore {
         var path = LinkPath.direct
         /// Why the path isn't direct.
         var obstacle: String?
-        /// Gave way to another session with the same instance; see `retire`.
+        /// Whether another session with the same instance has superseded this one; see `retire`.
         var isRetired = false
-        /// Number of the peer's trust bundle; nil until it says so, which the first version never does.
+        /// The sequence number of the peer's trust bundle. Nil until reported; release 0.1.0 never does.
         var peerBundle: UInt64?
-        /// Our ports that the peer's `calls` name; nil until it states them.
+        /// The local ports listed in the peer's `calls`, or nil until it sends them.
         var interest: CallInterest?
-        /// The peer's question, until it is answered.
+        /// The peer's pending port query.
         var question: Question?
-        /// The peer has answered a question by its number.
-        var answersQuestions = false
+        /// Whether the peer has ever replied to a port query with the query's number.
+        var supportsPortQueries = false
         var sentVerdicts: Verdicts?
         /// The peer's latest verdicts on our calls; nil before the first.
         var verdicts: Verdicts?
-        var hearing = Liveness()
-        var ways = Ways()
+        var liveness = Liveness()
+        var initialAddresses = InitialAddresses()
         var flows: [StreamID: FlowHandle] = [:]
         var route = LinkRoute()
         /// Set while the session carries our workload's state between two replicas.
         var replicaPermit: FlowPermit?
-        /// Since when a message from the replica at the other end is awaited.
+        /// When the wait for a message from the remote replica started.
         var stateAwaited: MonotonicTime?
-        /// Denied ports that are on record, with the epoch of their record.
+        /// The ports whose denial has been recorded in `deniedEpoch`.
         var denied: Set<ServicePort> = []
         var deniedEpoch: UInt64 = 0
     }
@@ -463,15 +462,15 @@ extension SidecarCore {
         var link: LinkID?
         var stream: StreamID?
         var permit: FlowPermit?
-        /// The flow is only offered so far: the instance has none of its bytes, and another may take it.
+        /// Whether the flow's data is held back until acceptance, so that another instance can be tried.
         var isOffered = false
-        /// Sessions whose instance didn't take it, and the last one's reason.
+        /// The sessions whose instance refused the flow, and the last reason.
         var refusals: Set<LinkID> = []
         var refusal: CloseReason?
         var rule = ""
         var since: MonotonicTime
         var route = FlowRoute()
-        /// The line of `publish` by which its client came; nil for flows of the own program.
-        var entrance: Publication?
+        /// The `publish` entry that the client connected through, or nil for the program's own flows.
+        var publication: Publication?
     }
 }

@@ -9,15 +9,15 @@ extension SidecarCore {
     mutating func adopt(_ credential: Credential) {
         let isFirst = self.credential == nil
         let isOtherBundle = self.credential?.bundle != credential.bundle
-        formerStaticKey = self.credential?.staticKey
+        previousStaticKey = self.credential?.staticKey
         self.credential = credential
         renewalProblem = nil
         adoptFloor(of: credential, isFirst: isFirst)
-        adaptEgressToRevocation()
+        updateEgressForRevocation()
         armOwnTimers()
         if isOtherBundle { verifyPeers() }
         if isFirst {
-            takeAddresses(in: credential.bundle.id)
+            initializeAddresses(in: credential.bundle.id)
             openCallees()
             if configuration.hasState {
                 effects.append(.listen(ranges.own.state.address, MeshRange.statePort))
@@ -27,17 +27,17 @@ extension SidecarCore {
         }
         for name in callees.keys.sorted() { subscribe(to: name) }
         subscribeToReplicas()
-        adaptChannels()
+        updateChannels()
         // Hosts may have announced their workloads under roots that weren't known here.
-        if isOtherBundle, !isFirst { hearAnnouncements() }
+        if isOtherBundle, !isFirst { resubscribe() }
         redecide()
         register()
         sendAllVerdicts()
-        for id in links.keys.sorted() { stateHead(on: id) }
+        for id in links.keys.sorted() { sendPolicyHeads(on: id) }
         for name in callees.keys.sorted() { connect(name) }
     }
 
-    private mutating func takeAddresses(in domain: TrustDomainID) {
+    private mutating func initializeAddresses(in domain: TrustDomainID) {
         if var restoredAddresses, restoredAddresses.domain == domain, restoredAddresses.range == ranges.own,
             restoredAddresses.address(of: configuration.workload) != nil
         {
@@ -48,7 +48,7 @@ extension SidecarCore {
             persistAddresses()
         }
         addresses?.alias = ranges.alias
-        takeInstanceAddress(in: domain)
+        assignInstanceAddress(in: domain)
     }
 
     // MARK: Announcing
@@ -60,7 +60,7 @@ extension SidecarCore {
         if isElsewhere { hostMoved() }
     }
 
-    /// Tells the node who we are, and where, if we serve anything.
+    /// Registers our certificates, announcements and tombstone with the node.
     mutating func register() {
         guard let credential, isNodeConnected, !isStopping else { return }
         announcedSequence += 1
@@ -100,7 +100,7 @@ extension SidecarCore {
         }
         if topic == TopicName.service(configuration.workload) { announcement.mark(tag: statement?.tag) }
         announcement.mark(zone: endpoints.zone)
-        // Long names and many addresses may leave no room for the zone, and then for the last addresses.
+        // If the announcement is too large, drop the zone first, and then the last addresses.
         while true {
             do { return try announcement.signed(by: credential.signingKey) } catch {
                 if announcement.zone != nil {
@@ -116,15 +116,15 @@ extension SidecarCore {
         }
     }
 
-    /// While the program isn't ready, open flows stay, and new ones go to other instances or are refused.
-    mutating func readiness(_ isReady: Bool) {
+    /// Updates readiness. While unready, open flows continue, and new ones go elsewhere or are refused.
+    mutating func setReadiness(_ isReady: Bool) {
         guard isWithheld == isReady, !isDraining else { return }
         isWithheld = !isReady
         register()
         sendAllVerdicts()
     }
 
-    // MARK: The end
+    // MARK: Shutdown
 
     mutating func stop() {
         guard !isStopping else { return }
@@ -133,7 +133,7 @@ extension SidecarCore {
                 effects.append(.answer(query, .serverFailure))
             }
         }
-        for id in flows.keys.sorted() { cut(id, .shutdown, tellPeer: true) }
+        for id in flows.keys.sorted() { cut(id, .shutdown, notifyPeer: true) }
         recordRepetitions()
         if !isDraining { withdraw() }
         isStopping = true

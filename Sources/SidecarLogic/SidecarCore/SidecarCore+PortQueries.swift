@@ -1,15 +1,14 @@
-// Connections and datagrams of the workload that find no listener.
+// Port queries, for the workload's connections and datagrams that find no listener.
 //
 // Theory of operation
 //
-//   What is known of a callee's ports may be old by then: its program may have opened one a moment ago, and said so by a
-//   connection that is open. So the shell holds what finds no listener, and each instance is asked where its program
-//   listens at that moment:
+//   A callee's verdicts may be stale: its program may have just opened a port and advertised it over an
+//   existing connection. So the shell holds the dial while each instance is queried for its current ports:
 //
-//       dialHeld ──▶ CALLS with a number, to each ──▶ VERDICTS with that number, of each ──▶ listeners ──▶ releaseDial
+//     dialHeld ──▶ numbered CALLS to each ──▶ matching VERDICTS from each ──▶ listeners ──▶ releaseDial
 //
-//   One question is under way at a time. What comes meanwhile waits for the next one, since an instance may have looked
-//   already. Earlier releases look as well, and answer twice, without the number: first with what they knew.
+//   Only one query per callee is in flight. Later dials wait for the next query, since an instance may
+//   already have scanned. Earlier releases reply twice, without the number: before and after their scan.
 
 import Identity
 import Primitives
@@ -25,16 +24,16 @@ extension SidecarCore {
             var port: ServicePort
         }
 
-        /// The dials that the question under way is for.
+        /// The dials that wait for the query in flight.
         var asked: [Dial] = []
-        /// The dials that came later.
+        /// The dials that wait for the next query.
         var next: [Dial] = []
-        /// Sessions whose answer is awaited.
+        /// The sessions that have yet to reply.
         var awaited: Set<LinkID> = []
         var question: UInt64 = 0
     }
 
-    mutating func held(_ id: HeldDialID, _ dial: RefusedDial) {
+    mutating func handleHeldDial(_ id: HeldDialID, _ dial: RefusedDial) {
         let port = ServicePort(dial.destination.port, dial.flowProtocol)
         guard !isStopping, let address = addresses?.v4(of: dial.destination.address) else {
             return effects.append(.releaseDial(id))
@@ -42,31 +41,31 @@ extension SidecarCore {
         if holdForInstance(id, at: address) { return }
         guard let name = addresses?.workload(at: address), let callee = callees[name],
             callee.interest.covers(port), !sessions(of: name, in: subset(at: address)).isEmpty,
-            !isHeard(port, of: callee, at: address),
+            !hasListener(port, of: callee, at: address),
             callee.held.asked.count + callee.held.next.count < Limits.heldDialsMaximum
         else { return effects.append(.releaseDial(id)) }
         callees[name]?.held.next.append(HeldDials.Dial(id: id, address: address, port: port))
-        if callee.held.asked.isEmpty { askWhereItListens(name) }
+        if callee.held.asked.isEmpty { startPortQuery(name) }
     }
 
-    /// Whether there is a listener by now.
-    private func isHeard(_ port: ServicePort, of callee: Callee, at address: UInt32) -> Bool {
+    /// Whether the port has a listener on this address.
+    private func hasListener(_ port: ServicePort, of callee: Callee, at address: UInt32) -> Bool {
         if callee.address == address { return callee.listeners.contains(port) }
         return callee.routes.subsets.values.contains { $0.address == address && $0.listeners.contains(port) }
     }
 
-    private mutating func askWhereItListens(_ name: WorkloadName) {
+    private mutating func startPortQuery(_ name: WorkloadName) {
         guard let callee = callees[name], !callee.held.next.isEmpty else { return }
-        lastQuestion += 1
+        lastPortQuery += 1
         callees[name]?.held = HeldDials(
-            asked: callee.held.next, awaited: Set(callee.sessions), question: lastQuestion)
-        for link in callee.sessions { ask(link, callee.interest, lastQuestion) }
-        timers.set(.question(name), at: now.monotonic + Limits.questionDuration)
-        if callee.sessions.isEmpty { questionDue(name) }
+            asked: callee.held.next, awaited: Set(callee.sessions), question: lastPortQuery)
+        for link in callee.sessions { ask(link, callee.interest, lastPortQuery) }
+        timers.set(.question(name), at: now.monotonic + Limits.portQueryTimeout)
+        if callee.sessions.isEmpty { finishPortQuery(name) }
     }
 
-    /// A session that takes another's place, or came later, is asked too.
-    mutating func introduce(_ id: LinkID, to name: WorkloadName) {
+    /// Sends CALLS on a new session, and includes the session in any query in flight.
+    mutating func sendCallInterest(_ id: LinkID, to name: WorkloadName) {
         guard let callee = callees[name] else { return }
         guard !callee.held.asked.isEmpty else { return effects.append(.send(id, .calls(callee.interest))) }
         callees[name]?.held.awaited.formIntersection(callee.sessions)
@@ -74,56 +73,59 @@ extension SidecarCore {
         ask(id, callee.interest, callee.held.question)
     }
 
-    /// A session of release 0.1.0, which never states its bundle, would end at a number.
+    /// Sends a port query. Release 0.1.0, which never reports its bundle, would close the session on a
+    /// numbered query, so it gets plain CALLS.
     ///
-    /// - Parameter question: 0 where any reply will do.
+    /// - Parameter question: the query's number, or 0 if any reply will do.
     mutating func ask(_ id: LinkID, _ interest: CallInterest, _ question: UInt64) {
         let isEarly = links[id]?.peerBundle == nil
         effects.append(.send(id, isEarly ? .calls(interest) : .ask(interest, question)))
     }
 
-    /// The callee has sent verdicts, and the listeners match them.
-    mutating func answered(_ question: UInt64?, by id: LinkID, _ name: WorkloadName) {
+    /// Advances the query in flight. The listeners must already match the new verdicts.
+    mutating func handlePortQueryReply(_ question: UInt64?, by id: LinkID, _ name: WorkloadName) {
         guard let callee = callees[name], !callee.held.asked.isEmpty else { return }
-        releaseHeard(name)
+        releaseDialsWithListener(name)
         guard callee.held.awaited.contains(id) else { return }
         if question == callee.held.question {
-            noAnswerComes(from: id, name)
-        } else if question == nil, links[id]?.answersQuestions == false {
+            stopAwaitingReply(from: id, name)
+        } else if question == nil, links[id]?.supportsPortQueries == false {
             let due = now.monotonic + Limits.secondAnswerDuration
             timers.set(.question(name), at: min(timers[.question(name)] ?? due, due))
         }
     }
 
-    /// The instance has answered, or is gone.
-    mutating func noAnswerComes(from id: LinkID, _ name: WorkloadName) {
+    /// Stops waiting for an instance that has replied or disconnected.
+    mutating func stopAwaitingReply(from id: LinkID, _ name: WorkloadName) {
         guard callees[name]?.held.awaited.remove(id) != nil, callees[name]?.held.awaited.isEmpty == true
         else {
             return
         }
-        questionDue(name)
+        finishPortQuery(name)
     }
 
     /// Releases the held dials whose port has a listener.
-    private mutating func releaseHeard(_ name: WorkloadName) {
+    private mutating func releaseDialsWithListener(_ name: WorkloadName) {
         guard let callee = callees[name] else { return }
-        let heard: [HeldDialID] = callee.held.asked.filter { isHeard($0.port, of: callee, at: $0.address) }
-            .map(\.id)
+        let heard: [HeldDialID] = callee.held.asked.filter {
+            hasListener($0.port, of: callee, at: $0.address)
+        }
+        .map(\.id)
         for id in heard { effects.append(.releaseDial(id)) }
         let released = Set(heard)
         callees[name]?.held.asked.removeAll { released.contains($0.id) }
-        if callees[name]?.held.asked.isEmpty == true { questionDue(name) }
+        if callees[name]?.held.asked.isEmpty == true { finishPortQuery(name) }
     }
 
-    /// All instances have answered, or timed out.
-    mutating func questionDue(_ name: WorkloadName) {
+    /// Releases the query's dials once all instances have replied or timed out, and starts the next query.
+    mutating func finishPortQuery(_ name: WorkloadName) {
         timers.remove(.question(name))
         for dial in callees[name]?.held.asked ?? [] { effects.append(.releaseDial(dial.id)) }
         callees[name]?.held.asked = []
-        askWhereItListens(name)
+        startPortQuery(name)
     }
 
-    /// The callee is called no more.
+    /// Releases all held dials to a callee that was removed from `calls`.
     mutating func releaseDials(to callee: Callee) {
         for dial in callee.held.asked + callee.held.next { effects.append(.releaseDial(dial.id)) }
     }
@@ -139,10 +141,10 @@ extension CallInterest {
 }
 
 extension Limits {
-    /// Connections that wait for one callee's verdicts on its ports.
+    /// The maximum number of held dials per callee.
     package static let heldDialsMaximum = 1_024
-    /// How long they wait for a callee that says nothing: as long as a program may take to open its first port.
-    static let questionDuration = startTimeout
-    /// The time that an earlier release is given to look, after it has said what it knew.
+    /// How long dials are held for a silent callee: as long as a program may take to open its first port.
+    static let portQueryTimeout = startTimeout
+    /// How long to wait for the second reply from an earlier release.
     static let secondAnswerDuration = MonotonicTime.Duration.milliseconds(20)
 }

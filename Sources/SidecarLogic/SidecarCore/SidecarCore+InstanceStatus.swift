@@ -5,14 +5,14 @@ import Primitives
 import SidecarProtocol
 
 extension SidecarCore {
-    /// The instances with a session, each over all its ports: the longest latency, and any port that is left out.
+    /// Returns the connected instances, aggregated over their ports: the highest latency, and any exclusion.
     func instances(of name: WorkloadName) -> [MeshStatus.CalleeInstance] {
         guard let callee = callees[name] else { return [] }
         return callee.sessions.compactMap { id in
             guard let session = links[id]?.session, let instance = session.certificate.instance else {
                 return nil
             }
-            let known = callee.routes.experiences.filter { $0.key.instance == instance }.map(\.value)
+            let known = callee.routes.statistics.filter { $0.key.instance == instance }.map(\.value)
             let pause = known.first { $0.isLeftOut(at: now.monotonic) }?.pause
             return .init(
                 instance: instance, link: id, version: session.certificate.workloadVersion,

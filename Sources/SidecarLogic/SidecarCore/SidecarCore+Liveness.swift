@@ -1,0 +1,227 @@
+// Detection of dead sessions and failover, after an address change or a partition.
+//
+// Theory of operation
+//
+//   TCP detects a dead path after minutes, and the lease after 30 s. To fail over sooner, a sidecar expects a
+//   reply whenever it opens a flow, and probes with CALLS, which every peer answers:
+//
+//     flow opens ──(no reply in `livenessProbeDelay`)──▶ probe ──(no reply)──▶ unresponsive: dial in parallel
+//
+//   An idle session is probed immediately, and the flow is only offered, so that it can move to the next
+//   session. Open flows stay on an unresponsive session until its lease expires, because the path may
+//   recover. The session closes at once if it can't recover: one end has lost all its initial addresses.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    /// The liveness state of a session.
+    struct Liveness {
+        var lastReceivedAt = MonotonicTime(nanoseconds: 0)
+        /// When the wait for a reply started, or nil if none is expected.
+        var awaitedSince: MonotonicTime?
+        /// Whether a probe has been sent.
+        var isAsked = false
+        /// The byte counts of the session's flows at the last check.
+        var byteCounts = ByteCounts()
+        /// How often the wait for a reply was extended because of data being sent.
+        var delays = 0
+        /// Whether the probe has timed out.
+        var isUnresponsive = false
+        /// Whether the peer failed to accept or refuse a flow in time.
+        var hasUnansweredFlow = false
+    }
+
+    struct ByteCounts {
+        var sent: UInt64 = 0
+        var received: UInt64 = 0
+    }
+
+    /// The addresses of both ends when a session began.
+    struct InitialAddresses {
+        var own: Set<IPAddress> = []
+        /// The peer's announced addresses. Empty for an inbound session.
+        var theirs: Set<IPAddress> = []
+    }
+
+    /// Whether the session has been silent for so long that a new flow should only be offered.
+    func isIdle(_ id: LinkID) -> Bool {
+        guard let liveness = links[id]?.liveness else { return false }
+        return liveness.isUnresponsive
+            || now.monotonic - liveness.lastReceivedAt > Limits.sessionIdleThreshold
+    }
+
+    mutating func receive(from id: LinkID) {
+        links.change(id) { [now] in $0.liveness = Liveness(lastReceivedAt: now.monotonic) }
+    }
+
+    /// Starts waiting for a reply, because a flow is opening on the session.
+    mutating func expectReply(of id: LinkID) {
+        guard links[id]?.liveness.awaitedSince == nil else { return }
+        if isIdle(id) { return sendLivenessProbe(of: id) }
+        links.change(id) { [now] in $0.liveness.awaitedSince = now.monotonic }
+        timers.set(.livenessProbe(id), at: now.monotonic + Limits.livenessProbeDelay)
+    }
+
+    private mutating func sendLivenessProbe(of id: LinkID) {
+        guard let link = links[id], !link.liveness.isAsked, let name = link.peer?.workload,
+            let callee = callees[name]
+        else { return }
+        var liveness = link.liveness
+        liveness.awaitedSince = now.monotonic
+        liveness.isAsked = true
+        liveness.byteCounts = byteCounts(on: link)
+        links[id]?.liveness = liveness
+        ask(id, callee.interest, 0)
+        timers.set(.livenessProbe(id), at: now.monotonic + Limits.livenessProbeTimeout)
+    }
+
+    mutating func livenessProbeDue(_ id: LinkID) {
+        guard !isStopping, let link = links[id], let since = link.liveness.awaitedSince else { return }
+        guard link.liveness.isAsked else {
+            // The timer may be an earlier flow's.
+            let due = since + Limits.livenessProbeDelay
+            return now.monotonic < due ? timers.set(.livenessProbe(id), at: due) : sendLivenessProbe(of: id)
+        }
+        // The reply may be queued behind flow data. Sent data may only be filling kernel buffers, so it
+        // extends the wait a limited number of times. An earlier release gets longer, because it would close
+        // this session when a new one arrives.
+        let before = link.liveness.byteCounts
+        let after = byteCounts(on: link)
+        let isFull = after.sent &- before.sent >= Limits.saturatedPathBytes
+        let delaysMaximum = link.supportsPortQueries ? 2 : 6
+        if after.received != before.received || isFull && link.liveness.delays < delaysMaximum {
+            links[id]?.liveness.byteCounts = after
+            links[id]?.liveness.delays += 1
+            return timers.set(.livenessProbe(id), at: now.monotonic + Limits.livenessProbeTimeout)
+        }
+        markUnresponsive(id)
+    }
+
+    private func byteCounts(on link: Link) -> ByteCounts {
+        var byteCounts = ByteCounts()
+        for flow in link.flows.values {
+            guard let permit = flows[flow]?.permit else { continue }
+            byteCounts.sent &+= permit.bytesSent
+            byteCounts.received &+= permit.bytesReceived
+        }
+        return byteCounts
+    }
+
+    private mutating func markUnresponsive(_ id: LinkID) {
+        guard let link = links[id], let name = link.peer?.workload,
+            let instance = link.session?.certificate.instance
+        else { return }
+        links[id]?.liveness.isUnresponsive = true
+        if link.isRetired {
+            // The session was already unresponsive, and the grace period from `failOver` has expired.
+            if link.liveness.isUnresponsive { cutUnanswered(on: link) }
+            return closeIfPathIsGone(id)
+        }
+        log(.info, "session with \(name) is not responding; reconnecting")
+        timers.remove(.redial(name, instance))
+        connect(name)
+    }
+
+    // MARK: Failover
+
+    /// Retires a session in favor of a newer one, and moves its offered flows if it is unresponsive.
+    mutating func failOver(_ old: LinkID, to new: LinkID) {
+        retire(old, inFavourOf: new, or: old)
+        guard let link = links[old], link.liveness.isUnresponsive else { return }
+        for id in link.flows.values.sorted() {
+            guard let flow = flows[id], flow.direction == .outbound else { continue }
+            if flow.isOffered {
+                move(id, .unreachable, notifyPeer: true)
+            } else if flow.port.protocol == .udp {
+                // The next datagram makes a new association.
+                cut(id, .sessionLost, notifyPeer: true)
+            }
+        }
+        // A peer that was only paused answers on both sessions now, in either order.
+        timers.set(.livenessProbe(old), at: now.monotonic + Limits.livenessProbeDelay)
+        closeIfPathIsGone(old)
+    }
+
+    /// Cuts the flows that are still opening. Their programs can reconnect over the newer session.
+    private mutating func cutUnanswered(on link: Link) {
+        for id in link.flows.values.sorted() {
+            guard let flow = flows[id], flow.direction == .outbound, flow.phase == .opening else { continue }
+            cut(id, .sessionLost, notifyPeer: true)
+        }
+    }
+
+    private mutating func closeIfPathIsGone(_ id: LinkID) {
+        guard let link = links[id], link.isRetired, link.liveness.isUnresponsive, isPathGone(link) else {
+            return
+        }
+        close(id, .sessionLost)
+    }
+
+    private func isPathGone(_ link: Link) -> Bool {
+        let instance = link.session?.certificate.instance
+        let provider = instance.flatMap { id in link.peer.flatMap { callees[$0.workload]?.providers[id] } }
+        func hasMoved(_ then: Set<IPAddress>, _ now: Set<IPAddress>) -> Bool {
+            !then.isEmpty && !now.isEmpty && then.isDisjoint(with: now)
+        }
+        return hasMoved(link.initialAddresses.theirs, provider?.announcement.addresses ?? [])
+            || hasMoved(link.initialAddresses.own, endpoints.addresses)
+    }
+
+    // MARK: Address changes
+
+    /// Probes the sessions with an instance whose announced addresses have changed.
+    mutating func instanceMoved(_ instance: InstanceID, _ name: WorkloadName) {
+        // A pending dial to the old address would block the new dial.
+        if let dial = callees[name]?.providers[instance]?.link {
+            callees[name]?.providers[instance]?.link = nil
+            links[dial] = nil
+            effects.append(.closeLink(dial, .duplicate))
+        }
+        timers.remove(.redial(name, instance))
+        for id in links.keys.sorted() {
+            guard let link = links[id], link.session?.certificate.instance == instance,
+                link.peer?.workload == name
+            else { continue }
+            if link.isRetired, link.liveness.isUnresponsive {
+                closeIfPathIsGone(id)
+            } else {
+                sendLivenessProbe(of: id)
+            }
+        }
+    }
+
+    /// Probes and redials all callees after this host's addresses have changed.
+    mutating func hostMoved() {
+        for name in callees.keys.sorted() {
+            let instances = callees[name]?.providers.keys.sorted {
+                $0.bytes.lexicographicallyPrecedes($1.bytes)
+            }
+            for instance in instances ?? [] { instanceMoved(instance, name) }
+            connect(name)
+        }
+    }
+}
+
+extension SidecarCore.OwnEndpoints {
+    /// This host's own addresses.
+    var addresses: Set<IPAddress> {
+        Set(all.filter { !relays.contains($0) && !$0.address.isLoopback }.map(\.address))
+    }
+}
+
+extension Announcement {
+    var addresses: Set<IPAddress> { Set(ownEndpoints.map(\.address).filter { !$0.isLoopback }) }
+}
+
+extension Limits {
+    /// A session that has been silent this long is probed before it carries a new flow's data.
+    static let sessionIdleThreshold = MonotonicTime.Duration.seconds(1)
+    /// How long to wait for a reply before sending a probe, and how long the probe may take.
+    static let livenessProbeDelay = MonotonicTime.Duration.milliseconds(300)
+    static let livenessProbeTimeout = MonotonicTime.Duration.milliseconds(700)
+    /// The minimum number of bytes sent within the probe timeout on a live, saturated path.
+    static let saturatedPathBytes: UInt64 = 65_536
+}
