@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//     dial ──(no response in `callTimeout`)──▶ callback request ──▶ callee connects ──▶ we start the handshake
+//     dial ──(no response in `callTimeout`)──▶ callback request ──▶ callee connects ──▶ we start a handshake
 //       └──(still no response)──▶ the callee's relays, which the same dial tries last
 //
 //   A callback is requested only if this host accepts inbound connections. The relays are the callee's, plus
