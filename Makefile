@@ -37,13 +37,14 @@ test-all:
 test-rest:
 	@Scripts/test rest
 
+# Here and for `make test-machines`, RESUME=1 continues an interrupted run.
 test-long:
-	@Scripts/test long
+	@MESH_TEST_RESUME=$(RESUME) Scripts/test long
 
 # Boots Debian 12 and 13 in qemu, and needs root. SYSTEM=trixie chooses one, and CHECKS="names reboot" some checks.
 test-machines: build
 	@Scripts/set-up machines demo
-	@Tests/VirtualMachines/run $(if $(SYSTEM),--system $(SYSTEM)) $(CHECKS)
+	@Tests/VirtualMachines/run $(if $(SYSTEM),--system $(SYSTEM)) $(if $(filter 1,$(RESUME)),--resume) $(CHECKS)
 
 # Leaves mesh-launch, mesh-sidecar, mesh-node, mesh-runner and mesh in .build/release.
 build:

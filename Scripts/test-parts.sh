@@ -5,6 +5,7 @@
 #   counts     lines of "PASSED FAILED"
 #   failures   the names of failed tests; `reasons` has their first issues
 #   skips      a line for each skip, with its reason
+#   finished   the names of the parts that have a result, which a resumed run skips
 #   PART.log   each part's output
 # shellcheck shell=bash disable=SC2154
 
@@ -26,8 +27,15 @@ end_tree() {
 
 count() { echo "$1 $2" >>"$results/counts"; }
 
-# part NAME FUNCTION ARGUMENT…: runs the function with $log set, and records its time and its skips.
+# part NAME FUNCTION ARGUMENT…: a step that runs only once, even if the run is resumed.
 part() {
+    ! grep -qxF "$1" "$results/finished" || return 0
+    step "$@"
+    echo "$1" >>"$results/finished"
+}
+
+# step NAME FUNCTION ARGUMENT…: runs the function with $log set, and records its time and its skips.
+step() {
     local name=$1 begun=$SECONDS code=0 log processor
     shift
     log=$results/$(printf %s "$name" | tr -cs 'A-Za-z0-9' -).log
