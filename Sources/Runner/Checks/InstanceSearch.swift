@@ -6,14 +6,14 @@ import Primitives
 import SystemIO
 import Workloads
 
-struct InstanceSearch {
+final class InstanceSearch {
     let paths: MeshPaths
     private var found: [pid_t: String] = [:]
 
     init(paths: MeshPaths) { self.paths = paths }
 
     /// The path of the launch's socket for orders; nil before the launch has started.
-    mutating func orders(of process: pid_t) -> String? {
+    func orders(of process: pid_t) -> String? {
         if let path = found[process] { return path }
         // Root's launches for other users have directories of their own.
         let others = FileBytes.names(in: paths.runtime + "/user").map {
@@ -36,13 +36,13 @@ struct InstanceSearch {
     }
 
     /// The path of a file in the launch's instance directory.
-    mutating func path(_ name: String, of process: pid_t) -> String? {
+    func path(_ name: String, of process: pid_t) -> String? {
         guard let orders = orders(of: process), let end = orders.lastIndex(of: "/") else { return nil }
         return orders[...end] + name
     }
 
     /// The config that its sidecar runs by.
-    mutating func configuration(of process: pid_t) -> WorkloadConfiguration? {
+    func configuration(of process: pid_t) -> WorkloadConfiguration? {
         path(MeshPaths.configurationName, of: process)
             .flatMap { FileBytes.read($0, limit: Limits.configurationBytesMaximum, followsLink: false) }
             .flatMap { try? WorkloadConfiguration(canonical: $0) }
@@ -51,7 +51,7 @@ struct InstanceSearch {
     /// Sends a request to the sidecar of a launch.
     ///
     /// - Returns: the socket on which the answer comes; nil where no sidecar takes the request.
-    mutating func post(_ route: String, _ body: [UInt8], to process: pid_t) -> Int32? {
+    func post(_ route: String, _ body: [UInt8], to process: pid_t) -> Int32? {
         guard let path = path(MeshPaths.adminSocketName, of: process) else { return nil }
         guard let socket = Socket.connected(to: path, isBlocking: false) else { return nil }
         let head = HTTPMessageHead.encodeRequest(
@@ -63,7 +63,7 @@ struct InstanceSearch {
 
     /// Tells the sidecar of a launch whether callers are to find its program. Where that can't be asked, the next check
     /// says it again.
-    mutating func tell(_ process: pid_t, isReady: Bool) {
+    func tell(_ process: pid_t, isReady: Bool) {
         guard let socket = post("/readiness", Array((isReady ? "ready" : "unready").utf8), to: process) else {
             return
         }
@@ -72,5 +72,5 @@ struct InstanceSearch {
         Poll.wait(for: .input(socket), milliseconds: 100)
     }
 
-    mutating func forget(_ process: pid_t) { found[process] = nil }
+    func forget(_ process: pid_t) { found[process] = nil }
 }

@@ -55,7 +55,7 @@ extension Runner {
             if !isStopped { try refuseIfDismissed() }
         }
         do throws(RunnerFailure) { return try placing.admit(bytes) } catch {
-            recordRefusal(of: bytes, error)
+            history.recordRefusal(of: bytes, error)
             throw error
         }
     }
@@ -63,7 +63,7 @@ extension Runner {
     private func follow(_ bytes: [UInt8], _ placing: Placing) throws(RunnerFailure) {
         let isFirst: Bool =
             PlacementOrder(accepted: bytes)?.spec.map { placing.works[$0.workload] == nil } == true
-        let order: PlacementOrder = try acceptRecording(bytes, placing)
+        let order: PlacementOrder = try history.acceptRecording(bytes, placing, own: own)
         if placing.scope == .domain, isFirst, let spec = order.spec { handOver(spec) }
     }
 

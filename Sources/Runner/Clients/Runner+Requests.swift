@@ -72,38 +72,4 @@ extension Runner {
         try accept(
             PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: subject).unsigned(), own)
     }
-
-    // MARK: The domain
-
-    /// Starts the workload whose state all hosts share, and keeps it from now on.
-    private func takePart() throws(RunnerFailure) {
-        try refuseIfDismissed()
-        let domain = try Placing(domain: files.paths, log: log)
-        let configuration = """
-            mesh: 1
-            workload: \(WorkloadName.domainStore.name)
-            namespace: \(WorkloadName.domainStore.namespace)
-            command: ["\(try RunnerProgram.ownPath())", "place", "\(files.paths.runnerSocket)"]
-            sockets: ["\(files.paths.runnerSocket)"]
-            consistency: eventual
-            memory: 64MiB
-
-            """
-        var spec = WorkloadSpec(
-            workload: WorkloadName.domainStore, configuration: Array(configuration.utf8), source: "mesh",
-            directory: "/")
-        spec.keepsLog = true
-        try keep(spec, restarts: true)
-        placing = domain
-    }
-
-    /// The host has left its domain, and may take part in another one.
-    func leaveDomain() {
-        placing = nil
-        gateway = GatewayWatch()
-        for entry in supervisor.kept.values
-        where entry.placement.scope == .domain && entry.phase.process == nil {
-            end(entry, isStop: false, at: MonotonicTime.current())
-        }
-    }
 }

@@ -15,7 +15,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-struct HistoryFiles {
+final class HistoryFiles {
     private let paths: MeshPaths
     private(set) var journal: Journal
     private let writer = UInt64(clamping: WallTime.current().milliseconds)
@@ -43,14 +43,14 @@ struct HistoryFiles {
         FileBytes.read(path, limit: Limits.sharedPageBytesMaximum, followsLink: false)
     }
 
-    mutating func add(_ entry: HistoryEntry) { journal.add(entry) }
+    func add(_ entry: HistoryEntry) { journal.add(entry) }
 
     /// - Parameter isShared: whether there is a store to write to.
     func next(isShared: Bool) -> MonotonicTime? {
         .earlier(unsaved.isEmpty ? nil : savesAt, unshared.isEmpty || !isShared ? nil : sharesAt)
     }
 
-    mutating func save(at now: MonotonicTime) {
+    func save(at now: MonotonicTime) {
         unsaved.formUnion(journal.changed)
         unshared.formUnion(journal.changed)
         journal.changed = []
@@ -78,13 +78,13 @@ struct HistoryFiles {
     // MARK: The store
 
     /// The whole store is about to be read.
-    mutating func enterStore(at now: MonotonicTime) {
+    func enterStore(at now: MonotonicTime) {
         unshared = Set(journal.pages.keys)
         sealedFor = [:]
         absorbsUntil = now + .seconds(60)
     }
 
-    mutating func hear(
+    func hear(
         _ key: String, _ value: [UInt8], as own: String, _ reader: SealKey?, at now: MonotonicTime
     ) {
         guard let (host, number) = HistoryPage.place(of: key), var page = HistoryPage(canonical: value) else {
@@ -112,7 +112,7 @@ struct HistoryFiles {
     }
 
     /// Other managers are to read the outputs from now on.
-    mutating func reseal(for readers: [X25519PublicKey]) {
+    func reseal(for readers: [X25519PublicKey]) {
         let hash = HistoryPage.hash(of: readers)
         for (number, entries) in journal.pages
         where sealedFor[number] != hash && entries.contains(where: { !$0.output.isEmpty }) {
@@ -121,7 +121,7 @@ struct HistoryFiles {
     }
 
     /// A few pages at a time, so that orders and heartbeats don't wait behind them.
-    mutating func share(by placing: Placing, for readers: [X25519PublicKey], at now: MonotonicTime) {
+    func share(by placing: Placing, for readers: [X25519PublicKey], at now: MonotonicTime) {
         guard !unshared.isEmpty, sharesAt <= now else { return }
         sharesAt = now + .milliseconds(250)
         for number in unshared.sorted().prefix(4) {

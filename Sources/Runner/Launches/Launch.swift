@@ -128,4 +128,17 @@ struct Launch {
         }
         return names.compactMap { values[$0] }
     }
+
+    /// The environment for the `mesh` commands that the runner starts.
+    var commandVariables: [String] {
+        [
+            "MESH_RUNTIME_DIR=\(files.paths.runtime)", "MESH_STATE_DIR=\(files.paths.state)",
+            "PATH=/usr/local/bin:/usr/bin:/bin",
+        ]
+    }
+
+    /// The launch of the instance with this number.
+    func at(_ number: UInt32) -> Launch {
+        Launch(files: files.at(number), program: program, environment: environment, lock: lock)
+    }
 }

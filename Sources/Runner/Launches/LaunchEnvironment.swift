@@ -34,31 +34,3 @@ enum LaunchEnvironment {
             + variables
     }
 }
-
-extension Runner {
-    /// The variables that tell a launch the parts of its order that the config lacks.
-    func launchVariables(of entry: InstanceSupervisor.Kept) -> [String] {
-        let spec: WorkloadSpec = entry.spec
-        var mounts: [Mount] = spec.mounts
-        for index in mounts.indices where mounts[index].files.flatMap({ placing?.hasLive($0) }) != true {
-            mounts[index].files?.path = ""
-        }
-        var variables: [String] = [mounts.variable].compactMap { $0 }
-        if spec.isProcessOne { variables.append("\(MeshPaths.processOneName)=1") }
-        let host: String? = entry.placement.scope == .domain ? placing?.host : nil
-        if let own = spec.statement(ofInstance: entry.isExtra ? 0 : entry.slot.number, on: host) {
-            variables.append(
-                "\(InstanceStatement.variableName)=\(String(decoding: own.encoded, as: UTF8.self))")
-        }
-        guard entry.placement.scope == .domain, case let names = spec.imageNames, !names.isEmpty else {
-            return variables
-        }
-        if names.allSatisfy({ spec.imageOrigins[$0.full] != nil }) {
-            variables.append("\(MeshPaths.exactImageName)=1")
-        }
-        if spec.placement.count == .eachHost, let host {
-            variables.append("\(MeshPaths.instanceHostName)=\(host)")
-        }
-        return variables
-    }
-}

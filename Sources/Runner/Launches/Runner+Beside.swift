@@ -53,13 +53,14 @@ extension Runner {
     /// Gives an instance another number, with its files. Its program doesn't notice.
     private func move(_ slot: Slot, to other: Slot) -> Bool {
         let name = slot.workload
-        guard reloads[slot] == nil,
+        guard !reloads.slots.contains(slot),
             rename(files.at(slot.number).directory(name), files.at(other.number).directory(name)) == 0
         else { return false }
         let changes = files.paths.managedChangesDirectory(name)
         rename("\(changes)/\(slot.number)", "\(changes)/\(other.number)")
         supervisor.renumber(slot, to: other)
-        follow(slot, to: other)
+        launchWatcher.renumber(slot, to: other)
+        checks.renumber(slot, to: other)
         return true
     }
 }

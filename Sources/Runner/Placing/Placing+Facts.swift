@@ -13,7 +13,7 @@ extension Placing {
     {
         if let due = store?.nextCheckAt, due <= now {
             look(at: now)
-            markFrozenDirectories(supervisor)
+            frozenReaders.markDirectories(supervisor, self)
             for name in Set(supervisor.kept.keys.map(\.workload)) { noteVolumes(of: name, supervisor) }
         }
         var facts = facts
@@ -64,57 +64,6 @@ extension Placing {
         }
     }
 
-    /// Reads the pressure, and notices changes of the volumes' records.
-    func measure(at now: MonotonicTime) {
-        guard store != nil, measuresAt <= now else { return }
-        measuresAt = now + Limits.heartbeatInterval / 2
-        if case let stamp = VolumeUses.watchedPaths(paths).map(ChangeStamp.init), stamp != volumesStamp {
-            volumesStamp = stamp
-            store?.nextCheckAt = now
-            isOutdated = true
-        }
-        pressure.note(PressureWatch.Reading(of: paths), at: now)
-        if facts.details.pressure != pressure.pressure {
-            facts.details.pressure = pressure.pressure
-            isOutdated = true
-        }
-    }
-
-    /// Why this host can't run the spec, whatever room it has.
-    func obstacle(to spec: WorkloadSpec) -> String? {
-        guard names.contains(where: { $0.matches(spec.workload) }) else {
-            return "it wasn't invited to run \(spec.workload) (mesh invite --may-run)"
-        }
-        guard !spec.isOutline else { return "it has no key to its secrets yet" }
-        if let obstacle = obstacle(ofUntied: spec) ?? obstacle(ofMounts: spec) ?? obstacle(ofInherited: spec)
-            ?? obstacle(ofProjectFiles: spec) ?? spec.obstacleOfPlatform
-        {
-            return obstacle
-        }
-        for path in spec.paths where spec.needs(path: path) {
-            if case .described? = try? Device(parsing: path) {
-                if let obstacle = devices.obstacle(to: path, paths) { return obstacle }
-            } else if access(path.hasPrefix("/") ? path : "\(spec.directory)/\(path)", F_OK) != 0 {
-                return "\(path) isn't there"
-            }
-        }
-        if let address = PublishedAddresses.missing(for: spec) { return "it has no address \(address)" }
-        // mesh's own programs lie beside this one.
-        guard !spec.programs.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload) else { return nil }
-        guard access(spec.directory, X_OK) == 0 else { return "the directory \(spec.directory) isn't there" }
-        let search = spec.inheritedEnvironment.last { $0.hasPrefix("PATH=") }?.dropFirst(5) ?? "/usr/bin:/bin"
-        for program in spec.programs {
-            let places =
-                program.contains("/")
-                ? [program.hasPrefix("/") ? program : "\(spec.directory)/\(program)"]
-                : search.split(separator: ":").map { "\($0)/\(program)" }
-            guard places.contains(where: { access($0, X_OK) == 0 }) else {
-                return "the program \(program) isn't there"
-            }
-        }
-        return nil
-    }
-
     /// Names that an operator's key on this host may place.
     private static func operatedNames(_ paths: MeshPaths) -> [String] {
         if access(paths.rootKeyFile, F_OK) == 0 {
@@ -127,6 +76,60 @@ extension Placing {
         guard let bytes, let certificate = try? Certificate(canonical: bytes), certificate.kind == .placement
         else { return [] }
         return certificate.contents.names.map(\.description)
+    }
+
+    /// Reads this host's lineage records into its status. A home that waits for its data lets its lease go.
+    func noteLineages() {
+        let lineages: [String: LineageRecord] = VolumeUses.lineages(paths)
+        guard lineages != facts.details.lineages else { return }
+        facts.details.lineages = lineages
+        isOutdated = true
+        let held = Set(lineages.filter { $0.value.hold != nil }.keys)
+        if held != leases.heldVolumes { (leases.heldVolumes, leases.isOutdated) = (held, true) }
+    }
+
+    /// The homes of a spec's untied volumes, as other orders name them.
+    func homes(ofUntied spec: WorkloadSpec) -> [String: Set<String>] {
+        let owners = works.values.filter {
+            !$0.home.isEmpty && $0.workload.namespace == spec.workload.namespace
+                && $0.workload != spec.workload
+        }
+        guard !owners.isEmpty else { return [:] }
+        var homes: [String: Set<String>] = [:]
+        for volume in spec.untiedVolumes {
+            for owner in owners where owner.volumes.contains(volume) {
+                homes[volume, default: []].insert(owner.home)
+            }
+        }
+        return homes
+    }
+
+    /// Whether the order is about a removed host that had this host's name.
+    func isAboutPredecessor(_ order: PlacementOrder) -> Bool {
+        Placing.issuerCertificate(paths).map { order.isAboutPredecessor(of: $0.signingKey.keyID) } ?? false
+    }
+
+    // MARK: Project files, which the agent fetches (`ProjectTransfer`)
+
+    /// Whether this host mounts the user's own directory. After its removal the applied content serves here too.
+    func hasLive(_ files: ProjectDirectory) -> Bool {
+        files.host == host && !FileBytes.names(in: files.path).isEmpty
+    }
+
+    func noteLiveFiles(of spec: WorkloadSpec) {
+        if spec.projectDirectories.contains(where: hasLive) {
+            facts.withLiveFiles.insert(spec.workload)
+        } else {
+            facts.withLiveFiles.remove(spec.workload)
+        }
+    }
+
+    /// The namespaces of which it has the files that were applied last.
+    func namespacesWithFiles(_ specs: [WorkloadSpec]) -> Set<String> {
+        Set(
+            AppliedSource.latest(of: specs).filter {
+                access(paths.projectArchive($0.value.digest), F_OK) == 0
+            }.keys)
     }
 }
 

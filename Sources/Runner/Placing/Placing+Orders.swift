@@ -107,7 +107,7 @@ extension Placing {
     func release(_ name: WorkloadName) {
         forget(name)
         placer.release(name)
-        scheduleUpdates(of: name, by: nil)
+        updates.schedule(name, by: nil)
         isOutdated = true
     }
 
@@ -226,7 +226,7 @@ extension Placing {
             noteLiveFiles(of: spec)
             let work = work(of: spec, version: order.version, isStopped: isStopped)
             works[spec.workload] = work
-            scheduleUpdates(of: spec.workload, by: work.isWanted ? order : nil)
+            updates.schedule(spec.workload, by: work.isWanted ? order : nil)
             var placed = PlacedSpec(work)
             placed.ignoresDuty = scope == .host && IdentityPattern.meshOwn.matches(spec.workload)
             placer.take(placed, isNew: isNew)
@@ -247,7 +247,7 @@ extension Placing {
             followRun(nil, of: name)
             facts.obstacles[name] = nil
             fallbacks[name] = nil
-            scheduleUpdates(of: name, by: nil)
+            updates.schedule(name, by: nil)
             changed.insert(name)
         case .host(host, _, _) where isAboutPredecessor(order):
             store?.nextCheckAt = MonotonicTime.current()
@@ -281,6 +281,27 @@ extension Placing {
             work.placement.home = ""
         }
         return work
+    }
+
+    /// Whether instances of it are wanted, now or after a pause.
+    func goesOn(_ name: WorkloadName) -> Bool {
+        works[name]?.isWanted == true || order(of: name)?.isPause == true
+    }
+
+    /// Whether the spec is a port relay that is ordered for hosts of earlier releases alone, since a gateway opens its ports
+    /// here.
+    func isReplaced(_ spec: WorkloadSpec) -> Bool {
+        IdentityPattern.meshOwn.matches(spec.workload)
+            && orders.values.contains { order, _ in
+                order.spec.map { !$0.published.isEmpty && $0.workload.portRelay == spec.workload } ?? false
+            }
+    }
+
+    /// The orders whose ports are to be open.
+    var publishing: [PlacementOrder] {
+        orders.values.map(\.order).filter { order in
+            order.spec.map { !$0.published.isEmpty && goesOn($0.workload) } ?? false
+        }
     }
 }
 

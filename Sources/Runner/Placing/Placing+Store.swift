@@ -119,13 +119,13 @@ extension Placing {
                 if let bytes = bytes(of: key) { store?.write(key, bytes) }
             }
             store?.missing = []
-            announceRestoration()
+            duplicates.announceRestoration(to: &store)
             seals.nextCheckAt = now
         } else if key.hasPrefix(OrderReaders.keyPrefix) {
             seals.sealing.hear(record: value, under: key, at: WallTime.current())
             seals.nextCheckAt = now
         } else if key == HostRestoration.key(of: host) {
-            hear(restoration: value)
+            duplicates.hear(restoration: value, store: &store)
         } else if key.hasPrefix(SharedStore.statusPrefix) {
             guard let status = seals.sealing.open(status: value),
                 key == SharedStore.statusPrefix + status.host
@@ -158,12 +158,12 @@ extension Placing {
         guard let host = fields[0]?.asText, let beat = fields[1]?.asUnsigned else {
             return leases.hear(fields)
         }
-        if let mark = fields[5].flatMap({ try? RunMark($0) }), host == self.host, clones?.hear(mark) == true {
+        if let mark = fields[5].flatMap({ try? RunMark($0) }), host == self.host, duplicates.hear(mark) {
             placer.broadcast(at: now)
         }
-        if clones?.isClone == true { isOutdated = true }
+        if duplicates.isClone { isOutdated = true }
         if placer.hear(
-            host, beat: beat, of: fields[4]?.asUnsigned, Placing.usages(fields[2]),
+            host, beat: beat, of: fields[4]?.asUnsigned, HeartbeatUsages.decode(fields[2]),
             requests: fields[6].flatMap(HeartbeatRequests.init), at: now)
         {
             isOutdated = true
@@ -186,8 +186,9 @@ extension Placing {
         }
         guard let beat = placer.beat(at: now) else { return }
         let parts: [CBOR] = [
-            .text(host), .unsigned(beat.number), Placing.item(placer.usages), reports.own?.item ?? .null,
-            .unsigned(placer.hostStatus.begun), clones?.own.item ?? .null, beat.requests.item,
+            .text(host), .unsigned(beat.number), HeartbeatUsages.encode(placer.usages),
+            reports.own?.item ?? .null,
+            .unsigned(placer.hostStatus.begun), duplicates.ownMark?.item ?? .null, beat.requests.item,
         ]
         let route = (
             SharedStore.routeKey, Array(([host] + (beat.recipients ?? [])).joined(separator: " ").utf8)

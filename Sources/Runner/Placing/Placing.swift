@@ -36,30 +36,26 @@ final class Placing {
     var files: OrderFiles
     lazy var leases = Leases(paths)
     var runs: DomainRuns
-    var updates = ImageUpdates()
-    var pressure = PressureWatch()
-    let devices = DescribedDevices()
+    let updates: ImageUpdates
+    let probe = ResourceProbe()
+    let frozenReaders = FrozenReaders()
+    let duplicates: DuplicateHostWatch
+    private let devices = DescribedDevices()
     var trust: TrustOnDisk
     var disputes = OrderDisputes()
     lazy var seals = SealWatch()
     var reviewsAt = MonotonicTime(nanoseconds: 0)
-    /// The record of a copy of this host that was restored from its backup, and has taken its place.
-    var replacement: HostRestoration?
-    /// Nil for a host's own orders, and where this user can't read the host's key.
-    var clones: CloneWatch?
     /// Workloads whose orders have changed since the runner looked.
     var changed: Set<WorkloadName> = []
     /// Nil for a host's own orders.
     var store: SharedStore?
     var reports = DomainReports()
-    /// Instances that read frozen files here, with the volume that those stand for.
-    var frozenReaders: [Slot: String] = [:]
     /// Workloads that this host runs by orders of its own, and so not for the domain.
     var ownNames: Set<WorkloadName> = [] { didSet { if ownNames != oldValue { isOutdated = true } } }
 
     /// The host hands its work over, whatever duty it has.
     var isShuttingDown = false { didSet { isOutdated = true } }
-    /// See `Runner.claimMarkedChanges`.
+    /// See `StrandedChanges.claimMarked`.
     var claimsMarkedUntil: MonotonicTime?
 
     /// Whether something is known that the last decision didn't know.
@@ -72,8 +68,6 @@ final class Placing {
     var next: MonotonicTime? { store?.isReached == false ? wakesAt : .earlier(wakesAt, placer.next) }
     /// When a decision last had something new to go by.
     private(set) var changedAt = MonotonicTime(nanoseconds: 0)
-    var measuresAt = MonotonicTime(nanoseconds: 0)
-    var volumesStamp: [ChangeStamp] = []
 
     /// Makes the placer for the orders of this host alone, which may not have an issuer yet.
     convenience init(own paths: MeshPaths, log: (String) -> Void) {
@@ -103,9 +97,11 @@ final class Placing {
         files = OrderFiles(paths, scope)
         runs = DomainRuns(paths, scope)
         trust = TrustOnDisk(paths)
+        updates = ImageUpdates(paths, scope)
+        duplicates = DuplicateHostWatch(
+            host: host, paths: paths, clones: scope == .domain ? CloneWatch(paths, start: begun) : nil)
         if scope == .domain {
             store = SharedStore()
-            clones = CloneWatch(paths, start: begun)
             facts.capacity.memory = UInt64(max(0, sysconf(Int32(_SC_PHYS_PAGES)))) * UInt64(getpagesize())
             facts.capacity.processors = UInt64(HostUsage.processors) * 1_000
         } else {
@@ -140,6 +136,9 @@ final class Placing {
     /// This host's zone, by the labels that an operator gave it.
     var zone: Zone? { Zone(labels: facts.labels) }
 
+    /// The reason, other than capacity, why this host can't run the spec.
+    func obstacle(to spec: WorkloadSpec) -> String? { EligibilityCheck(self, devices).obstacle(to: spec) }
+
     // MARK: Decisions
 
     /// Returns no orders if nothing has changed, so heartbeats alone cost next to nothing.
@@ -152,7 +151,7 @@ final class Placing {
         guard store == nil || store?.heardAt != nil else { return [] }
         placer.stayAwake(at: now)
         beat(at: now)
-        measure(at: now)
+        probe.measure(self, at: now)
         reviewOrders(at: now)
         reviewSeals(at: now)
         var orders: [HostPlacer.Order] = []

@@ -19,27 +19,32 @@ extension Runner {
                 guard case .running(let process, let since) = entry.phase else { continue }
                 noteBegin(process)
                 guard confirmBegin(process, since: since, at: now) else { continue }
-                noteVolumes(of: entry, .use)
+                admission.noteVolumes(of: entry, .use)
                 supervisor.checkHealthNow(of: entry.slot, at: now)
             }
-            if dismissal.current == nil { keepGateway(at: now) }
-            tendLeases(at: now)
+            if dismissal.current == nil { gateway.reconcile(supervisor, own, placing, at: now) }
+            leases.enforce(supervisor, placing, at: now, restart: restart)
             tendRuns(at: now)
             var hasActed = place(own, at: now)
             if let placing {
                 placing.ownNames = Set(own.works.keys)
-                tellPorts(placing, at: now)
+                gateway.reportPorts(supervisor, placing, at: now)
                 showInstances(placing, at: now)
                 hasActed = place(placing, at: now) || hasActed
                 own.meetNeeds(by: placing)
-                tellStore(placing, at: now)
-                restartStoreIfAhead(placing, at: now)
+                relay.flush(placing, at: now)
+                if relay.resetStoreIfAhead(placing, at: now) {
+                    carryOut(supervisor.restart(Slot(WorkloadName.domainStore), at: now))
+                }
             }
             let moment = MonotonicTime.current()
             // A slot that has just come here may have had its run.
             if hasActed { tendRuns(at: moment) }
             supervisor.held = own.placer.held.union(placing?.placer.held ?? [])
-            supervisor.held.formUnion(slotsWithoutVolumes(at: moment) + slotsWithoutLease(at: now))
+            let blocked: [Slot] =
+                admission.blockedSlots(supervisor, at: moment)
+                + leases.blockedSlots(supervisor, placing, at: now)
+            supervisor.held.formUnion(blocked)
             let orders = supervisor.orders(at: moment)
             carryOut(orders)
             guard hasActed || !orders.isEmpty || own.isOutdated else { return }
@@ -50,7 +55,7 @@ extension Runner {
         placing.fallBack(supervisor, at: now, log)
         let changed = placing.changed
         placing.changed = []
-        if !changed.isEmpty { gateway.isOutdated = true }
+        if !changed.isEmpty { gateway.invalidate() }
         for name in changed {
             takeOver(name, placing, at: now)
             if let order = placing.order(of: name) {
@@ -58,16 +63,17 @@ extension Runner {
             }
         }
         for name in changed where placing.placer.specs[name]?.isRemoved == true {
-            removed[name] = supervisor.instances(of: name).first { $0.placement.scope == placing.scope }
+            let instance = supervisor.instances(of: name).first { $0.placement.scope == placing.scope }
+            admission.beginRemoval(of: name, instance: instance)
         }
         if placing.scope == .domain {
-            claimMarkedChanges(placing, at: now)
-            noteMissingImages(of: changed, placing)
+            if !shutdown.isActive { strandedChanges.claimMarked(supervisor, placing, at: now) }
+            prefetcher.noteMissingImages(of: changed, supervisor, placing)
             for name in changed { placing.noteVolumes(of: name, supervisor) }
         }
         carryOut(supervisor.endPredecessors(at: now))
         let launches = supervisor.launches(
-            in: placing.scope, reloading: Set(reloads.keys), recording: recordedWorkloads, at: now)
+            in: placing.scope, reloading: reloads.slots, recording: admission.recordedWorkloads, at: now)
         let orders = placing.decide(launches, supervisor, volumeUses, at: now)
         for order in orders {
             switch order {
@@ -81,31 +87,13 @@ extension Runner {
         }
         if placing.isHeard(at: now) { forgetStopped(placing, at: now) }
         if placing.scope == .domain {
-            fetchImages(placing, at: now)
+            prefetcher.fetchImages(placing, at: now)
             restartFrozenReaders(placing, at: now)
-            if placing.isHeard(at: now) { giveUpStrandedChanges(placing) }
+            if placing.isHeard(at: now) { strandedChanges.discardUnclaimed(supervisor, own, placing) }
         }
-        if !changed.isEmpty { removeUncarriedVolumes() }
-        if handsOverUntil == nil { startUpdates(placing, at: now) }
+        if !changed.isEmpty { carriedVolumes.removeUnused(supervisor, own, self.placing) }
+        if !shutdown.isActive { placing.updates.startDue(placing, launch, poller, at: now) }
         return !orders.isEmpty
-    }
-
-    func tellStore(_ placing: Placing, at now: MonotonicTime) {
-        guard let relay, case .client(let client)? = sources[relay] else { return }
-        if placing.isHeard(at: now) { nodeNotice.tell(placing.zone, files.paths) }
-        // While the relay is behind, updates wait here, where newer ones replace them.
-        isRelayBehind = placing.store?.hasUpdates == true && !client.hasRoom
-        guard !isRelayBehind else { return }
-        let updates = placing.takeUpdates()
-        if updates.contains(where: { !SharedStore.isMessage($0.key) }) {
-            storeClock.noteWrite(at: WallTime.current())
-        }
-        // A relay that doesn't listen ends, and the next one hears all again.
-        if !client.send(
-            updates.map { .tell(key: $0.key, value: $0.value) }, waiting: Limits.relayWaitMilliseconds)
-        {
-            shutdown(client.socket, Int32(SHUT_RDWR))
-        }
     }
 
     /// Notes when a launch's program runs, and not only the steps before it, such as the fetching of an image.
@@ -136,6 +124,16 @@ extension Runner {
         return supervisor.lasting.insert(process).inserted
     }
 
+    /// A program keeps its mounted directory even after the real volume has moved to this host.
+    private func restartFrozenReaders(_ placing: Placing, at now: MonotonicTime) {
+        placing.frozenReaders.removeOutdated(placing) { slot, volume in
+            guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
+            log("\(slot) is restarted, since \(volume) is here now")
+            carryOut(supervisor.restart(slot, at: now))
+
+        }
+    }
+
     // MARK: Starts
 
     private func hold(
@@ -158,9 +156,9 @@ extension Runner {
         }
         if placing.scope == .host { placing.facts.obstacles[slot.workload] = nil }
         log("\(slot) runs here from now on")
-        if entry?.isWanted != true { recordArrival(of: slot, placing, at: now) }
+        if entry?.isWanted != true { history.recordArrival(of: slot, placing, at: now) }
         let isRestart = entry?.spec.launchVersion == spec.launchVersion
-        explainEnd(of: supervisor.kept[slot], isRestart ? "it is restarted" : "it was changed")
+        history.explainEnd(of: supervisor.kept[slot], isRestart ? "it is restarted" : "it was changed")
         carryOut(supervisor.keep(spec, as: slot.number, by: placement, at: now))
         schedule(spec)
         // `mesh restart` runs a scheduled one at once.
@@ -181,13 +179,13 @@ extension Runner {
             var placement = entry.placement
             placement.version = version
             // Reload before storing the spec: if the runner is killed in between, the next one does it.
-            let follows = reload(entry, to: spec)
+            let follows = reloads.reload(entry, to: spec)
             do throws(RunnerFailure) { try store(spec, as: entry.slot.number, by: placement) } catch {
                 log("\(entry.slot) has changed, which isn't on the disk: \(error)")
             }
             carryOut(supervisor.update(entry.slot, to: spec, by: placement, at: now))
             if entry.isRunning, entry.spec.volumes != spec.volumes {
-                noteVolumes(of: supervisor.kept[entry.slot], .use)
+                admission.noteVolumes(of: supervisor.kept[entry.slot], .use)
             }
             if !follows { carryOut(supervisor.restart(entry.slot, at: now)) }
             schedule(spec)
@@ -197,7 +195,7 @@ extension Runner {
     func store(_ spec: WorkloadSpec, as number: UInt32, by placement: InstanceSupervisor.Placement)
         throws(RunnerFailure)
     {
-        try putFiles(of: spec)
+        try carriedVolumes.writeFiles(of: spec, own, placing)
         try files.at(number).save(spec, isWanted: true, by: placement)
         CompiledFile.keep(spec, files.at(number))
     }
@@ -211,7 +209,7 @@ extension Runner {
         log("\(slot) ends here: \(why)")
         let isStop = placing.works[slot.workload]?.isWanted == false
         let isRemoved = placing.works[slot.workload] == nil
-        explainEnd(of: entry, isStop ? "it was stopped" : isRemoved ? "it was removed" : why)
+        history.explainEnd(of: entry, isStop ? "it was stopped" : isRemoved ? "it was removed" : why)
         end(entry, isStop: isStop, at: now)
         // Predecessors, and runs beside others by a schedule, go with the last of them.
         let entries = supervisor.instances(of: slot.workload).filter(\.isWanted)
@@ -238,6 +236,29 @@ extension Runner {
             carryOut(supervisor.forget(entry.slot, at: now))
         }
     }
+
+    // MARK: Status
+
+    /// Lists the instances in the host status, for `mesh ps` on other hosts.
+    private func showInstances(_ placing: Placing, at now: MonotonicTime) {
+        let shown = placing.facts.details.instances
+        let former = Dictionary((shown ?? []).map { ($0.slot, $0) }) { $1 }
+        let wall = WallTime.current()
+        let entries = supervisor.kept.values.filter {
+            !$0.isForgotten && !IdentityPattern.meshOwn.matches($0.slot.workload)
+        }
+        let instances = entries.sorted { $0.slot < $1.slot }.prefix(Limits.shownInstancesMaximum).map {
+            entry in
+            var report = entry.report(at: now)
+            report.lastEnd = entry.lastEnd?.withoutOutput ?? ""
+            if report.state != .stopped { report.nextRun = timetable.next(of: report.workload) }
+            return InstanceStatus(report, at: wall, after: former[entry.slot])
+        }
+        if instances != shown {
+            placing.facts.details.instances = instances
+            placing.isOutdated = true
+        }
+    }
 }
 
 extension InstanceSupervisor.Kept {
@@ -245,9 +266,18 @@ extension InstanceSupervisor.Kept {
     fileprivate func isOfTurn(_ turn: UInt64) -> Bool { spec.version(turn: turn) == placement.version }
 }
 
-extension Launch {
-    /// The launch of the instance with this number.
-    func at(_ number: UInt32) -> Launch {
-        Launch(files: files.at(number), program: program, environment: environment, lock: lock)
+extension ProcessEnd {
+    /// Without the output of the program and of its health check.
+    fileprivate var withoutOutput: String {
+        switch self {
+        case .exited(let code, _): ProcessEnd.exited(code: code, said: "").text
+        case .unhealthy: "ended as unhealthy"
+        case .killed, .unseen, .notStarted, .exceeded, .expired, .lost: text
+        }
     }
+}
+
+extension Limits {
+    /// The most instances shown in one host's status. For further ones, other hosts know only the assignments.
+    static let shownInstancesMaximum = 500
 }

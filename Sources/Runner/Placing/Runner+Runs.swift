@@ -67,7 +67,7 @@ extension Runner {
                     record, in: entry.slot, age: record.time.duration(until: wall), at: now)
             else { continue }
             log("\(entry.slot) isn't started, since it has run on \(record.host)")
-            if !end.isClean { troubles.services.ended(entry, end, "ended with \(end.text)", at: now) }
+            if !end.isClean { monitor.reportFailedRun(end, of: entry, at: now) }
         }
         placing.showRuns()
     }
@@ -88,7 +88,7 @@ extension Runner {
         if !entry.spec.job.isDeclared, entry.isRunning, end.isClean, HostShutdown.isNear {
             supervisor.kept[slot]?.run.wasEndedByShutdown = true
         }
-        let isInterrupted: Bool = entry.phase.isEnding && end != .expired && handsOverUntil == nil
+        let isInterrupted: Bool = entry.phase.isEnding && end != .expired && !shutdown.isActive
         guard isInterrupted || !end.isOfProgram && end != .unseen, let record = placing.runs.ledger[slot],
             record.state == .begun, record.host == placing.host
         else { return }

@@ -3,6 +3,7 @@
 import CLinuxShims
 import Glibc
 import Identity
+import Placement
 import Primitives
 import SystemIO
 import Workloads
@@ -36,10 +37,10 @@ extension Runner {
 
     /// When the schedules are checked again. The clock may be set meanwhile.
     func nextScheduled(at now: MonotonicTime) -> MonotonicTime? {
-        let heard = [own, placing].compactMap { $0 }.filter { $0.isHeard(at: now) && handsOverUntil == nil }
+        let heard = [own, placing].compactMap { $0 }.filter { $0.isHeard(at: now) && !shutdown.isActive }
         // Times that wait for the other hosts' statuses are due already.
         let least: MonotonicTime.Duration = .milliseconds(placing?.runs.waitsSince == nil ? 0 : 250)
-        return ([timetable] + heard.map(\.updates.timetable)).compactMap(\.next).min()
+        return ([timetable.next] + heard.map(\.updates.next)).compactMap { $0 }.min()
             .map { now + min(max(WallTime.current().duration(until: $0), least), .seconds(60)) }
     }
 
@@ -50,6 +51,12 @@ extension Runner {
             report.scale = scale(of: report)
             return report
         }
+    }
+
+    /// The instance count and its reason, for display.
+    private func scale(of entry: ManagedWorkload) -> String {
+        guard entry.number == 0 else { return "" }
+        return (entry.isPlaced ? placing : own)?.placer.scale(of: entry.workload) ?? ""
     }
 }
 

@@ -6,9 +6,23 @@ import Primitives
 import SystemIO
 import Workloads
 
-extension Runner {
+final class LeaseEnforcer {
+    typealias Restart = (Slot, _ reason: String, MonotonicTime) -> Void
+
+    private let paths: MeshPaths
+    private let log: (String) -> Void
+    /// The last deadline that each launch with a lease was told.
+    private var leaseDeadlines: [Slot: MonotonicTime] = [:]
+
+    init(paths: MeshPaths, log: @escaping (String) -> Void) {
+        self.paths = paths
+        self.log = log
+    }
+
     /// Renews the leases, hands their deadlines to the launches, and kills those whose lease is lost.
-    func tendLeases(at now: MonotonicTime) {
+    func enforce(
+        _ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime, restart: Restart
+    ) {
         guard let placing else { return }
         if placing.leases.isOutdated { placing.leases.follow(placing.works, host: placing.host, at: now) }
         defer { placing.leases.isOutdated = false }
@@ -16,12 +30,13 @@ extension Runner {
         let running = supervisor.kept.values.filter { $0.phase.process != nil }
         placing.tendLeases(running: Set(running.map(\.slot.workload)), at: now, log)
         for entry in running where entry.placement.scope == .domain {
-            enforceLease(on: entry, placing, at: now)
+            enforceLease(on: entry, placing, at: now, restart: restart)
         }
     }
 
     /// The slots that may not start now.
-    func slotsWithoutLease(at now: MonotonicTime) -> [Slot] {
+    func blockedSlots(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime) -> [Slot]
+    {
         guard let leases = placing?.leases, !leases.needed.isEmpty else { return [] }
         return supervisor.kept.keys.filter { slot in
             leases.needed[slot.workload] != nil
@@ -30,8 +45,8 @@ extension Runner {
     }
 
     /// - Returns: the variables by which a new launch finds its deadline.
-    func beginLease(of slot: Slot) throws(RunnerFailure) -> [String] {
-        let path = files.paths.leaseFile(of: slot)
+    func prepareLaunch(of slot: Slot, _ placing: Placing?) throws(RunnerFailure) -> [String] {
+        let path = paths.leaseFile(of: slot)
         guard let leases = placing?.leases, leases.needed[slot.workload] != nil else {
             unlink(path)
             return []
@@ -46,19 +61,21 @@ extension Runner {
     func restoreLeaseFiles() {
         for (slot, deadline) in leaseDeadlines {
             try? FileBytes.replace(
-                files.paths.leaseFile(of: slot), with: LeaseFile.content(deadline), isDurable: false)
+                paths.leaseFile(of: slot), with: LeaseFile.content(deadline), isDurable: false)
         }
     }
 
     /// Call it before the supervisor hears of a launch's end. An end by the deadline is no failure of the program's.
-    func endLease(of slot: Slot, at now: MonotonicTime) {
+    func handleExit(of slot: Slot, at now: MonotonicTime, restart: Restart) {
         guard let deadline = leaseDeadline(of: slot) else { return }
-        if deadline <= now { restart(slot, because: "its lease has run out", at: now) }
+        if deadline <= now { restart(slot, "its lease has run out", now) }
         leaseDeadlines[slot] = nil
-        unlink(files.paths.leaseFile(of: slot))
+        unlink(paths.leaseFile(of: slot))
     }
 
-    private func enforceLease(on entry: InstanceSupervisor.Kept, _ placing: Placing, at now: MonotonicTime) {
+    private func enforceLease(
+        on entry: InstanceSupervisor.Kept, _ placing: Placing, at now: MonotonicTime, restart: Restart
+    ) {
         guard let process = entry.phase.process else { return }
         let slot = entry.slot
         let name = entry.slot.workload
@@ -71,13 +88,13 @@ extension Runner {
         }
         let deadline = placing.leases.deadline(of: name)
         guard let told = leaseDeadline(of: slot) else {
-            return restart(slot, because: "it was started without a lease", at: now)
+            return restart(slot, "it was started without a lease", now)
         }
         let successor = needed.compactMap { placing.works[$0]?.home }.first { $0 != placing.host }
         // A later deadline might reach the launcher too late.
         if told <= now + LeaseFile.readingDuration || successor != nil {
             restart(
-                slot, because: successor.map { "\($0) has taken over" } ?? "its lease has run out", at: now)
+                slot, successor.map { "\($0) has taken over" } ?? "its lease has run out", now)
             kill(process, SIGKILL)
         } else if told == LeaseFile.never {
             tell(slot, deadline: deadline ?? now + Limits.leaseDuration)
@@ -86,24 +103,17 @@ extension Runner {
         }
     }
 
-    /// Stops the instance. It starts again once it has a lease, whatever its `restart` says.
-    func restart(_ slot: Slot, because reason: String, at now: MonotonicTime) {
-        guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
-        log("\(slot) is stopped: \(reason)")
-        carryOut(supervisor.restart(slot, at: now))
-    }
-
     /// Nil for a launch without a deadline. The launch may be an earlier runner's.
     private func leaseDeadline(of slot: Slot) -> MonotonicTime? {
         leaseDeadlines[slot]
-            ?? FileBytes.read(files.paths.leaseFile(of: slot), limit: LeaseFile.bytes, followsLink: false)
+            ?? FileBytes.read(paths.leaseFile(of: slot), limit: LeaseFile.bytes, followsLink: false)
             .flatMap(
                 LeaseFile.deadline)
     }
 
     /// Rewrites the file in place, which needs no room on a full disk.
     private func tell(_ slot: Slot, deadline: MonotonicTime) {
-        let file = open(files.paths.leaseFile(of: slot), O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
+        let file = open(paths.leaseFile(of: slot), O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
         guard file >= 0 else { return }
         if pwrite(file, LeaseFile.content(deadline), LeaseFile.bytes, 0) == LeaseFile.bytes {
             leaseDeadlines[slot] = deadline

@@ -8,46 +8,54 @@ import Primitives
 import SystemIO
 import Workloads
 
-extension Runner {
+final class StrandedChanges {
+    private let launch: Launch
+    private var slots: Set<Slot> = []
+    private var paths: MeshPaths { launch.files.paths }
+
+    init(launch: Launch) {
+        self.launch = launch
+    }
+
     /// The slots that have changes on the disk, and no instance.
-    func findStrandedChanges() -> Set<Slot> {
-        let top = files.paths.imageChangesDirectory + "/kept"
+    func load(_ supervisor: InstanceSupervisor) {
+        let top = paths.imageChangesDirectory + "/kept"
         var found: Set<Slot> = []
         for namespace in FileBytes.names(in: top) {
             for label in FileBytes.names(in: "\(top)/\(namespace)") {
                 guard let name = try? WorkloadName(namespace: namespace, name: label) else { continue }
-                let numbers = FileBytes.names(in: files.paths.managedChangesDirectory(name)).compactMap {
+                let numbers = FileBytes.names(in: paths.managedChangesDirectory(name)).compactMap {
                     UInt32($0)
                 }
                 found.formUnion(numbers.map { Slot(name, $0) })
             }
         }
-        return found.subtracting(supervisor.kept.keys)
+        slots = found.subtracting(supervisor.kept.keys)
     }
 
     /// Claims the instances that have waited for this host's reboot, until they run or the time is over.
-    func claimMarkedChanges(_ placing: Placing, at now: MonotonicTime) {
-        guard handsOverUntil == nil, !strandedChanges.isEmpty || !placing.facts.details.returning.isEmpty
+    func claimMarked(_ supervisor: InstanceSupervisor, _ placing: Placing, at now: MonotonicTime) {
+        guard !slots.isEmpty || !placing.facts.details.returning.isEmpty
         else { return }
         let until: MonotonicTime = placing.claimsMarkedUntil ?? now + Limits.claimDuration
         placing.claimsMarkedUntil = until
-        let names: Set<WorkloadName> = Set(strandedChanges.map(\.workload)).filter { name in
+        let names: Set<WorkloadName> = Set(slots.map(\.workload)).filter { name in
             now < until && supervisor.kept[Slot(name)] == nil
-                && access(files.paths.ownFilesMark(of: name), F_OK) == 0
+                && access(paths.ownFilesMark(of: name), F_OK) == 0
         }
         guard names != placing.facts.details.returning else { return }
         for name in placing.facts.details.returning.subtracting(names) {
-            unlink(files.paths.ownFilesMark(of: name))
+            unlink(paths.ownFilesMark(of: name))
         }
         (placing.facts.details.returning, placing.isOutdated) = (names, true)
     }
 
-    func giveUpStrandedChanges(_ placing: Placing) {
-        for slot in strandedChanges {
+    func discardUnclaimed(_ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing) {
+        for slot in slots {
             let name = slot.workload
             guard supervisor.kept[slot] == nil, own.works[name] == nil, let spec = placing.placer.specs[name]
             else {
-                strandedChanges.remove(slot)
+                slots.remove(slot)
                 continue
             }
             guard
@@ -55,7 +63,7 @@ extension Runner {
                     || spec.placement.count != .eachHost && placing.placer.isServedElsewhere(name)
                         && !placing.placer.mayGet(slot)
             else { continue }
-            strandedChanges.remove(slot)
+            slots.remove(slot)
             launch.at(slot.number).forgetChanges(of: name)
         }
     }

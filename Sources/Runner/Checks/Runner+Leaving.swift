@@ -49,7 +49,7 @@ extension InstanceSupervisor {
 
 extension InstanceSearch {
     /// The launcher's `LaunchProtocolLevel`; 0 for a launcher of an earlier release, or one that hasn't started yet.
-    fileprivate mutating func speech(of process: pid_t) -> UInt64 {
+    fileprivate func speech(of process: pid_t) -> UInt64 {
         guard
             let record = path("launch", of: process).flatMap({
                 FileBytes.read($0, limit: 4096, followsLink: false)

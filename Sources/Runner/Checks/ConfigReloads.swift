@@ -5,12 +5,26 @@ import Primitives
 import SystemIO
 import Workloads
 
-extension Runner {
-    struct Reload {
+final class ConfigReloads {
+    private struct Reload {
         let process: pid_t
         let socket: Int32
         let token: UInt64
     }
+
+    private let poller: EventPoller
+    private let instances: InstanceSearch
+    private let log: (String) -> Void
+    private var reloads: [Slot: Reload] = [:]
+
+    init(poller: EventPoller, instances: InstanceSearch, log: @escaping (String) -> Void) {
+        self.poller = poller
+        self.instances = instances
+        self.log = log
+    }
+
+    /// The slots whose sidecars haven't responded yet.
+    var slots: Set<Slot> { Set(reloads.keys) }
 
     /// Sends the live keys of a spec to an instance's sidecar, where they have changed.
     ///
@@ -28,31 +42,32 @@ extension Runner {
         }
         for key in ConfigurationKey.all where key.change != .live { key.copy(running, &wanted) }
         guard reloads[entry.slot] != nil || !running.liveKeysChanged(in: wanted).isEmpty else { return true }
-        endReload(entry.slot)
+        remove(entry.slot)
         guard let socket = instances.post("/reload", wanted.encoded(), to: process) else { return false }
         reloads[entry.slot] = Reload(
-            process: process, socket: socket, token: watch(socket, as: .reload(entry.slot)))
+            process: process, socket: socket, token: poller.watch(socket, as: .reload(entry.slot)))
         return true
     }
 
-    func takeReload(_ slot: Slot) {
-        guard let reload = reloads[slot] else { return }
+    func remove(_ slot: Slot) {
+        guard let reload = reloads.removeValue(forKey: slot) else { return }
+        poller.forget(reload.token)
+        close(reload.socket)
+    }
+
+    /// Reads a sidecar's response, and returns whether the instance has to be restarted.
+    func handleResponse(for slot: Slot, _ supervisor: InstanceSupervisor) -> Bool {
+        guard let reload = reloads[slot] else { return false }
         let response = Socket.receive(from: reload.socket, atMost: 4_096)
-        if response?.isEmpty == true { return }
-        endReload(slot)
+        if response?.isEmpty == true { return false }
+        remove(slot)
         guard HTTPMessageHead(parsing: response ?? []).status != 200,
             case .running(reload.process, _)? = supervisor.kept[slot]?.phase
-        else { return }
+        else { return false }
         let answer = response?.split(separator: UInt8(ascii: "\n")).last ?? []
         log(
             "\(slot) is restarted, since its sidecar refuses the change: \(String(decoding: answer, as: UTF8.self))"
         )
-        carryOut(supervisor.restart(slot, at: MonotonicTime.current()))
-    }
-
-    func endReload(_ slot: Slot) {
-        guard let reload = reloads.removeValue(forKey: slot) else { return }
-        sources[reload.token] = nil
-        close(reload.socket)
+        return true
     }
 }

@@ -1,6 +1,5 @@
 // The state that clients watch, and the runner's answers to them.
 
-import Glibc
 import Identity
 import Placement
 import Primitives
@@ -37,23 +36,4 @@ struct WatchedState: Equatable {
     let instances: [ManagedWorkload]
     let own: Scope
     let domain: Scope?
-}
-
-extension Runner {
-    /// Answers the watchers whose revision has passed.
-    func notifyWatchers() {
-        for token in watchers.update(to: watchedState) {
-            guard case .client(let client)? = sources[token] else { continue }
-            if !client.send(.revision(watchers.revision)) { shutdown(client.socket, Int32(SHUT_RDWR)) }
-        }
-    }
-
-    private func watchedState() -> WatchedState {
-        let now = MonotonicTime.current()
-        var instances: [ManagedWorkload] = reports()
-        for index in instances.indices { instances[index].duration = .seconds(0) }
-        return WatchedState(
-            instances: instances, own: WatchedState.Scope(own, at: now),
-            domain: placing.map { WatchedState.Scope($0, at: now) })
-    }
 }

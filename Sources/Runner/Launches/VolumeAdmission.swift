@@ -8,24 +8,36 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// The examinations of one workload's volumes, which run one after another.
-struct VolumeAdmission {
-    fileprivate var running:
-        (process: pid_t, occasion: VolumeExamination.Occasion, request: VolumeExamination)?
-    /// Examinations that come before the next start.
-    fileprivate var queued: [(occasion: VolumeExamination.Occasion, request: VolumeExamination)] = []
-    /// The request that has just passed, and until when its instances may start by that.
-    fileprivate var passed: (request: VolumeExamination, until: MonotonicTime)?
-    /// When a start that has failed is examined again; nil while none waits.
-    fileprivate(set) var retryAt: MonotonicTime?
-    fileprivate var hasPassed = false
-}
+final class VolumeAdmission {
+    /// The examinations of one workload's volumes, which run one after another.
+    private struct Queue {
+        var running: (process: pid_t, occasion: VolumeExamination.Occasion, request: VolumeExamination)?
+        /// Examinations that come before the next start.
+        var queued: [(occasion: VolumeExamination.Occasion, request: VolumeExamination)] = []
+        /// The request that has just passed, and until when its instances may start by that.
+        var passed: (request: VolumeExamination, until: MonotonicTime)?
+        /// When a start that has failed is examined again; nil while none waits.
+        var retryAt: MonotonicTime?
+        var hasPassed = false
+    }
 
-extension Runner {
+    private let launch: Launch
+    private let poller: EventPoller
+    /// An instance of each removed workload that has yet to end.
+    private var removed: [WorkloadName: InstanceSupervisor.Kept] = [:]
+    private var admissions: [WorkloadName: Queue] = [:]
+
+    init(launch: Launch, poller: EventPoller) {
+        self.launch = launch
+        self.poller = poller
+    }
+
+    var next: MonotonicTime? { admissions.values.compactMap(\.retryAt).min() }
+
     /// Starts the examinations that are due.
     ///
     /// - Returns: the slots that may not start now.
-    func slotsWithoutVolumes(at now: MonotonicTime) -> [Slot] {
+    func blockedSlots(_ supervisor: InstanceSupervisor, at now: MonotonicTime) -> [Slot] {
         var held: [Slot] = []
         var waiting: Set<WorkloadName> = []
         for entry in supervisor.kept.values where !entry.spec.volumes.isEmpty {
@@ -36,7 +48,7 @@ extension Runner {
                 continue
             }
             let name: WorkloadName = entry.slot.workload
-            let admission: VolumeAdmission = admissions[name] ?? VolumeAdmission()
+            let admission: Queue = admissions[name] ?? Queue()
             if let passed = admission.passed, passed.request == request, now < passed.until { continue }
             held.append(entry.slot)
             waiting.insert(name)
@@ -55,7 +67,7 @@ extension Runner {
             occasion != .removal || request.mounts.contains(where: { $0.source == .image })
         else { return }
         let name: WorkloadName = request.workload
-        var admission: VolumeAdmission = admissions[name] ?? VolumeAdmission()
+        var admission: Queue = admissions[name] ?? Queue()
         admission.passed = nil
         admission.queued.removeAll { $0.occasion == occasion }
         admission.queued.append((occasion, request))
@@ -63,15 +75,18 @@ extension Runner {
         examineNext(of: name)
     }
 
+    /// Remembers an instance of a removed workload for `finishRemoval`.
+    func beginRemoval(of name: WorkloadName, instance: InstanceSupervisor.Kept?) { removed[name] = instance }
+
     /// Call it once the workload has no instance here.
-    func noteRemoval(of name: WorkloadName) {
+    func finishRemoval(of name: WorkloadName, _ own: Placing, _ placing: Placing?) {
         guard let entry = removed.removeValue(forKey: name), own.works[name] == nil,
             placing?.works[name] == nil
         else { return }
         noteVolumes(of: entry, .removal)
     }
 
-    func examinationEnded(_ name: WorkloadName) {
+    func examinationEnded(_ name: WorkloadName, _ placing: Placing?) {
         guard let (process, occasion, request) = admissions[name]?.running else { return }
         let hasPassed: Bool = ChildProcess.wait(for: process) == 0
         let now = MonotonicTime.current()
@@ -114,8 +129,8 @@ extension Runner {
     ) {
         let name: WorkloadName = request.workload
         let variables: [String] =
-            commandVariables + ["\(VolumeExamination.variableName)=\(request.encoded().hex)"]
-        admissions[name, default: VolumeAdmission()].retryAt = now + Limits.examinationInterval
+            launch.commandVariables + ["\(VolumeExamination.variableName)=\(request.encoded().hex)"]
+        admissions[name, default: Queue()].retryAt = now + Limits.examinationInterval
         let words: [String] = [VolumeExamination.subcommand, occasion.rawValue]
         guard let process = launch.run(mesh: words, with: variables, parentDeathSignal: SIGKILL) else {
             return
@@ -124,42 +139,7 @@ extension Runner {
         guard pidfd >= 0 else { return ChildProcess.killAndReap(process) }
         admissions[name]?.retryAt = nil
         admissions[name]?.running = (process, occasion, request)
-        watch(pidfd, as: .examination(name, pidfd: pidfd))
-    }
-}
-
-extension Placing {
-    /// Reads this host's lineage records into its status. A home that waits for its data lets its lease go.
-    func noteLineages() {
-        let lineages: [String: LineageRecord] = VolumeUses.lineages(paths)
-        guard lineages != facts.details.lineages else { return }
-        facts.details.lineages = lineages
-        isOutdated = true
-        let held = Set(lineages.filter { $0.value.hold != nil }.keys)
-        if held != leases.heldVolumes { (leases.heldVolumes, leases.isOutdated) = (held, true) }
-    }
-
-    /// Why this host can't run a spec because of its mounts.
-    func obstacle(ofMounts spec: WorkloadSpec) -> String? {
-        for mount in spec.mounts {
-            guard let origin = mount.origin else { continue }
-            if mount.isFixed, origin.host != host { return "\(mount.wording) stays on \(origin.host)" }
-            let volume: String = spec.title(ofVolume: mount.volume)
-            if mount.role == .data, origin.host == host, !origin.isOptional, spec.placement.home == host,
-                facts.details.lineages?[volume] == nil,
-                access("\(paths.volumesDirectory)/\(volume)", F_OK) != 0,
-                access(origin.path, F_OK) != 0, spec.placement.data.epoch == 0
-            {
-                return "\(origin.path) isn't there"
-            }
-        }
-        // An earlier release drops the roles from an order that it signs, and the config's paths may lack the data by now.
-        guard spec.mounts.isEmpty, !spec.volumes.isEmpty, let named = spec.typed?.namedVolumes(),
-            spec.volumes.contains(where: {
-                !named.contains($0) && facts.details.lineages?[$0]?.location.isEmpty != false
-            })
-        else { return nil }
-        return "a host of an earlier release has signed its order without its mounts; apply it again"
+        poller.watch(pidfd, as: .examination(name, pidfd: pidfd))
     }
 }
 

@@ -7,11 +7,21 @@ import Primitives
 import SystemIO
 import Workloads
 
-extension Runner {
-    func putFiles(of spec: WorkloadSpec) throws(RunnerFailure) {
+final class CarriedVolumes {
+    private let paths: MeshPaths
+    private let log: (String) -> Void
+    /// The volumes that were written from orders, as `NAMESPACE/NAME`.
+    private var volumes: Set<String> = []
+
+    init(paths: MeshPaths, log: @escaping (String) -> Void) {
+        self.paths = paths
+        self.log = log
+    }
+
+    func writeFiles(of spec: WorkloadSpec, _ own: Placing, _ placing: Placing?) throws(RunnerFailure) {
         let spared = spec.frozenVolumes.filter { volume in
             var status = stat()
-            return lstat("\(files.paths.volumesDirectory)/\(volume)", &status) == 0
+            return lstat("\(paths.volumesDirectory)/\(volume)", &status) == 0
                 || spec.typed?.writtenVolumes.contains(volume) == true
                 || [own, placing].contains {
                     $0?.works.values.contains { $0.volumes.contains(volume) } == true
@@ -20,12 +30,12 @@ extension Runner {
         for file in spec.files where !spared.contains(spec.title(ofVolume: file.volume)) {
             try put(file, of: spec.workload)
         }
-        carriedVolumes.formUnion(spec.generatedVolumes.map(spec.title(ofVolume:)))
+        volumes.formUnion(spec.generatedVolumes.map(spec.title(ofVolume:)))
     }
 
     /// The volumes that an earlier runner has written. Only a runner gives a single file such a name.
-    func findCarriedVolumes() -> Set<String> {
-        let directory: String = files.paths.volumesDirectory
+    func load(_ supervisor: InstanceSupervisor) {
+        let directory: String = paths.volumesDirectory
         let left: [String] = FileBytes.names(in: directory).flatMap { namespace in
             FileBytes.names(in: "\(directory)/\(namespace)").filter(GeneratedVolume.isNameOfFile).map {
                 "\(namespace)/\($0)"
@@ -35,33 +45,33 @@ extension Runner {
             return lstat("\(directory)/\(title)", &status) == 0 && status.st_mode & S_IFMT == S_IFREG
         }
         let specs: [WorkloadSpec] = supervisor.kept.values.map(\.spec)
-        return Set(left + specs.flatMap { $0.generatedVolumes.map($0.title(ofVolume:)) })
+        volumes = Set(left + specs.flatMap { $0.generatedVolumes.map($0.title(ofVolume:)) })
     }
 
     /// A secret that was replaced or removed must not stay on the disk. An order that comes back brings its files along.
-    func removeUncarriedVolumes() {
+    func removeUnused(_ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?) {
         // A program that is ending may still read its former files.
-        guard !carriedVolumes.isEmpty, !supervisor.kept.values.contains(where: \.phase.isEnding) else {
+        guard !volumes.isEmpty, !supervisor.kept.values.contains(where: \.phase.isEnding) else {
             return
         }
         let ordered: [WorkloadSpec] = [own, placing].flatMap {
             $0?.orders.values.compactMap(\.order.spec) ?? []
         }
-        var unused: Set<String> = carriedVolumes
+        var unused: Set<String> = volumes
         for spec in ordered + supervisor.kept.values.map(\.spec) where !unused.isEmpty {
             unused.subtract(spec.files.map { spec.title(ofVolume: $0.volume) } + spec.volumes)
         }
-        for title in unused where access("\(files.paths.lineageDirectory)/\(title)", F_OK) != 0 {
-            do throws(FileError) { _ = try removeTree("\(files.paths.volumesDirectory)/\(title)") } catch {
+        for title in unused where access("\(paths.lineageDirectory)/\(title)", F_OK) != 0 {
+            do throws(FileError) { _ = try removeTree("\(paths.volumesDirectory)/\(title)") } catch {
                 log("\(error)")
             }
         }
-        carriedVolumes.subtract(unused)
+        volumes.subtract(unused)
     }
 
     /// Writes a volume's file that came with an order, as it was on the applying host.
     private func put(_ file: CarriedFile, of workload: WorkloadName) throws(RunnerFailure) {
-        let path = files.paths.volumeDirectory(file.name, of: workload.namespace)
+        let path = paths.volumeDirectory(file.name, of: workload.namespace)
         let (mode, isRoot): (mode_t, Bool) = (mode_t(file.mode & 0o777), geteuid() == 0)
         if FileBytes.read(path, limit: file.content.count, followsLink: false) == file.content {
             // A power failure under an earlier release may have lost the mode and the owner.
@@ -74,7 +84,7 @@ extension Runner {
             if chmod(path, mode) == 0 { _ = Durable.sync(path) }
             return
         }
-        var directory = files.paths.volumeDirectory("", of: workload.namespace)
+        var directory = paths.volumeDirectory("", of: workload.namespace)
         try makeOwnDirectory(directory)
         // Any user of an image may enter a volume's directories.
         for part in file.name.split(separator: "/").dropLast() {

@@ -38,14 +38,24 @@ final class ProgramStop {
     }
 }
 
-extension Runner {
+final class ProgramStops {
+    private let poller: EventPoller
+    private let instances: InstanceSearch
+    private let log: (String) -> Void
+
+    init(poller: EventPoller, instances: InstanceSearch, log: @escaping (String) -> Void) {
+        self.poller = poller
+        self.instances = instances
+        self.log = log
+    }
+
     private var endings: [(token: UInt64, ending: ProgramStop)] {
-        sources.compactMap { token, source in
+        poller.sources.compactMap { token, source in
             if case .ending(let ending) = source { (token, ending) } else { nil }
         }
     }
 
-    func end(_ program: String, of slot: Slot, _ process: pid_t) {
+    func stop(_ program: String, of slot: Slot, _ process: pid_t, _ supervisor: InstanceSupervisor) {
         // Skip a program that is already being ended.
         guard !endings.contains(where: { $0.ending.process == process && $0.ending.program == program }),
             let path = instances.orders(of: process), let spec = supervisor.kept[slot]?.spec,
@@ -53,22 +63,26 @@ extension Runner {
                 program, process, at: path, killAt: MonotonicTime.current() + spec.stopTimeout)
         else { return }
         log("\(slot) (\(program)) is stopped for a restart")
-        watch(ending.connection, as: .ending(ending))
+        poller.watch(ending.connection, as: .ending(ending))
     }
 
-    func forget(_ ending: ProgramStop, _ token: UInt64) {
-        sources[token] = nil
+    func handleEvent(_ ending: ProgramStop, _ token: UInt64) {
+        if ending.isOver() { forget(ending, token) }
+    }
+
+    private func forget(_ ending: ProgramStop, _ token: UInt64) {
+        poller.forget(token)
         close(ending.connection)
     }
 
     /// Their workload has ended.
-    func forgetEndings(of process: pid_t) {
+    func removeAll(of process: pid_t) {
         for (token, ending) in endings where ending.process == process { forget(ending, token) }
     }
 
-    var nextEnding: MonotonicTime? { endings.compactMap(\.ending.killAt).min() }
+    var next: MonotonicTime? { endings.compactMap(\.ending.killAt).min() }
 
-    func killLateEndings(at now: MonotonicTime) {
+    func killOverdue(at now: MonotonicTime) {
         for (_, ending) in endings {
             guard let killAt = ending.killAt, killAt <= now else { continue }
             ending.killAt = nil

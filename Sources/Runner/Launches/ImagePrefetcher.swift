@@ -8,16 +8,27 @@ import Primitives
 import SystemIO
 import Workloads
 
-extension Runner {
-    struct ImageFetch {
+final class ImagePrefetcher {
+    private struct ImageFetch {
         /// `mesh image pull`; nil between two tries.
         var process: pid_t?
         var failures = 0
         var due = MonotonicTime(nanoseconds: 0)
     }
 
+    private let launch: Launch
+    private let poller: EventPoller
+    private var fetches: [WorkloadName: ImageFetch] = [:]
+
+    init(launch: Launch, poller: EventPoller) {
+        self.launch = launch
+        self.poller = poller
+    }
+
     /// - Parameter changed: workloads with new orders.
-    func noteMissingImages(of changed: Set<WorkloadName>, _ placing: Placing) {
+    func noteMissingImages(
+        of changed: Set<WorkloadName>, _ supervisor: InstanceSupervisor, _ placing: Placing
+    ) {
         for name in changed.union(placing.facts.unprepared) {
             let spec = placing.order(of: name)?.spec
             if spec == nil, let process = fetches[name]?.process { kill(-process, SIGKILL) }
@@ -45,7 +56,7 @@ extension Runner {
             var fetch = fetches[name] ?? ImageFetch()
             if fetch.failures >= Limits.failuresBeforeMove {
                 placing.refuse(
-                    name, because: "its image can't be fetched; see \(files.paths.runnerLog) there")
+                    name, because: "its image can't be fetched; see \(launch.files.paths.runnerLog) there")
             }
             // Another host begins the new version, and fetches it itself.
             let isLeaving = placing.placer.hostStatus.assignments[Slot(name)]?.standing == .leaving
@@ -59,7 +70,7 @@ extension Runner {
             {
                 fetch.process = process
                 let pidfd = mesh_pidfd_open(process)
-                watch(pidfd, as: .fetch(name, pidfd: pidfd))
+                poller.watch(pidfd, as: .fetch(name, pidfd: pidfd))
             }
             fetches[name] = fetch
         }
@@ -75,7 +86,7 @@ extension Runner {
     }
 
     private func missingImages(of spec: WorkloadSpec) -> [String] {
-        spec.imageNames.filter { spec.storedImage($0, files.paths) == nil }.map(\.familiar)
+        spec.imageNames.filter { spec.storedImage($0, launch.files.paths) == nil }.map(\.familiar)
     }
 }
 

@@ -35,17 +35,37 @@ extension CloneWatch {
     }
 }
 
-extension Placing {
-    func announceRestoration() {
+final class DuplicateHostWatch {
+    private let host: String
+    private let paths: MeshPaths
+    /// The record of a copy of this host that was restored from its backup, and has taken its place.
+    private(set) var replacement: HostRestoration?
+    /// Nil for a host's own orders, and where this user can't read the host's key.
+    private var clones: CloneWatch?
+
+    init(host: String, paths: MeshPaths, clones: CloneWatch?) {
+        self.host = host
+        self.paths = paths
+        self.clones = clones
+    }
+
+    var isClone: Bool { clones?.isClone == true }
+    /// Identifies this runner in its heartbeats.
+    var ownMark: RunMark? { clones?.own }
+
+    /// Handles a heartbeat that carries this host's name, and returns whether to answer with a broadcast.
+    func hear(_ mark: RunMark) -> Bool { clones?.hear(mark) == true }
+
+    func announceRestoration(to store: inout SharedStore?) {
         guard replacement == nil, let own = HostRestoration(in: paths.restoredFile, paths) else { return }
         store?.write(HostRestoration.key(of: host), own.encoded)
     }
 
-    func hear(restoration bytes: [UInt8]) {
+    func hear(restoration bytes: [UInt8], store: inout SharedStore?) {
         let own = HostRestoration(in: paths.restoredFile, paths)
         guard bytes != own?.encoded else { return }
         guard let heard = HostRestoration(bytes, paths), own.map({ $0.time < heard.time }) ?? true else {
-            return announceRestoration()
+            return announceRestoration(to: &store)
         }
         replacement = heard
     }

@@ -23,7 +23,7 @@ struct StoreClock {
     /// The latest time at which the replica was started or written to, in seconds since 1970.
     private var latest: Int64
     /// Whether the replica's next start is to be without its data.
-    fileprivate var startsEmpty = false
+    var startsEmpty = false
 
     init(_ paths: MeshPaths) {
         path = paths.state + "/store-clock"
@@ -38,31 +38,5 @@ struct StoreClock {
         _ = FileBytes.replaceOrReuse(path, with: Array(String(latest).utf8))
     }
 
-    fileprivate mutating func forget() { (latest, startsEmpty) = (0, false) }
-}
-
-extension Runner {
-    func restartStoreIfAhead(_ placing: Placing, at now: MonotonicTime) {
-        guard !storeClock.startsEmpty, storeClock.isAhead(of: WallTime.current()),
-            let heard = placing.store?.otherHostHeardAt, now - heard < Limits.heartbeatInterval
-        else { return }
-        log(
-            "the clock was ahead when this host wrote to the hosts' shared state; it fetches that state again"
-        )
-        storeClock.startsEmpty = true
-        carryOut(supervisor.restart(Slot(WorkloadName.domainStore), at: now))
-    }
-
-    func prepareStoreStart() throws(RunnerFailure) {
-        if storeClock.startsEmpty {
-            let directory: String = files.paths.stateDataDirectory(WorkloadName.domainStore)
-            for name in FileBytes.names(in: directory) {
-                do { _ = try removeTree("\(directory)/\(name)") } catch {
-                    throw RunnerFailure("\(error)", fix: "remove \(directory)")
-                }
-            }
-            storeClock.forget()
-        }
-        storeClock.noteWrite(at: WallTime.current())
-    }
+    mutating func forget() { (latest, startsEmpty) = (0, false) }
 }

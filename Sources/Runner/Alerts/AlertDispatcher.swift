@@ -6,15 +6,48 @@ import Placement
 import Primitives
 import SystemIO
 
-extension Runner {
-    func tendAlerts(at now: MonotonicTime) {
+final class AlertDispatcher {
+    private let launch: Launch
+    private let poller: EventPoller
+    private let history: HistoryRecorder
+    private var alerting: Alerting
+
+    init(launch: Launch, poller: EventPoller, history: HistoryRecorder) {
+        self.launch = launch
+        self.poller = poller
+        self.history = history
+        alerting = Alerting(launch.files.paths)
+    }
+
+    var isOn: Bool { alerting.isOn }
+    var next: MonotonicTime? { alerting.next }
+    var receivers: [AlertReceiver] { alerting.settings.receivers }
+    var troubles: [Trouble] { alerting.status.troubles }
+
+    /// Returns whether `mesh apply` has written new settings.
+    func readSettings() -> Bool { alerting.readSettings() }
+
+    func merge(_ record: ManagerRecord, _ key: ManagerKey) { alerting.merge(record, key) }
+
+    /// Makes the next call of `share` publish this host's record.
+    func markUnshared() { alerting.isUnshared = true }
+
+    func stayAwake(at now: MonotonicTime) { alerting.view.stayAwake(at: now) }
+
+    func clearTroubles() { alerting.status.troubles = [] }
+
+    /// Cancels the timer and saves the state. A dismissed host calls this instead of `update`.
+    func suspend() {
+        alerting.next = nil
+        alerting.save()
+    }
+
+    func update(
+        _ mine: [Trouble], on hostName: String, _ placing: Placing?, _ managers: DomainManagerKeys,
+        at now: MonotonicTime
+    ) {
         defer { alerting.save() }
-        guard dismissal.current == nil else {
-            alerting.next = nil
-            return
-        }
-        let mine = troubles.all(on: hostName)
-        let isManager = placing == nil || history.managers.own != nil
+        let isManager = placing == nil || managers.own != nil
         placing?.reports.own = HostReport(revision: isManager ? alerting.status.revision : 0, troubles: mine)
         let isBusy = alerting.isOn && (!mine.isEmpty || !alerting.status.ledger.incidents.isEmpty)
         alerting.next = isBusy ? now + .milliseconds(500) : nil
@@ -22,11 +55,12 @@ extension Runner {
         view.living[hostName] = 0
         if let placing {
             let open = alerting.status.ledger.incidents.filter { $0.end == nil }
-            guard let seen = alerting.view.look(placing, history.managers, open: open, at: now) else {
+            guard let seen = alerting.view.look(placing, managers, open: open, at: now) else {
                 return
             }
             view = seen
-            recordLosses(Set(view.troubles.filter { $0.kind == .hostLost }.map(\.host)), view, placing)
+            history.recordLosses(
+                Set(view.troubles.filter { $0.kind == .hostLost }.map(\.host)), view, placing)
         }
         view.troubles = mine + view.troubles
         showAlerts(view, isManager: isManager)
@@ -53,14 +87,14 @@ extension Runner {
         alerting.status.troubles = view.troubles
     }
 
-    func shareAlerts(_ placing: Placing) {
-        guard alerting.isUnshared, let key = history.managers.own else { return }
+    func share(_ placing: Placing, _ managers: DomainManagerKeys) {
+        guard alerting.isUnshared, let key = managers.own else { return }
         let revision = max(alerting.status.revision + 1, UInt64(clamping: WallTime.current().milliseconds))
         alerting.isUnshared = false
         alerting.status.revision = revision
         let record = ManagerRecord.signed(
             by: key, on: placing.host, revision: revision, alerting.settings, alerting.status.ledger,
-            for: history.managers.readers, seed: Sealer.random())
+            for: managers.readers, seed: Sealer.random())
         placing.store?.publish(DomainReports.message(record, of: placing.host))
         placing.store?.write(ManagerRecord.keyPrefix + placing.host, record)
     }
@@ -82,7 +116,7 @@ extension Runner {
         if let process = launch.run(mesh: [AlertMessage.subcommand], with: variables) {
             channel.running = (process, message)
             let pidfd = mesh_pidfd_open(process)
-            if pidfd >= 0 { watch(pidfd, as: .delivery(pidfd: pidfd)) }
+            if pidfd >= 0 { poller.watch(pidfd, as: .delivery(pidfd: pidfd)) }
         } else {
             channel.waitsUntil = now + Limits.alertPauseMaximum
         }
@@ -100,7 +134,7 @@ extension Runner {
                 let (failure, pause) = DeliveryFailure.read(
                     exitCode: status >> 8 & 0xFF, failures: channel.failures + 1)
                 if alerting.status.failures.updateValue(failure.text, forKey: id) != failure.text {
-                    record(.alert, "alerts don't get to \(message.receiver.label): \(failure.text)")
+                    history.record(.alert, "alerts don't get to \(message.receiver.label): \(failure.text)")
                 }
                 // The tries of an outage don't lengthen the pause after a refusal that follows it.
                 channel.failures =
@@ -116,7 +150,7 @@ extension Runner {
                 alerting.status.failures[id] = nil
                 alerting.status.ledger.delivered(message)
                 let trouble = message.incident.trouble
-                history.files.add(
+                history.add(
                     HistoryEntry(
                         .alert, trouble.workload == nil ? "" : trouble.name,
                         "sent by \(message.receiver.label): \(message.title)",

@@ -10,7 +10,7 @@ import SystemIO
 import Workloads
 
 /// The steps of a shutdown before and after the hand-over.
-enum ShutdownStep: Equatable {
+private enum ShutdownStep: Equatable {
     /// `mesh` checks whether the containers that could be handed over hold data outside their mounts.
     case marking(process: pid_t, until: MonotonicTime)
     /// The domain's store keeps running, since the last copies need it.
@@ -19,13 +19,36 @@ enum ShutdownStep: Equatable {
     case done
 }
 
-extension Runner {
-    func beginHandOver(at now: MonotonicTime) {
+final class ShutdownSequence {
+    /// The instances that the runner has to stop next.
+    enum Action {
+        case stopAllButStore
+        case stopAll
+    }
+
+    private let launch: Launch
+    private let log: (String) -> Void
+    /// The host shuts down: until then it waits for other hosts to take its work over.
+    private var handsOverUntil: MonotonicTime?
+    /// Nil until the hand-over is finished.
+    private var closing: ShutdownStep?
+
+    init(launch: Launch, log: @escaping (String) -> Void) {
+        self.launch = launch
+        self.log = log
+    }
+
+    var isActive: Bool { handsOverUntil != nil }
+    /// Whether schedules and autoscaling still run, as they do during the handover.
+    var allowsScheduling: Bool { closing == nil }
+    var isDone: Bool { closing == .done }
+
+    func begin(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime) {
         handsOverUntil = now + Limits.handOverDuration
-        let names: [String] = movableContainers.map(\.description)
+        let names: [String] = movableContainers(supervisor).map(\.description)
         guard !names.isEmpty,
             let process = launch.runGroup(
-                mesh: [MeshPaths.ownFilesSubcommand] + names, with: commandVariables)
+                mesh: [MeshPaths.ownFilesSubcommand] + names, with: launch.commandVariables)
         else {
             placing?.isShuttingDown = true
             return
@@ -34,7 +57,7 @@ extension Runner {
     }
 
     /// The single instances of images that any host may run.
-    private var movableContainers: [WorkloadName] {
+    private func movableContainers(_ supervisor: InstanceSupervisor) -> [WorkloadName] {
         supervisor.kept.values.filter { entry in
             let placement: PlacementSettings = entry.spec.placement
             return entry.placement.scope == .domain && entry.isRunning && placement.home.isEmpty
@@ -42,59 +65,53 @@ extension Runner {
         }.map(\.slot.workload)
     }
 
-    var commandVariables: [String] {
-        [
-            "MESH_RUNTIME_DIR=\(files.paths.runtime)", "MESH_STATE_DIR=\(files.paths.state)",
-            "PATH=/usr/local/bin:/usr/bin:/bin",
-        ]
-    }
-
     /// The heartbeat has this called each second.
-    func advanceShutdown(at now: MonotonicTime) {
-        guard let handsOverUntil else { return }
+    func advance(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime) -> Action? {
+        guard let handsOverUntil else { return nil }
         switch closing {
         case .marking(let process, let until)?:
             let hasEnded: Bool = ChildProcess.reapIfEnded(process) != nil
-            guard hasEnded || until <= now else { return }
+            guard hasEnded || until <= now else { return nil }
             if !hasEnded { kill(-process, SIGKILL) }
-            let marked: [WorkloadName] = movableContainers.filter {
-                access(files.paths.ownFilesMark(of: $0), F_OK) == 0
+            let marked: [WorkloadName] = movableContainers(supervisor).filter {
+                access(launch.files.paths.ownFilesMark(of: $0), F_OK) == 0
             }
             for name in marked { log("\(name) waits for this host's return, since its own files hold data") }
             placing?.facts.details.returning = Set(marked)
             placing?.isShuttingDown = true
             closing = nil
         case nil:
-            guard isHandedOver(at: now) else { return }
-            guard hasCopiedVolumes else { return finishShutdown(at: now) }
+            guard isHandedOver(placing, at: now) else { return nil }
+            guard hasCopiedVolumes(placing) else { return finish() }
             closing = .endingPrograms
-            carryOut(supervisor.close(sparing: .domainStore, at: now))
+            return .stopAllButStore
         case .endingPrograms?:
             guard !supervisor.kept.values.contains(where: { $0.phase.isEnding && !$0.spec.volumes.isEmpty })
-            else { return }
+            else { return nil }
             guard
                 let process = launch.runGroup(
-                    mesh: [VolumeRecord.lastCopiesSubcommand], with: commandVariables)
-            else { return finishShutdown(at: now) }
+                    mesh: [VolumeRecord.lastCopiesSubcommand], with: launch.commandVariables)
+            else { return finish() }
             let until: MonotonicTime = min(
                 now + Limits.lastCopiesDuration, handsOverUntil + Limits.closingDuration)
             closing = .copying(process: process, until: until)
         case .copying(let process, let until)?:
             let status: Int32? = ChildProcess.reapIfEnded(process)
-            guard status != nil || until <= now else { return }
+            guard status != nil || until <= now else { return nil }
             if status == nil { kill(-process, SIGKILL) }
             log(status == 0 ? "the copies are up to date" : "not all copies have got the last writes")
-            finishShutdown(at: now)
-        case .done?: return
+            return finish()
+        case .done?: break
         }
+        return nil
     }
 
-    private func finishShutdown(at now: MonotonicTime) {
+    private func finish() -> Action {
         closing = .done
-        carryOut(supervisor.close(at: now))
+        return .stopAll
     }
 
-    private var hasCopiedVolumes: Bool {
+    private func hasCopiedVolumes(_ placing: Placing?) -> Bool {
         guard let placing else { return false }
         return placing.works.values.contains {
             $0.home == placing.host && ($0.placement.data.copies > 1 || $0.placement.data.takesOver)
@@ -102,7 +119,7 @@ extension Runner {
     }
 
     /// Whether no other host will take anything more.
-    private func isHandedOver(at now: MonotonicTime) -> Bool {
+    private func isHandedOver(_ placing: Placing?, at now: MonotonicTime) -> Bool {
         guard let placing, placing.isHeard(at: now), let until = handsOverUntil, now < until else {
             return true
         }

@@ -9,30 +9,37 @@ import Primitives
 import SystemIO
 import Workloads
 
-struct GatewayWatch {
+final class GatewayReconciler {
+    private let instances: InstanceSearch
     /// Whether orders have changed since the gateway's order was written.
-    var isOutdated = true
+    private var isOutdated = true
     /// Workloads that are stopped or removed, and whose instances here have yet to end their connections.
-    var ending: Set<WorkloadName> = []
+    private var ending: Set<WorkloadName> = []
     /// When its ports are looked at again; nil while all are open.
-    var nextCheckAt: MonotonicTime?
+    private(set) var nextCheckAt: MonotonicTime?
     /// The gateway's last seen version and launch, and when they last changed.
-    fileprivate var seen: (version: UInt64?, process: Int32?)?
-    fileprivate var seenAt = MonotonicTime(nanoseconds: 0)
-}
+    private var seen: (version: UInt64?, process: Int32?)?
+    private var seenAt = MonotonicTime(nanoseconds: 0)
 
-extension Runner {
+    init(instances: InstanceSearch) {
+        self.instances = instances
+    }
+
+    func invalidate() { isOutdated = true }
+
     /// To be called before the placers take the orders that have changed.
-    func keepGateway(at now: MonotonicTime) {
+    func reconcile(
+        _ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, at now: MonotonicTime
+    ) {
         let placings = [placing, own].compactMap { $0 }
         let ending = supervisor.kept.values.filter { entry in
             !entry.spec.published.isEmpty && entry.phase.process != nil
                 && !placings.contains { $0.goesOn(entry.slot.workload) }
         }
         let names = Set(ending.map(\.slot.workload))
-        if names != gateway.ending || placings.contains(where: { !$0.changed.isEmpty }) {
-            gateway.isOutdated = true
-            gateway.ending = names
+        if names != self.ending || placings.contains(where: { !$0.changed.isEmpty }) {
+            isOutdated = true
+            self.ending = names
         }
         // A gateway that is starting can't be reloaded yet.
         if case .running(let process, _)? = supervisor.kept[Slot(.gateway)]?.phase,
@@ -41,8 +48,8 @@ extension Runner {
         {
             return
         }
-        guard gateway.isOutdated else { return }
-        gateway.isOutdated = false
+        guard isOutdated else { return }
+        isOutdated = false
         let standing = placings.flatMap(\.publishing).sorted { ($0.issuedAt, $0.key) < ($1.issuedAt, $1.key) }
         let current = own.works[.gateway]?.isWanted == true ? own.order(of: .gateway)?.spec?.typed : nil
         let sites: [PlacementSettings] = placings.flatMap { placing in
@@ -60,11 +67,11 @@ extension Runner {
     }
 
     /// Puts the gateway's ports into this host's status, by which `mesh apply` on any host knows whether they are open.
-    func tellPorts(_ domain: Placing, at now: MonotonicTime) {
+    func reportPorts(_ supervisor: InstanceSupervisor, _ domain: Placing, at now: MonotonicTime) {
         let entry = supervisor.kept[Slot(.gateway)]
         let seen = (entry?.placement.version, entry?.phase.process)
-        let isNew = gateway.seen.map { $0 != seen } ?? true
-        guard isNew || gateway.nextCheckAt.map({ $0 <= now }) == true else { return }
+        let isNew = self.seen.map { $0 != seen } ?? true
+        guard isNew || nextCheckAt.map({ $0 <= now }) == true else { return }
         let tried =
             entry?.phase.process.flatMap { instances.path(GatewayPort.fileName, of: $0) }
             .flatMap { FileBytes.read($0, limit: Limits.configurationBytesMaximum, followsLink: false) }
@@ -73,12 +80,12 @@ extension Runner {
             GatewayPort(line, result: tried.first { $0.line.hasSocket(of: line) }?.result)
         }
         if isNew {
-            gateway.seen = seen
-            gateway.seenAt = now
+            self.seen = seen
+            seenAt = now
         }
-        let isOpening = ports.contains { $0.result == nil } && now - gateway.seenAt < .seconds(5)
+        let isOpening = ports.contains { $0.result == nil } && now - seenAt < .seconds(5)
         let pause: MonotonicTime.Duration = isOpening ? .milliseconds(50) : .seconds(1)
-        gateway.nextCheckAt = ports.allSatisfy { $0.result == 0 } ? nil : now + pause
+        nextCheckAt = ports.allSatisfy { $0.result == 0 } ? nil : now + pause
         if domain.facts.details.ports != ports {
             domain.facts.details.ports = ports
             domain.isOutdated = true
@@ -86,32 +93,9 @@ extension Runner {
     }
 }
 
-extension Placing {
-    /// Whether instances of it are wanted, now or after a pause.
-    func goesOn(_ name: WorkloadName) -> Bool {
-        works[name]?.isWanted == true || order(of: name)?.isPause == true
-    }
-
-    /// The orders whose ports are to be open.
-    fileprivate var publishing: [PlacementOrder] {
-        orders.values.map(\.order).filter { order in
-            order.spec.map { !$0.published.isEmpty && goesOn($0.workload) } ?? false
-        }
-    }
-
-    /// Whether the spec is a port relay that is ordered for hosts of earlier releases alone, since a gateway opens its ports
-    /// here.
-    func isReplaced(_ spec: WorkloadSpec) -> Bool {
-        IdentityPattern.meshOwn.matches(spec.workload)
-            && orders.values.contains { order, _ in
-                order.spec.map { !$0.published.isEmpty && $0.workload.portRelay == spec.workload } ?? false
-            }
-    }
-}
-
 extension InstanceSearch {
     /// Whether the process is a launch without a program, and its sidecar takes requests.
-    mutating func isOpenGateway(_ process: pid_t) -> Bool {
+    func isOpenGateway(_ process: pid_t) -> Bool {
         guard let socket = path(MeshPaths.adminSocketName, of: process) else { return false }
         return access(socket, F_OK) == 0 && configuration(of: process)?.isGateway == true
     }

@@ -4,8 +4,8 @@ import Placement
 import Primitives
 import Workloads
 
-extension Placing {
-    static func item(_ usages: [Slot: InstanceScaler.Usage]) -> CBOR {
+enum HeartbeatUsages {
+    static func encode(_ usages: [Slot: InstanceScaler.Usage]) -> CBOR {
         .array(
             usages.sorted { $0.key < $1.key }.prefix(Int(Limits.instancesMaximum)).map { slot, usage in
                 .array([slot.item, .unsigned(usage.processors), .unsigned(usage.memory)])
@@ -13,7 +13,7 @@ extension Placing {
     }
 
     /// Decodes the usages, and skips unreadable entries.
-    static func usages(_ item: CBOR?) -> [Slot: InstanceScaler.Usage] {
+    static func decode(_ item: CBOR?) -> [Slot: InstanceScaler.Usage] {
         guard let items = item?.asArray else { return [:] }
         var usages: [Slot: InstanceScaler.Usage] = [:]
         for item in items.prefix(Int(Limits.instancesMaximum)) {

@@ -1,0 +1,59 @@
+// The runner's listening socket, its open connections, and the clients that watch its state.
+
+import Glibc
+import Identity
+import Primitives
+import Workloads
+
+final class RunnerClients {
+    private let listener: Int32
+    private let poller: EventPoller
+    private var listenerToken: UInt64 = 0
+    /// Open connections, those of watchers included.
+    private var count = 0
+    private var watchers = Watchers<WatchedState>()
+
+    init(listener: Int32, poller: EventPoller) {
+        self.listener = listener
+        self.poller = poller
+        listenerToken = poller.watch(listener, as: .listener)
+    }
+
+    var isEmpty: Bool { count == 0 }
+    var watcherCount: Int { watchers.count }
+
+    func accept() {
+        guard let client = ClientConnection.accept(from: listener) else { return }
+        guard count - watchers.count < Limits.runnerClientsMaximum else {
+            close(client.socket)
+            return
+        }
+        count += 1
+        poller.watch(client.socket, as: .client(client))
+    }
+
+    /// Closes a connection, and returns whether it was a watcher.
+    func disconnect(_ client: ClientConnection, _ token: UInt64) -> Bool {
+        poller.forget(token)
+        close(client.socket)
+        count -= 1
+        return watchers.remove(token)
+    }
+
+    /// Returns false if there are too many watchers.
+    func addWatcher(_ token: UInt64, after revision: UInt64) -> Bool { watchers.add(token, after: revision) }
+
+    /// Answers the watchers whose revision has passed.
+    func notifyWatchers(of state: () -> WatchedState) {
+        for token in watchers.update(to: state) {
+            guard case .client(let client)? = poller.sources[token] else { continue }
+            if !client.send(.revision(watchers.revision)) { shutdown(client.socket, Int32(SHUT_RDWR)) }
+        }
+    }
+
+    func replaceListener(with socket: Int32) {
+        poller.unwatch(listener, listenerToken)
+        RuntimeRecovery.replace(listener, by: socket)
+        listenerToken = poller.watch(listener, as: .listener)
+    }
+}

@@ -1,0 +1,72 @@
+// The runner's epoll instance, and the event source behind each of its tokens.
+
+import CLinuxShims
+import Glibc
+import Identity
+import Primitives
+import Workloads
+
+final class EventPoller {
+    enum Source {
+        case listener
+        case signals
+        /// The files of `QuiescenceTracker`.
+        case files
+        case client(ClientConnection)
+        case launch(Slot, process: pid_t, pidfd: Int32)
+        /// The FIFO on which a launch says that its program has exited.
+        case exitNotice(process: pid_t)
+        /// A launch that no longer belongs to an instance, and is delivering its program's last bytes.
+        case drainingLaunch(process: pid_t, pidfd: Int32)
+        /// A check's end or output.
+        case check(ActiveChecks.Key)
+        /// A single program of a workload that is being ended.
+        case ending(ProgramStop)
+        /// A sidecar's answer to a new config.
+        case reload(Slot)
+        /// The end of `mesh image pull`.
+        case fetch(WorkloadName, pidfd: Int32)
+        /// The end of an examination of volumes.
+        case examination(WorkloadName, pidfd: Int32)
+        /// The end of `mesh image update`.
+        case update(Placing, pidfd: Int32)
+        /// The end of the delivery of an alert.
+        case delivery(pidfd: Int32)
+    }
+
+    private let log: (String) -> Void
+    private(set) var sources: [UInt64: Source] = [:]
+    private var lastToken: UInt64 = 0
+    private let epoll = mesh_epoll_create()
+
+    init(log: @escaping (String) -> Void) {
+        self.log = log
+    }
+
+    @discardableResult
+    func watch(_ descriptor: Int32, as source: Source) -> UInt64 {
+        lastToken += 1
+        sources[lastToken] = source
+        if mesh_epoll_add(epoll, descriptor, lastToken) < 0 {
+            log("can't watch a descriptor: errno \(errno)")
+        }
+        return lastToken
+    }
+
+    /// For a descriptor that another process may have open too, and that closing wouldn't remove from the epoll.
+    func unwatch(_ descriptor: Int32, _ token: UInt64) {
+        _ = mesh_epoll_remove(epoll, descriptor)
+        sources[token] = nil
+    }
+
+    /// Drops the token of a descriptor that the caller closes.
+    func forget(_ token: UInt64) { sources[token] = nil }
+
+    func replace(_ token: UInt64, with source: Source) { sources[token] = source }
+
+    /// Blocks until descriptors are ready, and returns the number of tokens written to `tokens`.
+    func wait(for tokens: inout [UInt64], milliseconds: Int32) -> Int {
+        let capacity = Int32(tokens.count)
+        return Int(max(0, mesh_epoll_wait(epoll, &tokens, capacity, milliseconds)))
+    }
+}

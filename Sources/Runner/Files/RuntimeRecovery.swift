@@ -1,0 +1,83 @@
+// Makes the runner's socket and lock again after the runtime directory was cleaned.
+
+import CLinuxShims
+import Glibc
+import Primitives
+import SystemIO
+import Workloads
+
+final class RuntimeRecovery {
+    private let launch: Launch
+    private let log: (String) -> Void
+    private var notice = DirectoryNotice(signal: SIGIO)
+    /// When the runner looks at its own files.
+    private var checkAt: MonotonicTime? = MonotonicTime(nanoseconds: 0)
+    /// When launches that haven't made their directories again are restarted.
+    private var restartAt: MonotonicTime?
+
+    init(launch: Launch, log: @escaping (String) -> Void) {
+        self.launch = launch
+        self.log = log
+    }
+
+    var next: MonotonicTime? { MonotonicTime?.earlier(checkAt, restartAt) }
+
+    /// The removal of a whole tree has time to finish.
+    private static let delay: MonotonicTime.Duration = .milliseconds(100)
+    private static let launchTimeout: MonotonicTime.Duration = .seconds(15)
+
+    /// Schedules a check and returns true if the signal reports a deletion in the runner's directory.
+    func handleSignal(_ signal: mesh_signal) -> Bool {
+        guard signal.number == notice.signal else { return false }
+        checkAt = MonotonicTime.current() + RuntimeRecovery.delay
+        return true
+    }
+
+    /// Returns true once, when the launches' time to recreate their directories has expired.
+    func takeExpiredTimeout(at now: MonotonicTime) -> Bool {
+        guard let due = restartAt, due <= now else { return false }
+        restartAt = nil
+        return true
+    }
+
+    /// - Returns: false if another runner has taken this one's place.
+    func recover(_ clients: RunnerClients, _ leases: LeaseEnforcer, at now: MonotonicTime) -> Bool {
+        guard let due = checkAt, due <= now else { return true }
+        let paths: MeshPaths = launch.files.paths
+        checkAt = nil
+        notice.removeAll()
+        notice.watch(paths.runnerDirectory, for: .deleted)
+        if launch.holdsLock, access(paths.runnerSocket, F_OK) == 0 { return true }
+        do throws(RunnerFailure) {
+            if !launch.holdsLock {
+                try makeOwnDirectory(paths.runtime)
+                try makeOwnDirectory(paths.runnerDirectory)
+                guard let lock = try RunnerProgram.lock(paths) else {
+                    log("\(paths.runnerDirectory) was removed, and another runner has taken over")
+                    return false
+                }
+                RuntimeRecovery.replace(launch.lock, by: lock)
+            }
+            let socket: Int32 = try RunnerSocket.listen(at: paths.runnerSocket)
+            clients.replaceListener(with: socket)
+            leases.restoreLeaseFiles()
+            log("files in \(paths.runnerDirectory) were removed, and are made again")
+            (checkAt, restartAt) = (now, now + RuntimeRecovery.launchTimeout)
+        } catch {
+            log("\(error)")
+            checkAt = now + .seconds(5)
+        }
+        return true
+    }
+
+    static func replace(_ descriptor: Int32, by new: Int32) {
+        dup2(new, descriptor)
+        _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
+        close(new)
+    }
+}
+
+extension Launch {
+    /// Whether the runner's lock is still the file at its path.
+    var holdsLock: Bool { FileBytes.isSameFile(lock, as: files.paths.runnerLock) }
+}

@@ -1,0 +1,353 @@
+// The runner's own actions, as entries of the history: starts, ends, moves and orders.
+
+import Glibc
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+final class HistoryRecorder {
+    private let paths: MeshPaths
+    private let files: HistoryFiles
+    /// Whether this is the first runner since the machine has started.
+    private let hasBooted: Bool
+    /// The socket of the request that is being answered.
+    private var client: Int32 = -1
+    /// Why each launch was asked to end.
+    private var reasons: [pid_t: String] = [:]
+    private var unhealthy: Set<pid_t> = []
+    /// The recorded ends of each of a launch's several programs.
+    private var programEnds: [pid_t: [String: UInt64]] = [:]
+    private var setbacks: Set<Setback> = []
+    private var refusals: [WorkloadName: HostStatus.Refusal] = [:]
+    /// Hosts whose loss this one has recorded.
+    private var lost: Set<String> = []
+
+    init(paths: MeshPaths, files: HistoryFiles) {
+        self.paths = paths
+        self.files = files
+        let boot = FileBytes.read("/proc/sys/kernel/random/boot_id", limit: 64)
+        let former = FileBytes.read(paths.historyDirectory + "/boot", limit: 64, followsLink: false)
+        hasBooted = former != nil && former != boot
+        if former != boot {
+            try? makeOwnDirectory(paths.historyDirectory)
+            try? FileBytes.replace(paths.historyDirectory + "/boot", with: boot ?? [], isDurable: false)
+        }
+        guard hasBooted || files.journal.pages.isEmpty else { return }
+        let text = hasBooted ? "the host has started again" : "the history of this host begins"
+        files.add(HistoryEntry(.host, "", text, at: WallTime.current()))
+    }
+
+    /// Names the peer of `socket` as the author of the changes that follow.
+    func attributeRequests(to socket: Int32) { client = socket }
+
+    func add(_ entry: HistoryEntry) { files.add(entry) }
+
+    private func record(
+        _ kind: HistoryEntry.Kind, _ slot: Slot, _ text: String, output: String = "",
+        details: [String: String] = [:], at time: WallTime = WallTime.current(), count: UInt64 = 1
+    ) {
+        var entry = HistoryEntry(kind, "\(slot.workload)", text, output: output, details: details, at: time)
+        // Predecessors and further scheduled runs have numbers that mean nothing to people.
+        entry.instance = UInt64(slot.number) < Limits.instancesMaximum ? slot.number : 0
+        entry.count = count
+        files.add(entry)
+    }
+
+    func record(_ kind: HistoryEntry.Kind, _ text: String, details: [String: String] = [:]) {
+        files.add(HistoryEntry(kind, "", text, details: details, at: WallTime.current()))
+    }
+
+    /// Call this before the supervisor hears of the start.
+    func recordStart(of entry: InstanceSupervisor.Kept) {
+        guard !entry.slot.workload.isMeshOwn else { return }
+        let text =
+            entry.spec.schedule.isSet && !entry.runsAgain
+            ? "started by its schedule" : entry.failures > 0 ? "started again" : "started"
+        let image = entry.spec.imageNames.first.map { "\($0)" }
+        record(.start, entry.slot, text, details: image.map { ["image": $0] } ?? [:])
+    }
+
+    /// Call this before the supervisor hears of the end.
+    ///
+    /// - Parameter said: its last line of output.
+    /// - Returns: the recorded text if the exit may raise an alert, otherwise nil.
+    func recordEnd(_ end: ProcessEnd, of entry: InstanceSupervisor.Kept, said: String, isShuttingDown: Bool)
+        -> String?
+    {
+        let slot: Slot = entry.slot
+        // Refused calls came before the end, and may be its cause.
+        recordRefusedCalls()
+        let reason = entry.phase.process.flatMap { reasons.removeValue(forKey: $0) }
+        var details = end.details
+        if entry.phase.isEnding, entry.endsUnhealthy == nil, end != .expired {
+            guard !slot.workload.isMeshOwn else { return nil }
+            details["reason"] = "asked"
+            let why =
+                reason
+                ?? (isShuttingDown
+                    ? "the host shuts down"
+                    : entry.isPredecessor ? "its next version has taken over" : "an order says so")
+            record(.end, slot, "ended with \(end.summary), since \(why)", details: details)
+            return nil
+        }
+        var (text, output) = (end.sentence, end.isClean ? "" : said)
+        if case .notStarted(let why) = end { output = why }
+        if case .exceeded = end { output = "" }
+        if let answer = entry.endsUnhealthy {
+            text = "ended as unhealthy"
+            output = answer
+            details["reason"] = "unhealthy"
+        }
+        record(.end, slot, text, output: output, details: details)
+        // mesh's own workloads end now and then, as when their host joins a domain.
+        guard !slot.workload.isMeshOwn || entry.failures >= Limits.failuresBeforeMove else { return nil }
+        return text
+    }
+
+    /// An instance that the former runner had started is gone.
+    func recordLoss(of slot: Slot) {
+        let name = "\(slot.workload)"
+        let kinds = [HistoryEntry.Kind.start.rawValue, HistoryEntry.Kind.end.rawValue]
+        let last = files.journal.last {
+            $0.name == name && $0.instance == slot.number && kinds.contains($0.kind)
+        }
+        guard last?.kind == kinds[0] else { return }
+        let text = hasBooted ? "ended when the host went down" : "ended while no runner was there"
+        record(.end, slot, text, details: ["reason": hasBooted ? "reboot" : "unknown"])
+    }
+
+    /// Tells the entry for an instance's end why it was asked to end.
+    func explainEnd(of entry: InstanceSupervisor.Kept?, _ reason: String) {
+        guard let entry, case .running(let process, _) = entry.phase else { return }
+        reasons[process] = reason
+    }
+
+    /// A slot comes to this host.
+    func recordArrival(of slot: Slot, _ placing: Placing, at now: MonotonicTime) {
+        let placer = placing.placer
+        let holders = placer.others.filter { $0.assignments[slot] != nil }
+        guard !slot.workload.isMeshOwn, placer.specs[slot.workload]?.placement.count != .eachHost,
+            placing.works[slot.workload]?.home.isEmpty == true,
+            let former = holders.max(by: {
+                $0.assignments[slot]?.epoch ?? 0 < $1.assignments[slot]?.epoch ?? 0
+            })
+        else { return }
+        let why =
+            if !placer.isAlive(former.host, at: now) {
+                ", which doesn't answer"
+            } else if former.duty == .drained {
+                ", which is drained or shuts down"
+            } else if former.refusals[slot.workload] != nil {
+                ", where it fails"
+            } else if let pressure = former.details.pressure {
+                pressure.cause == .disk ? ", whose disk is nearly full" : ", which is short of memory"
+            } else if former.assignments[slot]?.version != placing.works[slot.workload]?.version {
+                ", for its next version"
+            } else {
+                ""
+            }
+        record(
+            .move, slot, "moved here from \(former.host)\(why)",
+            details: ["from": former.host, "to": placing.host])
+    }
+
+    /// Has a placer accept an order from `mesh`, and records the change or the refusal.
+    func acceptRecording(_ bytes: [UInt8], _ placing: Placing, own: Placing) throws(RunnerFailure)
+        -> PlacementOrder
+    {
+        let given = PlacementOrder(accepted: bytes)
+        var key = given?.key ?? ""
+        if placing.scope == .host, case .host? = given?.subject { key = PlacementOrder.key(ofHost: "") }
+        // The domain takes this host's own orders over.
+        let former = (placing.orders[key] ?? (placing.scope == .domain ? own.orders[key] : nil))?.order
+        let author = OrderAuthor(at: client)
+        do {
+            let order = try placing.accept(bytes, at: MonotonicTime.current())
+            if let entry = HistoryEntry(
+                order, after: former, by: author.user, with: author.command, at: WallTime.current()),
+                !entry.name.hasPrefix("mesh/")
+            {
+                files.add(entry)
+            }
+            return order
+        } catch {
+            recordRefusal(of: bytes, error)
+            throw error
+        }
+    }
+
+    func recordRefusal(of order: [UInt8], _ failure: RunnerFailure) {
+        guard let name = PlacementOrder(accepted: order)?.spec?.workload else { return }
+        let user: String = OrderAuthor(at: client).user
+        record(.refusal, Slot(name), "an order by \(user) was refused: \(failure.what)")
+    }
+
+    func recordSettings(_ receivers: [AlertReceiver]) {
+        let author = OrderAuthor(at: client)
+        let list = receivers.isEmpty ? "none" : receivers.map(\.label).joined(separator: ", ")
+        record(.change, "alerts changed by \(author.user): \(list)", details: ["by": author.user])
+    }
+
+    // MARK: Instances
+
+    func recordHealth(_ supervisor: InstanceSupervisor) {
+        var unhealthy: Set<pid_t> = []
+        for entry in supervisor.kept.values where !entry.watches.isEmpty {
+            guard case .running(let process, _) = entry.phase, let health = entry.standing else { continue }
+            let was = self.unhealthy.contains(process)
+            if health.state == .unhealthy || was && health.state == .starting { unhealthy.insert(process) }
+            if health.state == .unhealthy, !was {
+                record(.health, entry.slot, "is unhealthy", output: health.reason)
+            }
+            if health.state == .healthy, was { record(.health, entry.slot, "is healthy again") }
+        }
+        self.unhealthy = unhealthy
+    }
+
+    /// A launch with several programs starts each of them again by itself.
+    func recordPrograms(
+        _ supervisor: InstanceSupervisor, _ instances: InstanceSearch,
+        onExit: (InstanceSupervisor.Kept, String) -> Void
+    ) {
+        var all: [pid_t: [String: UInt64]] = [:]
+        for entry in supervisor.kept.values {
+            guard case .running(let process, _) = entry.phase, supervisor.begun[process] != nil,
+                let path = instances.path(MeshPaths.programsName, of: process),
+                let programs = FileBytes.read(path, limit: 1 << 16, followsLink: false).flatMap({
+                    ProgramStatus.read($0)
+                })
+            else { continue }
+            for program in programs {
+                let ends = program.restarts + (program.startsAgain ? 1 : 0)
+                // For a launch that an earlier runner has started, the ends so far are on record.
+                let known = programEnds[process]?[program.name] ?? (waitsFor(process) ? 0 : ends)
+                all[process, default: [:]][program.name] = max(known, ends)
+                guard ends > known, let status = program.lastEnd else { continue }
+                let text =
+                    "its program \(program.name) ended with \(ProcessEnd(waitStatus: status, said: "").text)"
+                record(
+                    .end, entry.slot, text, details: ["reason": "program", "program": program.name],
+                    count: ends - known)
+                onExit(entry, text)
+            }
+        }
+        programEnds = all
+    }
+
+    /// Whether a process is this runner's child.
+    private func waitsFor(_ process: pid_t) -> Bool {
+        var info = siginfo_t()
+        return waitid(P_PID, id_t(process), &info, WEXITED | WNOHANG | WNOWAIT) == 0
+    }
+
+    func recordRefusedCalls() {
+        let path = paths.refusedCallsFile
+        guard access(path, F_OK) == 0, rename(path, path + ".taken") == 0 else { return }
+        defer { unlink(path + ".taken") }
+        for line in (FileBytes.read(path + ".taken", limit: 1 << 20, followsLink: false) ?? []).split(
+            separator: UInt8(ascii: "\n"))
+        {
+            let parts = String(decoding: line, as: UTF8.self).split(separator: " ", maxSplits: 3).map(
+                String.init)
+            guard parts.count == 4, let time = UInt64(parts[0]), time < 1 << 47,
+                let name = try? WorkloadName(namespace: parts[1], name: parts[2]), !name.isMeshOwn
+            else { continue }
+            record(
+                .refusal, Slot(name), "a call was refused",
+                output: String(parts[3].dropping(prefix: "refused ")),
+                at: WallTime(milliseconds: Int64(time)))
+        }
+    }
+
+    // MARK: Placers
+
+    func recordSetbacks(_ own: Placing, _ placing: Placing?) {
+        let all = Set(own.facts.setbacks + (placing?.facts.setbacks ?? []))
+        for setback in all.subtracting(setbacks) {
+            let (text, output): (String, String) =
+                switch setback.cause {
+                case .ended(let how): ("went back to its former version, since the new one ended", how)
+                case .unhealthy(let why):
+                    ("went back to its former version, since the new one is unhealthy", why)
+                case .overridden(let host): ("a change from \(host) has replaced the one from here", "")
+                case .notUpdated(let why): ("its image wasn't updated", why)
+                case .orphaned: ("runs by an order of a removed host", "")
+                case .undone: ("the last change of a removed host was undone", "")
+                }
+            record(setback.hasReplaced ? .change : .refusal, Slot(setback.workload), text, output: output)
+        }
+        setbacks = all
+    }
+
+    /// A host's lack of something is an event only where no other host takes the workload.
+    func recordRefusals(_ own: Placing, _ placing: Placing?) {
+        var all: [WorkloadName: HostStatus.Refusal] = [:]
+        for placing in [own, placing].compactMap({ $0 }) {
+            for (name, refusal) in placing.placer.hostStatus.refusals
+            where !name.isMeshOwn && refusal.kind != .failing {
+                let isKnown = refusals[name] == refusal
+                guard
+                    isKnown || refusal.kind == .failed
+                        || placing.placer.progress(of: name, in: placing.scope).state == .refused
+                else { continue }
+                all[name] = refusal
+                guard !isKnown else { continue }
+                if refusal.kind == .failed {
+                    record(.refusal, Slot(name), "is left to other hosts", output: refusal.reason)
+                } else {
+                    record(.refusal, Slot(name), "can't run on this host: \(refusal.reason)")
+                }
+            }
+        }
+        refusals = all
+    }
+
+    /// The first of the living hosts that keep a history records it for all.
+    func recordLosses(_ lost: Set<String>, _ view: AlertLedger.View, _ placing: Placing) {
+        for host in self.lost.sorted() where view.silent[host] == nil {
+            self.lost.remove(host)
+            if view.living[host] != nil { record(.host, "\(host) answers again", details: ["host": host]) }
+        }
+        let holders = view.living.keys.filter { $0 == view.host || placing.reports.heard[$0] != nil }
+        guard holders.min() == view.host else { return }
+        for host in lost.sorted() where self.lost.insert(host).inserted {
+            record(.host, "\(host) doesn't answer \(view.host)", details: ["host": host])
+        }
+    }
+}
+
+extension WorkloadName {
+    var isMeshOwn: Bool { IdentityPattern.meshOwn.matches(self) }
+}
+
+extension ProcessEnd {
+    /// Without the program's output.
+    fileprivate var summary: String {
+        if case .exited(let code, _) = self { "exit code \(code)" } else { text }
+    }
+
+    fileprivate var sentence: String {
+        switch self {
+        case .expired: "was ended at its deadline"
+        case .exited, .killed, .lost: "ended with \(summary)"
+        case .unseen: "ended for an unknown reason, since another runner had started it"
+        case .notStarted: "couldn't be started"
+        case .unhealthy: "ended as unhealthy"
+        case .exceeded(let what): "was killed, since it \(what)"
+        }
+    }
+
+    fileprivate var details: [String: String] {
+        switch self {
+        case .exited(let code, _): ["reason": code == 0 ? "done" : "error", "exit_code": "\(code)"]
+        case .killed(let signal): ["reason": "signal", "signal": "\(signal)"]
+        case .unseen, .lost: ["reason": "unknown"]
+        case .expired: ["reason": "deadline"]
+        case .notStarted: ["reason": "not-started"]
+        case .unhealthy: ["reason": "unhealthy"]
+        case .exceeded: ["reason": "memory"]
+        }
+    }
+}

@@ -1,0 +1,95 @@
+// Launches that outlive their programs to deliver the last bytes.
+//
+// Such a launch sends an `ExitNotice`. The runner then treats the instance as ended, so that its successor starts at once. An
+// instance that is being stopped has no successor, and stays "ending" so that `mesh stop` and the gateway's ports wait for it.
+
+import CLinuxShims
+import Glibc
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+final class LaunchWatcher {
+    private let files: ManagedFiles
+    private let poller: EventPoller
+    private var exitNotices: [pid_t: (fifo: Int32, token: UInt64)] = [:]
+    private(set) var draining: [pid_t: DrainingLaunch] = [:]
+
+    init(files: ManagedFiles, poller: EventPoller) {
+        self.files = files
+        self.poller = poller
+    }
+
+    var next: MonotonicTime? { draining.values.compactMap(\.next).min() }
+
+    /// Replaces the FIFO, since the instance's previous launch may still have the old one open.
+    ///
+    /// - Returns: the variable for the launch; none if the FIFO can't be made, in which case its successor waits for it.
+    func makeExitNotice(for slot: Slot) -> [String] {
+        let path: String = files.at(slot.number).exitNotice(slot.workload)
+        unlink(path)
+        return mkfifo(path, 0o600) == 0 ? ["\(ExitNotice.variableName)=\(path)"] : []
+    }
+
+    func watchLaunch(_ slot: Slot, process: pid_t, pidfd: Int32) {
+        poller.watch(pidfd, as: .launch(slot, process: process, pidfd: pidfd))
+        let path: String = files.at(slot.number).exitNotice(slot.workload)
+        let fifo: Int32 = open(path, O_RDWR | O_NONBLOCK | O_CLOEXEC | O_NOFOLLOW)
+        if fifo >= 0 { exitNotices[process] = (fifo, poller.watch(fifo, as: .exitNotice(process: process))) }
+    }
+
+    func closeExitNotice(of process: pid_t) {
+        guard let (fifo, token) = exitNotices.removeValue(forKey: process) else { return }
+        poller.unwatch(fifo, token)
+        close(fifo)
+    }
+
+    /// Limits the launches whose workloads were stopped or changed, and signals those whose time is over.
+    func enforceTimeouts(_ supervisor: InstanceSupervisor, isShuttingDown: Bool, at now: MonotonicTime) {
+        for (process, launch) in draining {
+            let isCurrent: Bool = supervisor.instances(of: launch.workload).contains {
+                $0.isWanted && $0.placement.version == launch.version
+            }
+            if !isCurrent || isShuttingDown { draining[process]?.stop(at: now) }
+            guard let signal = draining[process]?.signal(at: now) else { continue }
+            kill(process, signal == .giveUp ? SIGTERM : SIGKILL)
+        }
+    }
+
+    /// Reads an exit notice, and returns the slot whose instance now counts as exited, if any.
+    func takeExitNotice(of process: pid_t, _ supervisor: InstanceSupervisor, goesOn: (WorkloadName) -> Bool)
+        -> Slot?
+    {
+        guard let fifo = exitNotices[process]?.fifo else { return nil }
+        var bytes = [UInt8](repeating: 0, count: ExitNotice.bytesMaximum)
+        let count: Int = read(fifo, &bytes, bytes.count)
+        closeExitNotice(of: process)
+        guard count > 0, let notice = try? ExitNotice(canonical: Array(bytes[..<count])) else { return nil }
+        for (token, source) in poller.sources {
+            guard case .launch(let slot, process, let pidfd) = source, let entry = supervisor.kept[slot]
+            else {
+                continue
+            }
+            var launch = DrainingLaunch(
+                of: slot.workload, version: entry.placement.version, waitStatus: notice.waitStatus,
+                stopTimeout: entry.spec.stopTimeout)
+            if case .ending(_, _, let killAt?) = entry.phase { launch.limit(to: killAt) }
+            draining[process] = launch
+            guard !entry.phase.isEnding || goesOn(slot.workload) else { return nil }
+            poller.replace(token, with: .drainingLaunch(process: process, pidfd: pidfd))
+            return slot
+        }
+        return nil
+    }
+
+    /// Stops tracking a launch that has exited, and returns whether it was draining.
+    @discardableResult
+    func removeDraining(_ process: pid_t) -> Bool { draining.removeValue(forKey: process) != nil }
+
+    func renumber(_ slot: Slot, to other: Slot) {
+        for case (let token, .launch(slot, let process, let pidfd)) in poller.sources {
+            poller.replace(token, with: .launch(other, process: process, pidfd: pidfd))
+        }
+    }
+}

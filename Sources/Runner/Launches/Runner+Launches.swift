@@ -1,0 +1,236 @@
+// Executes the supervisor's orders, and reports exits and check results back to it.
+
+import CLinuxShims
+import Glibc
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+extension Runner {
+    func recall() {
+        var restored: Set<WorkloadName> = []
+        for known in files.load(printError: log) {
+            let name = known.spec.workload
+            let isWithoutOrder =
+                known.placement.map { $0.scope == .host && own.order(of: name) == nil } ?? true
+            if isWithoutOrder, restored.insert(name).inserted {
+                own.restore(known.spec, isStopped: !known.isWanted, at: MonotonicTime.current())
+            }
+            if let placement = known.placement, placement.scope == .domain || !restored.contains(name) {
+                recall(known, by: placement)
+                continue
+            }
+            let placement = InstanceSupervisor.Placement(
+                .host, epoch: 1, version: known.spec.version(turn: 0))
+            try? files.at(known.number).save(known.spec, isWanted: known.isWanted, by: placement)
+            recall(known, by: placement)
+        }
+        guard own.works[WorkloadName.domainStore]?.isWanted == true else { return }
+        strandedChanges.load(supervisor)
+        do throws(RunnerFailure) { placing = try Placing(domain: files.paths, log: log) } catch {
+            log("\(error)")
+        }
+    }
+
+    private func recall(_ known: ManagedFiles.Known, by placement: InstanceSupervisor.Placement) {
+        let name = Slot(known.spec.workload, known.number)
+        let files = files.at(known.number)
+        let record = LaunchRecord.running(by: files.launch(name.workload))
+        let pidfd = record.map { mesh_pidfd_open($0.process) } ?? -1
+        let process = pidfd >= 0 ? record?.process : nil
+        if let process { launchWatcher.watchLaunch(name, process: process, pidfd: pidfd) }
+        if process != nil { volumeUses.note(known.spec.volumes, at: WallTime.current()) }
+        if process == nil { history.recordLoss(of: name) }
+        let end = process == nil ? files.end(of: name.workload) : nil
+        // By now another host may run the instances that the domain had placed here.
+        let isTheirs =
+            placement.scope == .domain && known.isWanted && end == nil && !known.spec.schedule.isSet
+        guard process != nil || !isTheirs && UInt64(known.number) < Limits.instancesMaximum else {
+            return files.remove(name.workload)
+        }
+        carryOut(
+            supervisor.recall(
+                known.spec, as: known.number, by: placement, isWanted: known.isWanted, process: process,
+                since: process == nil ? nil : record?.start, end: end, at: MonotonicTime.current()))
+        schedule(known.spec, since: files.time(of: name.workload))
+    }
+
+    func carryOut(_ orders: [InstanceSupervisor.Order]) {
+        for order in orders {
+            switch order {
+            case .start(let name): start(name)
+            // A draining launch has no program to stop, and `LaunchWatcher` applies the stop timeout.
+            case .signal(_, let process, _) where launchWatcher.draining[process] != nil: continue
+            case .signal(let name, let process, false): leave(name, process)
+            case .signal(_, let process, true): kill(process, SIGKILL)
+            case .remove(let name):
+                files.at(name.number).remove(name.workload)
+                launch.at(name.number).forgetChanges(of: name.workload)
+                if name == Slot(WorkloadName.domainStore) { leaveDomain() }
+                if supervisor.instances(of: name.workload).isEmpty {
+                    admission.finishRemoval(of: name.workload, own, placing)
+                    timetable.take(Schedule(), of: name.workload, at: WallTime.current(), TimeZones.offset)
+                }
+            case .check(let name, let process, let question):
+                beginCheck(ActiveChecks.Key(slot: name, question: question), process)
+            case .abandonCheck(let name, let question):
+                checks.remove(ActiveChecks.Key(slot: name, question: question))
+            case .tell(_, let process, let isReady): instances.tell(process, isReady: isReady)
+            case .end(let name, let process, let program):
+                programStops.stop(program, of: name, process, supervisor)
+            }
+        }
+    }
+
+    private func start(_ name: Slot) {
+        guard let entry = supervisor.kept[name] else { return }
+        var spec = entry.spec
+        do throws(RunnerFailure) {
+            if IdentityPattern.meshOwn.matches(name.workload) {
+                // The programs of mesh's own workloads are in this executable's directory.
+                let own = try RunnerProgram.ownPath()
+                spec.inheritedEnvironment.append("PATH=\(own[..<(own.lastIndex(of: "/") ?? own.endIndex)])")
+            }
+            if name.workload == WorkloadName.domainStore { try relay.prepareStoreStart() }
+            if entry.isExtra { try files.at(name.number).save(spec, isWanted: true, by: entry.placement) }
+            spec.environment +=
+                try leases.prepareLaunch(of: name, placing) + launchVariables(of: entry)
+                + launchWatcher.makeExitNotice(for: name)
+            noteBegin(of: entry)
+            files.at(name.number).note(nil, of: name.workload)
+            let others = supervisor.instances(of: name.workload).filter { $0.slot != name }
+            let process = try launch.at(name.number).start(
+                spec, isPlaced: entry.placement.scope == .domain,
+                hasOthers: others.contains { $0.phase.process != nil })
+            let pidfd = mesh_pidfd_open(process)
+            guard pidfd >= 0 else {
+                let failure = RunnerFailure("can't watch its process", code: errno)
+                ChildProcess.killAndReap(process)
+                throw failure
+            }
+            history.recordStart(of: entry)
+            supervisor.started(name, process: process, at: MonotonicTime.current())
+            volumeUses.note(spec.volumes, at: WallTime.current())
+            launchWatcher.watchLaunch(name, process: process, pidfd: pidfd)
+        } catch {
+            log("\(name): \(error)")
+            monitor.recordEnd(
+                .notStarted(error.description), of: supervisor.kept[name], isShuttingDown: shutdown.isActive)
+            noteEnd(.notStarted(error.description), of: name)
+            carryOut(supervisor.ended(name, .notStarted(error.description), at: MonotonicTime.current()))
+        }
+    }
+
+    func ended(_ name: Slot, _ process: pid_t) {
+        checks.removeAll(of: name)
+        leases.handleExit(of: name, at: MonotonicTime.current(), restart: restart)
+        programStops.removeAll(of: process)
+        reloads.remove(name)
+        instances.forget(process)
+        volumeUses.note(supervisor.kept[name]?.spec.volumes ?? [], at: WallTime.current())
+        supervisor.begun[process] = nil
+        admission.noteVolumes(of: supervisor.kept[name], .use)
+        // A launch that a former runner has started is no child of this one.
+        let status: Int32 =
+            launchWatcher.draining[process]?.waitStatus ?? ChildProcess.wait(for: process, unknown: -1)
+        let isChild: Bool = status >= 0
+        let said = Output.lastOutput(of: name.workload, files.at(name.number))
+        let isLate: Bool = supervisor.kept[name]?.run.isLate == true
+        let end: ProcessEnd =
+            isLate ? .expired : isChild ? ProcessEnd(waitStatus: status, said: said) : .unseen
+        if case .running? = supervisor.kept[name]?.phase { log("\(name) ended: \(end.text)") }
+        monitor.recordEnd(end, of: supervisor.kept[name], said: said, isShuttingDown: shutdown.isActive)
+        noteEnd(end, of: name)
+        carryOut(supervisor.ended(name, end, at: MonotonicTime.current()))
+        // Record the final end, so that the next runner doesn't restart the instance either.
+        if isChild, let kept = supervisor.kept[name], kept.isWanted, kept.phase == .idle(due: nil) {
+            files.at(name.number).note(isLate ? SIGKILL : status, of: name.workload)
+        }
+    }
+
+    /// Stops the instance. It starts again once it has a lease, whatever its `restart` says.
+    func restart(_ slot: Slot, because reason: String, at now: MonotonicTime) {
+        guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
+        log("\(slot) is stopped: \(reason)")
+        carryOut(supervisor.restart(slot, at: now))
+    }
+
+    /// A launch of an earlier release, or one that runs as another user, can't make its directory again. Without that it gets
+    /// no health checks, and isn't paused for a snapshot.
+    func restartHiddenLaunches(at now: MonotonicTime) {
+        for entry in supervisor.kept.values where entry.spec.restart == .always && !entry.spec.schedule.isSet
+        {
+            guard let process = entry.phase.process, supervisor.lasting.contains(process) else { continue }
+            instances.forget(process)
+            if instances.orders(of: process) == nil {
+                restart(entry.slot, because: "its directory in \(files.paths.runtime) was removed", at: now)
+            }
+        }
+    }
+
+    /// The variables that tell a launch the parts of its order that the config lacks.
+    private func launchVariables(of entry: InstanceSupervisor.Kept) -> [String] {
+        let spec: WorkloadSpec = entry.spec
+        var mounts: [Mount] = spec.mounts
+        for index in mounts.indices where mounts[index].files.flatMap({ placing?.hasLive($0) }) != true {
+            mounts[index].files?.path = ""
+        }
+        var variables: [String] = [mounts.variable].compactMap { $0 }
+        if spec.isProcessOne { variables.append("\(MeshPaths.processOneName)=1") }
+        let host: String? = entry.placement.scope == .domain ? placing?.host : nil
+        if let own = spec.statement(ofInstance: entry.isExtra ? 0 : entry.slot.number, on: host) {
+            variables.append(
+                "\(InstanceStatement.variableName)=\(String(decoding: own.encoded, as: UTF8.self))")
+        }
+        guard entry.placement.scope == .domain, case let names = spec.imageNames, !names.isEmpty else {
+            return variables
+        }
+        if names.allSatisfy({ spec.imageOrigins[$0.full] != nil }) {
+            variables.append("\(MeshPaths.exactImageName)=1")
+        }
+        if spec.placement.count == .eachHost, let host {
+            variables.append("\(MeshPaths.instanceHostName)=\(host)")
+        }
+        return variables
+    }
+
+    // MARK: Health
+
+    private func beginCheck(_ name: ActiveChecks.Key, _ process: pid_t) {
+        guard let wanted = supervisor.kept[name.slot]?.watches[name.question]?.check else { return }
+        checks.remove(name)
+        do throws(RunnerFailure) {
+            // Until the program has run, a check would judge the files that its previous run has left.
+            guard name.question != .health || supervisor.lasting.contains(process),
+                let path = instances.orders(of: process)
+            else { throw RunnerFailure("it hasn't begun yet", fix: "") }
+            guard !FileBytes.isLocked(files.paths.pauseMark(of: process)) else {
+                throw RunnerFailure("it is paused for a snapshot", fix: "")
+            }
+            checks.add(try RunningCheck(wanted, of: name.slot, process, at: path), as: name)
+        } catch {
+            carryOut(
+                supervisor.checked(
+                    name.slot, process: process, of: name.question, .notAsked(error.description),
+                    at: MonotonicTime.current()))
+        }
+    }
+
+    func takeCheck(_ name: ActiveChecks.Key) {
+        guard let (process, answer) = checks.poll(name) else { return }
+        let was = supervisor.kept[name.slot]?.watches[name.question]?.health
+        let orders = supervisor.checked(
+            name.slot, process: process, of: name.question, answer, at: MonotonicTime.current())
+        if let health = supervisor.kept[name.slot]?.watches[name.question]?.health, health.state != was?.state
+        {
+            let word = !name.question.isReadiness ? "" : health.state == .healthy ? "found: " : "not found: "
+            let program = name.question.program
+            log(
+                "\(name.slot)\(program.isEmpty ? "" : " (\(program))") is \(word)\(health.state)"
+                    + (health.reason.isEmpty ? "" : ": \(health.reason)"))
+        }
+        carryOut(orders)
+    }
+}

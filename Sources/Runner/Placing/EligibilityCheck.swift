@@ -1,0 +1,125 @@
+// Finds the reason, other than capacity, why this host can't run a workload.
+
+import Glibc
+import Identity
+import Placement
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+struct EligibilityCheck {
+    private let placing: Placing
+    private let devices: DescribedDevices
+    private var host: String { placing.host }
+    private var paths: MeshPaths { placing.paths }
+
+    init(_ placing: Placing, _ devices: DescribedDevices) {
+        self.placing = placing
+        self.devices = devices
+    }
+
+    /// Why this host can't run the spec, whatever room it has.
+    func obstacle(to spec: WorkloadSpec) -> String? {
+        guard placing.names.contains(where: { $0.matches(spec.workload) }) else {
+            return "it wasn't invited to run \(spec.workload) (mesh invite --may-run)"
+        }
+        guard !spec.isOutline else { return "it has no key to its secrets yet" }
+        if let obstacle = obstacle(ofUntied: spec) ?? obstacle(ofMounts: spec) ?? obstacle(ofInherited: spec)
+            ?? obstacle(ofProjectFiles: spec) ?? spec.obstacleOfPlatform
+        {
+            return obstacle
+        }
+        for path in spec.paths where spec.needs(path: path) {
+            if case .described? = try? Device(parsing: path) {
+                if let obstacle = devices.obstacle(to: path, paths) { return obstacle }
+            } else if access(path.hasPrefix("/") ? path : "\(spec.directory)/\(path)", F_OK) != 0 {
+                return "\(path) isn't there"
+            }
+        }
+        if let address = PublishedAddresses.missing(for: spec) { return "it has no address \(address)" }
+        // mesh's own programs lie beside this one.
+        guard !spec.programs.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload) else { return nil }
+        guard access(spec.directory, X_OK) == 0 else { return "the directory \(spec.directory) isn't there" }
+        let search = spec.inheritedEnvironment.last { $0.hasPrefix("PATH=") }?.dropFirst(5) ?? "/usr/bin:/bin"
+        for program in spec.programs {
+            let places =
+                program.contains("/")
+                ? [program.hasPrefix("/") ? program : "\(spec.directory)/\(program)"]
+                : search.split(separator: ":").map { "\($0)/\(program)" }
+            guard places.contains(where: { access($0, X_OK) == 0 }) else {
+                return "the program \(program) isn't there"
+            }
+        }
+        return nil
+    }
+
+    /// Nil also where the workload might not be able to run beside its data, and so would run nowhere.
+    private func obstacle(ofUntied spec: WorkloadSpec) -> String? {
+        guard spec.placement.home.isEmpty, spec.placement.conditions.isEmpty,
+            spec.placement.count != .eachHost,
+            spec.paths.isEmpty, case let homes = placing.homes(ofUntied: spec),
+            case let hosts = Set(homes.values.joined()),
+            let home = hosts.first, hosts.count == 1, home != host
+        else { return nil }
+        return "\(homes.keys.sorted().joined(separator: ", ")) is on \(home)"
+    }
+
+    /// Why this host can't run a spec because of its mounts.
+    private func obstacle(ofMounts spec: WorkloadSpec) -> String? {
+        for mount in spec.mounts {
+            guard let origin = mount.origin else { continue }
+            if mount.isFixed, origin.host != host { return "\(mount.wording) stays on \(origin.host)" }
+            let volume: String = spec.title(ofVolume: mount.volume)
+            if mount.role == .data, origin.host == host, !origin.isOptional, spec.placement.home == host,
+                placing.facts.details.lineages?[volume] == nil,
+                access("\(paths.volumesDirectory)/\(volume)", F_OK) != 0,
+                access(origin.path, F_OK) != 0, spec.placement.data.epoch == 0
+            {
+                return "\(origin.path) isn't there"
+            }
+        }
+        // An earlier release drops the roles from an order that it signs, and the config's paths may lack the data by now.
+        guard spec.mounts.isEmpty, !spec.volumes.isEmpty, let named = spec.typed?.namedVolumes(),
+            spec.volumes.contains(where: {
+                !named.contains($0) && placing.facts.details.lineages?[$0]?.location.isEmpty != false
+            })
+        else { return nil }
+        return "a host of an earlier release has signed its order without its mounts; apply it again"
+    }
+
+    /// Keeps a service from beginning with an empty volume here, where its order means the former machine by this name.
+    /// The `VolumeGate` does that for an order that names its machine, as those of 0.2.0 don't.
+    private func obstacle(ofInherited spec: WorkloadSpec) -> String? {
+        guard spec.placement.home == host, spec.placement.data.homeMachine == 0,
+            let volume = spec.volumes.first(where: { !placing.facts.volumes.contains($0) }),
+            let order = placing.order(of: spec.workload), isBeforeJoining(order.issuedAt)
+        else { return nil }
+        return
+            "\(volume) was on an earlier machine of this name (mesh volume restore here, or begin without it:"
+            + " mesh rm \(spec.workload), and mesh apply)"
+    }
+
+    private func isBeforeJoining(_ time: WallTime) -> Bool {
+        if let removal = placing.orders[PlacementOrder.key(ofHost: host)]?.order,
+            placing.isAboutPredecessor(removal),
+            time <= removal.issuedAt
+        {
+            return true
+        }
+        // The removal may come later than the order, and a new label or duty replaces it.
+        let file = FileBytes.read(
+            paths.withDomain.knownHostsFile, limit: Limits.hostsFileBytesMaximum, followsLink: false)
+        guard let joined = file.flatMap({ try? KnownHosts(canonical: $0) })?.hosts[host]?.firstSeen else {
+            return false
+        }
+        return time + Limits.peerClockSkew < joined
+    }
+
+    private func obstacle(ofProjectFiles spec: WorkloadSpec) -> String? {
+        spec.projectDirectories.first {
+            access(paths.projectTree($0.digest), F_OK) != 0 && !placing.hasLive($0)
+        }
+        .map { "the files of ./\($0.relativePath) haven't come there yet" }
+    }
+}

@@ -1,0 +1,75 @@
+// The runner's connection to `StoreRelay`, through which it writes to the domain's store.
+
+import Glibc
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+final class RelayConnection {
+    private let paths: MeshPaths
+    private let poller: EventPoller
+    private let log: (String) -> Void
+    /// The connection's token in the poller, or nil while no relay is connected.
+    private(set) var token: UInt64?
+    /// Whether updates are waiting for space in the socket's buffer.
+    private(set) var isBacklogged = false
+    private var storeClock: StoreClock
+    private var nodeNotice = NodeNotice()
+
+    init(paths: MeshPaths, poller: EventPoller, log: @escaping (String) -> Void) {
+        self.paths = paths
+        self.poller = poller
+        self.log = log
+        storeClock = StoreClock(paths)
+    }
+
+    func attach(_ token: UInt64) { self.token = token }
+
+    func detach() { token = nil }
+
+    /// Sends the pending updates to the relay.
+    func flush(_ placing: Placing, at now: MonotonicTime) {
+        guard let token, case .client(let client)? = poller.sources[token] else { return }
+        if placing.isHeard(at: now) { nodeNotice.tell(placing.zone, paths) }
+        // While the relay is behind, updates wait here, where newer ones replace them.
+        isBacklogged = placing.store?.hasUpdates == true && !client.hasRoom
+        guard !isBacklogged else { return }
+        let updates = placing.takeUpdates()
+        if updates.contains(where: { !SharedStore.isMessage($0.key) }) {
+            storeClock.noteWrite(at: WallTime.current())
+        }
+        // A relay that doesn't listen ends, and the next one hears all again.
+        if !client.send(
+            updates.map { .tell(key: $0.key, value: $0.value) }, waiting: Limits.relayWaitMilliseconds)
+        {
+            shutdown(client.socket, Int32(SHUT_RDWR))
+        }
+    }
+
+    /// Returns true if the caller has to restart the replica, which then starts empty (see `StoreClock`).
+    func resetStoreIfAhead(_ placing: Placing, at now: MonotonicTime) -> Bool {
+        guard !storeClock.startsEmpty, storeClock.isAhead(of: WallTime.current()),
+            let heard = placing.store?.otherHostHeardAt, now - heard < Limits.heartbeatInterval
+        else { return false }
+        log(
+            "the clock was ahead when this host wrote to the hosts' shared state; it fetches that state again"
+        )
+        storeClock.startsEmpty = true
+        return true
+    }
+
+    func prepareStoreStart() throws(RunnerFailure) {
+        if storeClock.startsEmpty {
+            let directory: String = paths.stateDataDirectory(WorkloadName.domainStore)
+            for name in FileBytes.names(in: directory) {
+                do { _ = try removeTree("\(directory)/\(name)") } catch {
+                    throw RunnerFailure("\(error)", fix: "remove \(directory)")
+                }
+            }
+            storeClock.forget()
+        }
+        storeClock.noteWrite(at: WallTime.current())
+    }
+}

@@ -1,0 +1,35 @@
+// Samples this host's memory and disk pressure, and detects changes to its volumes.
+
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+final class ResourceProbe {
+    private var pressure = PressureWatch()
+    private var measuresAt = MonotonicTime(nanoseconds: 0)
+    private var volumesStamp: [ChangeStamp] = []
+
+    var isPressureRising: Bool { pressure.isRising }
+
+    /// Makes the next measurement due.
+    func expire(at now: MonotonicTime) { measuresAt = now }
+
+    /// Reads the pressure, and notices changes of the volumes' records.
+    func measure(_ placing: Placing, at now: MonotonicTime) {
+        guard placing.store != nil, measuresAt <= now else { return }
+        measuresAt = now + Limits.heartbeatInterval / 2
+        if case let stamp = VolumeUses.watchedPaths(placing.paths).map(ChangeStamp.init),
+            stamp != volumesStamp
+        {
+            volumesStamp = stamp
+            placing.store?.nextCheckAt = now
+            placing.isOutdated = true
+        }
+        pressure.note(PressureWatch.Reading(of: placing.paths), at: now)
+        if placing.facts.details.pressure != pressure.pressure {
+            placing.facts.details.pressure = pressure.pressure
+            placing.isOutdated = true
+        }
+    }
+}

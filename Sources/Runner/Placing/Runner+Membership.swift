@@ -1,0 +1,71 @@
+// Joining a domain, leaving it, and being dismissed from it.
+
+import Identity
+import Placement
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+extension Runner {
+    /// Starts the workload whose state all hosts share, and keeps it from now on.
+    func takePart() throws(RunnerFailure) {
+        try refuseIfDismissed()
+        let domain = try Placing(domain: files.paths, log: log)
+        let configuration = """
+            mesh: 1
+            workload: \(WorkloadName.domainStore.name)
+            namespace: \(WorkloadName.domainStore.namespace)
+            command: ["\(try RunnerProgram.ownPath())", "place", "\(files.paths.runnerSocket)"]
+            sockets: ["\(files.paths.runnerSocket)"]
+            consistency: eventual
+            memory: 64MiB
+
+            """
+        var spec = WorkloadSpec(
+            workload: WorkloadName.domainStore, configuration: Array(configuration.utf8), source: "mesh",
+            directory: "/")
+        spec.keepsLog = true
+        try keep(spec, restarts: true)
+        placing = domain
+    }
+
+    /// The host has left its domain, and may take part in another one.
+    func leaveDomain() {
+        placing = nil
+        gateway = GatewayReconciler(instances: instances)
+        for entry in supervisor.kept.values
+        where entry.placement.scope == .domain && entry.phase.process == nil {
+            end(entry, isStop: false, at: MonotonicTime.current())
+        }
+    }
+
+    /// - Parameter isUrgent: bypasses the rate limit, because an instance may be about to start.
+    func reviewDismissal(isUrgent: Bool) {
+        let now = MonotonicTime.current()
+        if let reason = dismissal.check(placing, isUrgent: isUrgent, at: now) { standDown(reason, at: now) }
+    }
+
+    func refuseIfDismissed() throws(RunnerFailure) {
+        reviewDismissal(isUrgent: true)
+        if let reason = dismissal.current { throw RunnerFailure(reason.what, fix: reason.fix) }
+    }
+
+    private func standDown(_ reason: HostDismissal, at now: MonotonicTime) {
+        log("\(reason.what); \(reason.fix)")
+        hostAgent.end()
+        monitor.alerts.clearTroubles()
+        leaveDomain()
+        for entry in supervisor.kept.values where entry.placement.scope == .domain {
+            end(entry, isStop: false, at: now)
+        }
+        for (order, _) in own.orders.values {
+            guard case .run(let spec, _, let turn) = order.subject else { continue }
+            let isOfMesh = IdentityPattern.meshOwn.matches(spec.workload)
+            let next = PlacementOrder(
+                domain: nil, issuedAt: WallTime.current(),
+                subject: isOfMesh ? .remove(spec.workload) : .run(spec, isStopped: true, turn: turn))
+            _ = try? own.accept(next.unsigned(), at: now)
+        }
+    }
+}

@@ -1,0 +1,120 @@
+// Heartbeats wake the runner of a domain each second. While nothing changes, it passes them on and leaves its other work alone.
+
+import Identity
+import Placement
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+final class QuiescenceTracker {
+    private let paths: MeshPaths
+    private let poller: EventPoller
+    private let log: (String) -> Void
+    /// Whether a heartbeat alone needs no turn of the runner's work.
+    private(set) var isCalm = false
+    /// Whether anything but a plain heartbeat has come since the last turn.
+    private(set) var hasEvent = true
+    private var changedAt = MonotonicTime(nanoseconds: 0)
+    private var turnedAt = MonotonicTime(nanoseconds: 0)
+    /// The files by which other processes tell the runner something, as of the last turn.
+    private var watchedPaths: [String] = []
+    private var stamps: [ChangeStamp] = []
+    /// The wall clock's lead over the monotonic one, in milliseconds.
+    private var clockLead: Int64 = 0
+    private var comparesAt = MonotonicTime(nanoseconds: 0)
+    /// Made at the first calm. Where the kernel won't report changes, the files are compared at each heartbeat.
+    private var signal: ChangeSignal?
+    /// Whether `stamps` hold until the next signal.
+    private var areStampsCurrent = false
+    private var heldHosts: [String] = []
+
+    init(paths: MeshPaths, poller: EventPoller, log: @escaping (String) -> Void) {
+        self.paths = paths
+        self.poller = poller
+        self.log = log
+    }
+
+    func recordEvent() { hasEvent = true }
+
+    func disturb(at now: MonotonicTime) { (isCalm, changedAt) = (false, now) }
+
+    /// Ends the calm if a file or the clock has changed.
+    private func compare(at now: MonotonicTime) {
+        let lead: Int64 = WallTime.current().milliseconds - Int64(now.nanoseconds / 1_000_000)
+        if abs(lead - clockLead) > 1_000 { disturb(at: now) }
+        clockLead = lead
+        guard !areStampsCurrent, comparesAt <= now else { return }
+        comparesAt = now + Limits.heartbeatInterval * 3 / 4
+        areStampsCurrent = signal?.watch(watchedPaths) == true
+        let found: [ChangeStamp] = watchedPaths.map(ChangeStamp.init)
+        if found != stamps { disturb(at: now) }
+        stamps = found
+    }
+
+    /// A directory with one of the files has changed.
+    func takeSignal() {
+        signal?.clear()
+        areStampsCurrent = false
+    }
+
+    /// Whether the runner only has to send a heartbeat.
+    ///
+    /// - Parameter due: the runner's earliest timer.
+    func canSkipReconcile(_ placing: Placing, before due: MonotonicTime?, at now: MonotonicTime) -> Bool {
+        compare(at: now)
+        // A pass costs more in a large domain, so heartbeats trigger passes at a limited rate there.
+        let isTooSoon: Bool =
+            now < turnedAt + Limits.heartbeatInterval * 3 / 4 && placing.placer.isLargeDomain
+        guard isCalm || isTooSoon, !hasEvent, !placing.isOutdated, !placing.leases.hasInbox,
+            !placing.reports.hasInbox
+        else { return false }
+        return MonotonicTime?.earlier(due, placing.next).map({ now < $0 }) != false
+    }
+
+    /// After each turn of the runner's work.
+    func update(
+        _ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, isBusy: Bool,
+        at now: MonotonicTime
+    ) {
+        (hasEvent, turnedAt) = (false, now)
+        guard let placing else { return disturb(at: now) }
+        if case let held = placing.placer.heldHosts, held != heldHosts {
+            if heldHosts.isEmpty {
+                log(
+                    "many hosts have fallen silent at once, so their work is replaced slowly: \(held.joined(separator: ", "))"
+                )
+            }
+            heldHosts = held
+        }
+        let isStarting: Bool = supervisor.kept.values.contains { entry in
+            entry.phase.process.map { !supervisor.lasting.contains($0) } ?? false
+        }
+        let lastChange = max(changedAt, own.changedAt, placing.changedAt, placing.placer.hostsChangedAt)
+        let wasCalm: Bool = isCalm
+        isCalm =
+            now - lastChange >= Limits.quietTurnsDuration && !isStarting && placing.isHeard(at: now)
+            && !placing.probe.isPressureRising && !isBusy
+        guard isCalm, !wasCalm else { return }
+        let paths: MeshPaths = self.paths.withDomain
+        let keys: [String] = Set([paths.policyKeyDirectory, paths.policyDirectory]).sorted()
+        let watched: [String] =
+            [
+                paths.trustBundleFile, paths.policyFile, paths.issuerCertificateFile, paths.replacedFile,
+                paths.alertSettingsFile, paths.siteTroublesFile, paths.domainTroublesFile,
+            ] + keys + VolumeUses.watchedPaths(paths)
+        guard watched != watchedPaths else { return }
+        // A further turn covers changes from before these stamps.
+        (watchedPaths, stamps, hasEvent) = (watched, watched.map(ChangeStamp.init), true)
+        placing.probe.expire(at: now)
+        areStampsCurrent = false
+        guard self.signal == nil, let signal = ChangeSignal() else { return }
+        self.signal = signal
+        poller.watch(signal.descriptor, as: .files)
+    }
+}
+
+extension Limits {
+    /// For so long after a change, each heartbeat brings a turn of the runner's work.
+    static let quietTurnsDuration = MonotonicTime.Duration.seconds(10)
+}
