@@ -18,19 +18,19 @@ final class EventPoller {
         case exitNotice(process: pid_t)
         /// A launch that no longer belongs to an instance, and is delivering its program's last bytes.
         case drainingLaunch(process: pid_t, pidfd: Int32)
-        /// A check's end or output.
+        /// A check's result or output.
         case check(ActiveChecks.Key)
         /// A single program of a workload that is being ended.
         case ending(ProgramStop)
         /// A sidecar's answer to a new config.
         case reload(Slot)
-        /// The end of `mesh image pull`.
+        /// The exit of `mesh image pull`.
         case fetch(WorkloadName, pidfd: Int32)
-        /// The end of an examination of volumes.
+        /// The exit of a volume examination.
         case examination(WorkloadName, pidfd: Int32)
-        /// The end of `mesh image update`.
+        /// The exit of `mesh image update`.
         case update(Placing, pidfd: Int32)
-        /// The end of the delivery of an alert.
+        /// The exit of an alert delivery.
         case delivery(pidfd: Int32)
     }
 
@@ -53,7 +53,7 @@ final class EventPoller {
         return lastToken
     }
 
-    /// For a descriptor that another process may have open too, and that closing wouldn't remove from the epoll.
+    /// Removes a descriptor explicitly. Closing it isn't enough if another process has it open too.
     func unwatch(_ descriptor: Int32, _ token: UInt64) {
         _ = mesh_epoll_remove(epoll, descriptor)
         sources[token] = nil

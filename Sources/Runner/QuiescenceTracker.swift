@@ -1,4 +1,4 @@
-// Heartbeats wake the runner of a domain each second. While nothing changes, it passes them on and leaves its other work alone.
+// In a domain, heartbeats wake the runner every second. While nothing changes, it skips the reconcile pass.
 
 import Identity
 import Placement
@@ -11,19 +11,20 @@ final class QuiescenceTracker {
     private let paths: MeshPaths
     private let poller: EventPoller
     private let log: (String) -> Void
-    /// Whether a heartbeat alone needs no turn of the runner's work.
-    private(set) var isCalm = false
-    /// Whether anything but a plain heartbeat has come since the last turn.
+    /// Whether heartbeats can be handled without a reconcile pass.
+    private(set) var isQuiescent = false
+    /// Whether anything but a plain heartbeat has arrived since the last pass.
     private(set) var hasEvent = true
     private var changedAt = MonotonicTime(nanoseconds: 0)
-    private var turnedAt = MonotonicTime(nanoseconds: 0)
-    /// The files by which other processes tell the runner something, as of the last turn.
+    private var reconciledAt = MonotonicTime(nanoseconds: 0)
+    /// The files through which other processes notify the runner, as of the last pass.
     private var watchedPaths: [String] = []
     private var stamps: [ChangeStamp] = []
     /// The wall clock's lead over the monotonic one, in milliseconds.
     private var clockLead: Int64 = 0
     private var comparesAt = MonotonicTime(nanoseconds: 0)
-    /// Made at the first calm. Where the kernel won't report changes, the files are compared at each heartbeat.
+    /// Created on first becoming quiescent. If the kernel can't report changes, the files are compared at
+    /// each heartbeat.
     private var signal: ChangeSignal?
     /// Whether `stamps` hold until the next signal.
     private var areStampsCurrent = false
@@ -37,23 +38,23 @@ final class QuiescenceTracker {
 
     func recordEvent() { hasEvent = true }
 
-    func disturb(at now: MonotonicTime) { (isCalm, changedAt) = (false, now) }
+    func recordChange(at now: MonotonicTime) { (isQuiescent, changedAt) = (false, now) }
 
-    /// Ends the calm if a file or the clock has changed.
+    /// Leaves the quiescent state if a file or the clock has changed.
     private func compare(at now: MonotonicTime) {
         let lead: Int64 = WallTime.current().milliseconds - Int64(now.nanoseconds / 1_000_000)
-        if abs(lead - clockLead) > 1_000 { disturb(at: now) }
+        if abs(lead - clockLead) > 1_000 { recordChange(at: now) }
         clockLead = lead
         guard !areStampsCurrent, comparesAt <= now else { return }
         comparesAt = now + Limits.heartbeatInterval * 3 / 4
         areStampsCurrent = signal?.watch(watchedPaths) == true
         let found: [ChangeStamp] = watchedPaths.map(ChangeStamp.init)
-        if found != stamps { disturb(at: now) }
+        if found != stamps { recordChange(at: now) }
         stamps = found
     }
 
-    /// A directory with one of the files has changed.
-    func takeSignal() {
+    /// Handles a change in a watched file's directory.
+    func handleFileChange() {
         signal?.clear()
         areStampsCurrent = false
     }
@@ -65,20 +66,20 @@ final class QuiescenceTracker {
         compare(at: now)
         // A pass costs more in a large domain, so heartbeats trigger passes at a limited rate there.
         let isTooSoon: Bool =
-            now < turnedAt + Limits.heartbeatInterval * 3 / 4 && placing.placer.isLargeDomain
-        guard isCalm || isTooSoon, !hasEvent, !placing.isOutdated, !placing.leases.hasInbox,
+            now < reconciledAt + Limits.heartbeatInterval * 3 / 4 && placing.placer.isLargeDomain
+        guard isQuiescent || isTooSoon, !hasEvent, !placing.isOutdated, !placing.leases.hasInbox,
             !placing.reports.hasInbox
         else { return false }
         return MonotonicTime?.earlier(due, placing.next).map({ now < $0 }) != false
     }
 
-    /// After each turn of the runner's work.
+    /// Recomputes the state after a reconcile pass.
     func update(
         _ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, isBusy: Bool,
         at now: MonotonicTime
     ) {
-        (hasEvent, turnedAt) = (false, now)
-        guard let placing else { return disturb(at: now) }
+        (hasEvent, reconciledAt) = (false, now)
+        guard let placing else { return recordChange(at: now) }
         if case let held = placing.placer.heldHosts, held != heldHosts {
             if heldHosts.isEmpty {
                 log(
@@ -91,11 +92,11 @@ final class QuiescenceTracker {
             entry.phase.process.map { !supervisor.lasting.contains($0) } ?? false
         }
         let lastChange = max(changedAt, own.changedAt, placing.changedAt, placing.placer.hostsChangedAt)
-        let wasCalm: Bool = isCalm
-        isCalm =
-            now - lastChange >= Limits.quietTurnsDuration && !isStarting && placing.isHeard(at: now)
+        let wasQuiescent: Bool = isQuiescent
+        isQuiescent =
+            now - lastChange >= Limits.quiescenceDelay && !isStarting && placing.isSynced(at: now)
             && !placing.probe.isPressureRising && !isBusy
-        guard isCalm, !wasCalm else { return }
+        guard isQuiescent, !wasQuiescent else { return }
         let paths: MeshPaths = self.paths.withDomain
         let keys: [String] = Set([paths.policyKeyDirectory, paths.policyDirectory]).sorted()
         let watched: [String] =
@@ -104,7 +105,7 @@ final class QuiescenceTracker {
                 paths.alertSettingsFile, paths.siteTroublesFile, paths.domainTroublesFile,
             ] + keys + VolumeUses.watchedPaths(paths)
         guard watched != watchedPaths else { return }
-        // A further turn covers changes from before these stamps.
+        // One more pass picks up changes made before these stamps.
         (watchedPaths, stamps, hasEvent) = (watched, watched.map(ChangeStamp.init), true)
         placing.probe.expire(at: now)
         areStampsCurrent = false
@@ -115,6 +116,6 @@ final class QuiescenceTracker {
 }
 
 extension Limits {
-    /// For so long after a change, each heartbeat brings a turn of the runner's work.
-    static let quietTurnsDuration = MonotonicTime.Duration.seconds(10)
+    /// How long after a change every heartbeat triggers a reconcile pass.
+    static let quiescenceDelay = MonotonicTime.Duration.seconds(10)
 }

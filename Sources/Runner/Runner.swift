@@ -1,13 +1,14 @@
-// mesh-runner: keeps the workloads of its user running.
+// mesh-runner: keeps its user's workloads running.
 //
 // Theory of operation
 //
-//   One thread, one epoll: the socket at which `mesh` asks, its clients, signals, and a descriptor of each launch's
-//   process, which is readable once that has ended. Orders go to a placer (Placing), which assigns instances to this host.
-//   The InstanceSupervisor says when each of those is started, checked and ended.
+//   One thread polls the control socket, its clients, signals, and a pidfd for each launch. Orders go to a
+//   placer (Placing), which assigns instances to this host. InstanceSupervisor decides when each is started,
+//   checked and stopped. Only the runner changes the supervisor; components get a copy, and report back
+//   through results or callbacks.
 //
-//   Launches are sessions of their own and live on without the runner. The next one finds them by their records, and
-//   watches them as its own, but for their exit codes, which only a parent hears.
+//   Launches run in their own sessions and survive the runner. The next runner adopts them from their
+//   records, but can't get their exit codes, because it isn't their parent.
 
 import CLinuxShims
 import Glibc
@@ -27,7 +28,7 @@ final class Runner {
     private var clock = ClockWatch()
     /// The placer for the orders of this host alone.
     let own: Placing
-    /// The placer for the domain's orders; nil where this host takes no part in one.
+    /// The placer for the domain's orders, or nil if this host isn't in a domain.
     var placing: Placing?
 
     // Components own their state and have no reference to the runner.
@@ -36,7 +37,7 @@ final class Runner {
     let dismissal: DismissalWatch
     let relay: RelayConnection
     let monitor: HostMonitor
-    let calm: QuiescenceTracker
+    let quiescence: QuiescenceTracker
     private let recovery: RuntimeRecovery
     let shutdown: ShutdownSequence
     var gateway: GatewayReconciler
@@ -55,15 +56,15 @@ final class Runner {
     var hostAgent = HostAgentProcess()
     var history: HistoryRecorder { monitor.history }
 
-    private var isEnding = false
+    private var shouldExit = false
     /// When an idle runner exits; nil while it manages a workload or serves a client.
     private var idleUntil: MonotonicTime?
-    /// When the memory for work that is done is given back; nil once it was.
-    private var leanAt: MonotonicTime?
+    /// When to return unused memory to the system, or nil if that is done.
+    private var trimMemoryAt: MonotonicTime?
 
     /// - Parameters:
-    ///   - listener: where `mesh` asks.
-    ///   - signals: a descriptor of those that end the runner.
+    ///   - listener: the control socket.
+    ///   - signals: a signalfd for the signals that the runner handles.
     init(
         files: ManagedFiles, launch: Launch, listener: Int32, signals: Int32, log: @escaping (String) -> Void
     ) {
@@ -79,7 +80,7 @@ final class Runner {
         dismissal = DismissalWatch(paths: paths, log: log)
         relay = RelayConnection(paths: paths, poller: poller, log: log)
         monitor = HostMonitor(host: own.host, launch: launch, poller: poller, instances: instances)
-        calm = QuiescenceTracker(paths: paths, poller: poller, log: log)
+        quiescence = QuiescenceTracker(paths: paths, poller: poller, log: log)
         recovery = RuntimeRecovery(launch: launch, log: log)
         shutdown = ShutdownSequence(launch: launch, log: log)
         gateway = GatewayReconciler(instances: instances)
@@ -98,75 +99,78 @@ final class Runner {
 
     // MARK: The loop
 
-    /// Runs until no workload is managed any more, or the runner is told to end. Running programs go on.
+    /// Runs until no workload is managed or the runner is asked to exit. Programs keep running.
     func run() {
-        recall()
+        adoptRunningInstances()
         carriedVolumes.load(supervisor)
         var tokens = [UInt64](repeating: 0, count: 64)
         var due: MonotonicTime?
         while true {
-            if !onlyBeats(before: due, at: MonotonicTime.current()) {
-                guard work() else { return }
-                due = nextTurn(at: MonotonicTime.current())
+            if !sendHeartbeatIfIdle(before: due, at: MonotonicTime.current()) {
+                guard reconcile() else { return }
+                due = nextDeadline(at: MonotonicTime.current())
             }
             let count = poller.wait(for: &tokens, milliseconds: timeout(until: due))
-            for token in tokens.prefix(count) { take(token) }
+            for token in tokens.prefix(count) { handleEvent(token) }
         }
     }
 
     /// Sends the heartbeat and returns true if there is nothing else to do.
-    private func onlyBeats(before due: MonotonicTime?, at now: MonotonicTime) -> Bool {
-        guard let placing, calm.canSkipReconcile(placing, before: due, at: now) else { return false }
+    private func sendHeartbeatIfIdle(before due: MonotonicTime?, at now: MonotonicTime) -> Bool {
+        guard let placing, quiescence.canSkipReconcile(placing, before: due, at: now) else { return false }
         monitor.alerts.stayAwake(at: now)
-        placing.beat(at: now)
+        placing.sendHeartbeat(at: now)
         relay.flush(placing, at: now)
         return true
     }
 
-    /// A turn of all that the runner does.
+    /// Runs one reconcile pass.
     ///
-    /// - Returns: false if it is to end.
-    private func work() -> Bool {
+    /// - Returns: false if the runner should exit.
+    private func reconcile() -> Bool {
         let start = MonotonicTime.current()
-        if recovery.takeExpiredTimeout(at: start) { restartHiddenLaunches(at: start) }
+        if recovery.takeExpiredTimeout(at: start) { restartUnreachableLaunches(at: start) }
         guard recovery.recover(clients, leases, at: start) else { return false }
-        if calm.hasEvent, !calm.isCalm { leanAt = MonotonicTime.current() + .seconds(5) }
+        if quiescence.hasEvent, !quiescence.isQuiescent {
+            trimMemoryAt = MonotonicTime.current() + .seconds(5)
+        }
         if shutdown.allowsScheduling {
             clock.look(at: Now.current(), for: &supervisor)
             startScheduled()
             sampler.sample(supervisor, own, placing, at: MonotonicTime.current())
         }
-        settle()
+        converge()
         advanceShutdown(at: MonotonicTime.current())
         programStops.killOverdue(at: MonotonicTime.current())
         launchWatcher.enforceTimeouts(
             supervisor, isShuttingDown: shutdown.isActive, at: MonotonicTime.current())
-        tendHistory(at: MonotonicTime.current())
+        updateMonitor(at: MonotonicTime.current())
         if dismissal.current == nil {
             hostAgent.reconcile(own, placing, launch, at: MonotonicTime.current())
         }
         clients.notifyWatchers(of: watchedState)
-        calm.update(
+        quiescence.update(
             supervisor, own, placing, isBusy: shutdown.isActive || relay.isBacklogged,
             at: MonotonicTime.current())
         let isWaiting: Bool =
             !launchWatcher.draining.isEmpty || supervisor.kept.values.contains(where: \.phase.isEnding)
-        if isEnding || shutdown.isDone && !isWaiting { return false }
+        if shouldExit || shutdown.isDone && !isWaiting { return false }
         return !isIdle(at: MonotonicTime.current())
     }
 
     private func advanceShutdown(at now: MonotonicTime) {
         switch shutdown.advance(supervisor, placing, at: now) {
-        case .stopAllButStore?: carryOut(supervisor.close(sparing: .domainStore, at: now))
-        case .stopAll?: carryOut(supervisor.close(at: now))
+        case .stopAllButStore?: execute(supervisor.close(sparing: .domainStore, at: now))
+        case .stopAll?: execute(supervisor.close(at: now))
         case nil: return
         }
     }
 
-    private func tendHistory(at now: MonotonicTime) {
+    private func updateMonitor(at now: MonotonicTime) {
         monitor.update(
-            supervisor, own, placing, isCalm: calm.isCalm, isDismissed: dismissal.current != nil, at: now)
-        if let placing, placing.isHeard(at: now) { relay.flush(placing, at: now) }
+            supervisor, own, placing, isQuiescent: quiescence.isQuiescent,
+            isDismissed: dismissal.current != nil, at: now)
+        if let placing, placing.isSynced(at: now) { relay.flush(placing, at: now) }
     }
 
     private func isIdle(at now: MonotonicTime) -> Bool {
@@ -181,11 +185,11 @@ final class Runner {
         return until <= now
     }
 
-    /// The earliest of the timers, but for the domain's, which heartbeats put off.
-    private func nextTurn(at now: MonotonicTime) -> MonotonicTime? {
+    /// The earliest timer, excluding the domain's timers, which heartbeats postpone.
+    private func nextDeadline(at now: MonotonicTime) -> MonotonicTime? {
         let times = [
             supervisor.next, programStops.next, own.next, nextScheduled(at: now), sampler.next, idleUntil,
-            monitor.next(placing, isCalm: calm.isCalm, at: now), hostAgent.next(at: now),
+            monitor.next(placing, isQuiescent: quiescence.isQuiescent, at: now), hostAgent.next(at: now),
             placing?.leases.next, gateway.nextCheckAt,
             launchWatcher.next, recovery.next,
             admission.next, clock.next(for: supervisor, at: now),
@@ -193,49 +197,51 @@ final class Runner {
         return times.compactMap { $0 }.min()
     }
 
-    /// The time to wait for, in milliseconds. Memory is given back before a long wait.
+    /// Returns the poll timeout in milliseconds, and trims memory before a long wait.
     private func timeout(until due: MonotonicTime?) -> Int32 {
         let now = MonotonicTime.current()
-        let isOver: Bool = leanAt.map { $0 <= now } ?? false
-        if isOver { leanAt = nil }
+        let isOver: Bool = trimMemoryAt.map { $0 <= now } ?? false
+        if isOver { trimMemoryAt = nil }
         let retryAt: MonotonicTime? =
             relay.isBacklogged && relay.token != nil ? now + .milliseconds(100) : nil
-        let next = [due, placing?.next, placing?.beatsAt, leanAt, retryAt].compactMap { $0 }.min()
+        let next = [due, placing?.next, placing?.beatsAt, trimMemoryAt, retryAt].compactMap { $0 }.min()
         let left: MonotonicTime.Duration? = next.map { $0 - now }
         // A timer's work maps megabytes of code again, which a long wait doesn't need.
-        if isOver || leanAt == nil && left.map({ $0 > .seconds(5) }) != false { mesh_release_start_memory() }
+        if isOver || trimMemoryAt == nil && left.map({ $0 > .seconds(5) }) != false {
+            mesh_release_start_memory()
+        }
         return left.map { $0.nanoseconds == 0 ? 0 : Int32(clamping: $0.milliseconds + 1) } ?? -1
     }
 
-    private func take(_ token: UInt64) {
-        if case .files? = poller.sources[token] { return calm.takeSignal() }
-        if token != relay.token { calm.recordEvent() }
+    private func handleEvent(_ token: UInt64) {
+        if case .files? = poller.sources[token] { return quiescence.handleFileChange() }
+        if token != relay.token { quiescence.recordEvent() }
         switch poller.sources[token] {
         case .listener?: clients.accept()
         case .signals?:
             var signal = mesh_signal()
-            var isAskedToEnd: Bool = false
+            var isExitRequested: Bool = false
             while mesh_read_signal(signals, &signal) == 0 {
-                if !recovery.handleSignal(signal) { isAskedToEnd = true }
+                if !recovery.handleSignal(signal) { isExitRequested = true }
             }
-            guard isAskedToEnd else { return }
+            guard isExitRequested else { return }
             // If only the runner ends, the next one takes over. When the host shuts down, there is no next one.
             if !shutdown.isActive, HostShutdown.isNear {
                 shutdown.begin(supervisor, placing, at: MonotonicTime.current())
             } else {
-                isEnding = true
+                shouldExit = true
             }
         case .client(let client)?: serve(client, token)
         case .launch(let name, let process, let pidfd)?:
             poller.forget(token)
             close(pidfd)
             launchWatcher.closeExitNotice(of: process)
-            ended(name, process)
+            handleExit(name, process)
             if launchWatcher.removeDraining(process) { ChildProcess.wait(for: process, unknown: -1) }
             carriedVolumes.removeUnused(supervisor, own, placing)
         case .exitNotice(let process)?:
-            if let slot = launchWatcher.takeExitNotice(of: process, supervisor, goesOn: goesOn) {
-                ended(slot, process)
+            if let slot = launchWatcher.readExitNotice(of: process, supervisor, staysUp: staysUp) {
+                handleExit(slot, process)
             }
             carriedVolumes.removeUnused(supervisor, own, placing)
         case .drainingLaunch(let process, let pidfd)?:
@@ -243,20 +249,20 @@ final class Runner {
             close(pidfd)
             launchWatcher.removeDraining(process)
             ChildProcess.wait(for: process, unknown: -1)
-        case .check(let name)?: takeCheck(name)
+        case .check(let name)?: handleCheckEvent(name)
         case .ending(let ending)?: programStops.handleEvent(ending, token)
         case .reload(let slot)?:
             if reloads.handleResponse(for: slot, supervisor) {
-                carryOut(supervisor.restart(slot, at: MonotonicTime.current()))
+                execute(supervisor.restart(slot, at: MonotonicTime.current()))
             }
         case .fetch(let name, let pidfd)?:
             poller.forget(token)
             close(pidfd)
-            prefetcher.fetchEnded(name)
+            prefetcher.handleExit(name)
         case .examination(let name, let pidfd)?:
             poller.forget(token)
             close(pidfd)
-            admission.examinationEnded(name, placing)
+            admission.handleExit(name, placing)
         case .update(let placing, let pidfd)?:
             poller.forget(token)
             close(pidfd)

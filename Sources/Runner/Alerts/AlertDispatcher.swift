@@ -1,4 +1,4 @@
-// The runner follows the ledger: it reviews the domain's troubles, and has `mesh` deliver each message in a process of its own.
+// Updates the alert ledger from the domain's problems, and starts a `mesh` process to deliver each alert.
 
 import CLinuxShims
 import Glibc
@@ -63,9 +63,9 @@ final class AlertDispatcher {
                 Set(view.troubles.filter { $0.kind == .hostLost }.map(\.host)), view, placing)
         }
         view.troubles = mine + view.troubles
-        showAlerts(view, isManager: isManager)
+        updateStatus(view, isManager: isManager)
         let before = alerting.status.ledger
-        takeDeliveries(view, at: now)
+        reapDeliveries(view, at: now)
         if isManager, alerting.isOn || !before.incidents.isEmpty, placing == nil || alerting.view.isSettled {
             var reviewed = view
             if !alerting.isOn {
@@ -78,7 +78,7 @@ final class AlertDispatcher {
         if alerting.status.ledger != before { alerting.isUnshared = true }
     }
 
-    private func showAlerts(_ view: AlertLedger.View, isManager: Bool) {
+    private func updateStatus(_ view: AlertLedger.View, isManager: Bool) {
         let managers = view.managers.filter { $0 != view.host || isManager }
         let time = alerting.settings.time
         let behind = managers.filter { $0 != view.host && isManager && alerting.settingsTimes[$0] != time }
@@ -106,7 +106,7 @@ final class AlertDispatcher {
         guard channel.running == nil, channel.waitsUntil <= now,
             var message = alerting.status.ledger.next(for: receiver, view)
         else { return }
-        // When the receiver is back, so may be the hosts that this one has missed.
+        // If the receiver is reachable again, the hosts that seemed lost may be too.
         message.isProbe =
             channel.wasUnreachable && message.incident.suspectedRunnerStart != nil
             && message.incident.end == nil
@@ -123,7 +123,7 @@ final class AlertDispatcher {
         alerting.channels[receiver.id] = channel
     }
 
-    private func takeDeliveries(_ view: AlertLedger.View, at now: MonotonicTime) {
+    private func reapDeliveries(_ view: AlertLedger.View, at now: MonotonicTime) {
         for (id, var channel) in alerting.channels {
             guard let (process, message) = channel.running, let status = ChildProcess.reapIfEnded(process)
             else {
@@ -136,7 +136,7 @@ final class AlertDispatcher {
                 if alerting.status.failures.updateValue(failure.text, forKey: id) != failure.text {
                     history.record(.alert, "alerts don't get to \(message.receiver.label): \(failure.text)")
                 }
-                // The tries of an outage don't lengthen the pause after a refusal that follows it.
+                // Attempts during an outage must not lengthen the backoff after a later rejection.
                 channel.failures =
                     failure == .unreachable ? min(channel.failures + 1, 5) : channel.failures + 1
                 channel.wasUnreachable = failure == .unreachable
@@ -158,7 +158,7 @@ final class AlertDispatcher {
             }
             alerting.channels[id] = channel
         }
-        // Another manager has got through, or the message was dropped.
+        // Clear the failure if another manager has delivered the alert, or the alert was dropped.
         for receiver in alerting.settings.receivers
         where !alerting.status.ledger.incidents.contains(where: { $0.untold(to: receiver) > 0 }) {
             alerting.status.failures[receiver.id] = nil

@@ -38,7 +38,7 @@ struct DomainWatch {
         _ placing: Placing, _ managers: DomainManagerKeys, open incidents: [Incident], at now: MonotonicTime
     ) -> AlertLedger.View? {
         stayAwake(at: now)
-        guard placing.isHeard(at: now) else {
+        guard placing.isSynced(at: now) else {
             awakeSince = nil
             silentSince = [:]
             isSettled = false

@@ -1,4 +1,4 @@
-// A changed config is taken over by a running sidecar. Where that refuses, the instance is started again.
+// Sends config changes to running sidecars. If a sidecar rejects a change, its instance is restarted.
 
 import Glibc
 import Primitives
@@ -26,9 +26,9 @@ final class ConfigReloads {
     /// The slots whose sidecars haven't responded yet.
     var slots: Set<Slot> { Set(reloads.keys) }
 
-    /// Sends the live keys of a spec to an instance's sidecar, where they have changed.
+    /// Sends a spec's live keys to the instance's sidecar if they have changed.
     ///
-    /// - Returns: false where only a new start puts them in force.
+    /// - Returns: false if the change requires a restart.
     func reload(_ entry: InstanceSupervisor.Kept, to spec: WorkloadSpec) -> Bool {
         guard case .running(let process, _) = entry.phase, var wanted = spec.typed,
             entry.spec.typed?.liveKeysChanged(in: wanted).isEmpty != true

@@ -1,4 +1,4 @@
-// The runner ends a single unhealthy program of a workload; the launch then restarts it.
+// Stops a single unhealthy program of a workload; the launch then restarts it.
 
 import CLinuxShims
 import Glibc
@@ -6,7 +6,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// A connection to the workload's init, which knows the program that ran when this began, and no later one.
+/// A connection to the workload's init, bound to the program's current process and not to a restarted one.
 final class ProgramStop {
     let process: pid_t
     let program: String
@@ -14,7 +14,7 @@ final class ProgramStop {
     /// When it gets SIGKILL; nil once it has.
     fileprivate var killAt: MonotonicTime?
 
-    /// Nil where the workload can't be asked.
+    /// Fails if the workload's init is unreachable.
     init?(_ program: String, _ process: pid_t, at path: String, killAt: MonotonicTime) {
         connection = Socket.connected(to: path, .packets, isBlocking: false) ?? -1
         self.program = program
@@ -49,7 +49,7 @@ final class ProgramStops {
         self.log = log
     }
 
-    private var endings: [(token: UInt64, ending: ProgramStop)] {
+    private var stops: [(token: UInt64, ending: ProgramStop)] {
         poller.sources.compactMap { token, source in
             if case .ending(let ending) = source { (token, ending) } else { nil }
         }
@@ -57,7 +57,7 @@ final class ProgramStops {
 
     func stop(_ program: String, of slot: Slot, _ process: pid_t, _ supervisor: InstanceSupervisor) {
         // Skip a program that is already being ended.
-        guard !endings.contains(where: { $0.ending.process == process && $0.ending.program == program }),
+        guard !stops.contains(where: { $0.ending.process == process && $0.ending.program == program }),
             let path = instances.orders(of: process), let spec = supervisor.kept[slot]?.spec,
             let ending = ProgramStop(
                 program, process, at: path, killAt: MonotonicTime.current() + spec.stopTimeout)
@@ -75,15 +75,15 @@ final class ProgramStops {
         close(ending.connection)
     }
 
-    /// Their workload has ended.
+    /// Drops the pending stops of a launch that has exited.
     func removeAll(of process: pid_t) {
-        for (token, ending) in endings where ending.process == process { forget(ending, token) }
+        for (token, ending) in stops where ending.process == process { forget(ending, token) }
     }
 
-    var next: MonotonicTime? { endings.compactMap(\.ending.killAt).min() }
+    var next: MonotonicTime? { stops.compactMap(\.ending.killAt).min() }
 
     func killOverdue(at now: MonotonicTime) {
-        for (_, ending) in endings {
+        for (_, ending) in stops {
             guard let killAt = ending.killAt, killAt <= now else { continue }
             ending.killAt = nil
             ending.send(.signal(SIGKILL, toGroup: true))

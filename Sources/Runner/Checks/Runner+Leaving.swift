@@ -1,5 +1,5 @@
-// An instance that ends while its workload goes on: callers turn to other instances, or wait for the next one, before the
-// program gets its stop signal. The launcher waits for them, so the runner doesn't.
+// Stops an instance gracefully while its workload stays up. Callers switch to other instances, or wait for
+// the next, before the program gets its stop signal. The launcher does the waiting.
 
 import CLinuxShims
 import Glibc
@@ -10,10 +10,10 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    /// Asks a launch to end.
-    func leave(_ slot: Slot, _ process: pid_t) {
-        if goesOn(slot.workload) {
-            if instances.speech(of: process) >= LaunchProtocolLevel.leaving,
+    /// Asks a launch to stop.
+    func stopGracefully(_ slot: Slot, _ process: pid_t) {
+        if staysUp(slot.workload) {
+            if instances.protocolLevel(of: process) >= LaunchProtocolLevel.leaving,
                 mesh_queue_signal(process, SIGTERM, LaunchProtocolLevel.leaveValue) == 0
             {
                 return supervisor.postponeKill(of: slot, by: Limits.leavingDuration)
@@ -25,10 +25,10 @@ extension Runner {
     }
 
     /// Whether some instance is to serve after this one.
-    func goesOn(_ name: WorkloadName) -> Bool {
+    func staysUp(_ name: WorkloadName) -> Bool {
         guard !IdentityPattern.meshOwn.matches(name) else { return false }
         guard let placing = own.works[name] == nil ? placing : own else { return false }
-        return placing.goesOn(name) && placing.order(of: name)?.spec?.schedule.isSet == false
+        return placing.staysUp(name) && placing.order(of: name)?.spec?.schedule.isSet == false
     }
 
     private func isServedByOthers(_ slot: Slot) -> Bool {
@@ -49,13 +49,13 @@ extension InstanceSupervisor {
 
 extension InstanceSearch {
     /// The launcher's `LaunchProtocolLevel`; 0 for a launcher of an earlier release, or one that hasn't started yet.
-    fileprivate func speech(of process: pid_t) -> UInt64 {
+    fileprivate func protocolLevel(of process: pid_t) -> UInt64 {
         guard
             let record = path("launch", of: process).flatMap({
                 FileBytes.read($0, limit: 4096, followsLink: false)
             }),
-            let speech = try? CBORFields(array: CBOR(canonical: record)).unsigned(3)
+            let protocolLevel = try? CBORFields(array: CBOR(canonical: record)).unsigned(3)
         else { return 0 }
-        return speech
+        return protocolLevel
     }
 }

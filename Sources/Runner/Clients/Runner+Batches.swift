@@ -1,4 +1,4 @@
-// Takes the orders of one command together: all of them, or none.
+// Accepts the orders of one command atomically.
 
 import Identity
 import Primitives
@@ -22,27 +22,27 @@ extension Runner {
                 }
                 admitted.append(try admit(bytes, to: placing, after: admitted.map(\.order)))
             }
-            for case .stageFormer(let bytes) in staged { _ = try placing.readWhole(bytes) }
+            for case .stageFormer(let bytes) in staged { _ = try placing.readFullOrder(bytes) }
             try placing.save(admitted, at: MonotonicTime.current())
             for request in staged {
-                if case .stage(let bytes, _) = request { try follow(bytes, placing) }
+                if case .stage(let bytes, _) = request { try apply(bytes, placing) }
                 if case .stageFormer(let bytes) = request {
                     try placing.acceptFormer(bytes, at: MonotonicTime.current())
                 }
             }
-            if !admitted.isEmpty { settle(after: admitted.map(\.order), placing) }
+            if !admitted.isEmpty { converge(after: admitted.map(\.order), placing) }
             return .done
         } catch { return .refused(error.what, fix: error.fix) }
     }
 
-    /// Takes a single order.
+    /// Accepts a single order.
     func accept(_ bytes: [UInt8], _ placing: Placing) throws(RunnerFailure) {
         let order: PlacementOrder = try admit(bytes, to: placing, after: []).order
-        try follow(bytes, placing)
-        settle(after: [order], placing)
+        try apply(bytes, placing)
+        converge(after: [order], placing)
     }
 
-    /// Checks an order without following it.
+    /// Validates an order without applying it.
     ///
     /// - Parameter earlier: the orders of the same batch.
     private func admit(_ bytes: [UInt8], to placing: Placing, after earlier: [PlacementOrder])
@@ -51,7 +51,7 @@ extension Runner {
         if placing.scope == .host,
             case .run(let spec, let isStopped, _)? = PlacementOrder(accepted: bytes)?.subject
         {
-            try refuseExcess(earlier.compactMap(\.spec) + [spec])
+            try enforceWorkloadLimit(earlier.compactMap(\.spec) + [spec])
             if !isStopped { try refuseIfDismissed() }
         }
         do throws(RunnerFailure) { return try placing.admit(bytes) } catch {
@@ -60,28 +60,28 @@ extension Runner {
         }
     }
 
-    private func follow(_ bytes: [UInt8], _ placing: Placing) throws(RunnerFailure) {
+    private func apply(_ bytes: [UInt8], _ placing: Placing) throws(RunnerFailure) {
         let isFirst: Bool =
             PlacementOrder(accepted: bytes)?.spec.map { placing.works[$0.workload] == nil } == true
         let order: PlacementOrder = try history.acceptRecording(bytes, placing, own: own)
-        if placing.scope == .domain, isFirst, let spec = order.spec { handOver(spec) }
+        if placing.scope == .domain, isFirst, let spec = order.spec { transferToDomain(spec) }
     }
 
-    private func settle(after orders: [PlacementOrder], _ placing: Placing) {
-        settle()
+    private func converge(after orders: [PlacementOrder], _ placing: Placing) {
+        converge()
         guard placing.scope == .host else { return }
-        // If its order is repeated, a program that has ended is started at once.
+        // Reapplying an order restarts an exited program immediately.
         for case .run(let spec, false, _) in orders.map(\.subject) where !spec.schedule.isSet {
             for entry in supervisor.instances(of: spec.workload)
             where entry.isWanted && entry.phase.process == nil && entry.placement.scope == .host
                 && entry.placement.version == own.works[spec.workload]?.version
             {
-                carryOut(supervisor.restart(entry.slot, at: MonotonicTime.current()))
+                execute(supervisor.restart(entry.slot, at: MonotonicTime.current()))
             }
         }
     }
 
-    private func refuseExcess(_ specs: [WorkloadSpec]) throws(RunnerFailure) {
+    private func enforceWorkloadLimit(_ specs: [WorkloadSpec]) throws(RunnerFailure) {
         let names = Set(specs.map(\.workload))
         var count: Int = supervisor.kept.keys.count { !names.contains($0.workload) }
         for spec in specs {
@@ -96,14 +96,14 @@ extension Runner {
             "\(Limits.managedWorkloadsMaximum) workloads are managed already", fix: "remove some by mesh rm")
     }
 
-    /// An operator of this host has made one of its own workloads the domain's. The instances keep running.
-    private func handOver(_ spec: WorkloadSpec) {
+    /// Transfers a local workload to the domain. Its instances keep running.
+    private func transferToDomain(_ spec: WorkloadSpec) {
         guard own.order(of: spec.workload)?.spec?.launchVersion == spec.launchVersion else { return }
         for entry in supervisor.instances(of: spec.workload) where entry.placement.scope == .host {
             var placement: InstanceSupervisor.Placement = entry.placement
             placement.scope = .domain
             try? files.at(entry.slot.number).save(entry.spec, isWanted: entry.isWanted, by: placement)
-            carryOut(
+            execute(
                 supervisor.update(entry.slot, to: entry.spec, by: placement, at: MonotonicTime.current()))
         }
         own.release(spec.workload)

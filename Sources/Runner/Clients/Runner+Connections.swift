@@ -11,8 +11,8 @@ extension Runner {
         var client = asking
         guard let requests = client.requests(), requests.allSatisfy({ serve($0, &client, token) }) else {
             let wasWatcher: Bool = clients.disconnect(client, token)
-            // The agent is a watcher, and its end is no event of its own.
-            if wasWatcher || relay.token == token { calm.disturb(at: MonotonicTime.current()) }
+            // The agent is a watcher, and its exit raises no other event.
+            if wasWatcher || relay.token == token { quiescence.recordChange(at: MonotonicTime.current()) }
             if relay.token == token {
                 relay.detach()
                 placing?.store?.leave()
@@ -22,15 +22,15 @@ extension Runner {
         poller.replace(token, with: .client(client))
     }
 
-    /// False where the client doesn't take its answer.
+    /// Handles a request. Returns false if the connection should be closed.
     private func serve(_ request: RunnerRequest, _ client: inout ClientConnection, _ token: UInt64) -> Bool {
         switch request {
         case .relay:
             relay.attach(token)
             placing?.enterStore()
         case .told(let key, let value):
-            if key != SharedStore.beatKey { calm.recordEvent() }
-            if relay.token == token { placing?.hear(key, value, at: MonotonicTime.current(), log) }
+            if key != SharedStore.beatKey { quiescence.recordEvent() }
+            if relay.token == token { placing?.receive(key, value, at: MonotonicTime.current(), log) }
         case .watch(let revision):
             return clients.addWatcher(token, after: revision)
                 || client.send(

@@ -1,4 +1,4 @@
-// The runner's answers to `mesh`.
+// Handles requests from `mesh`.
 
 import Glibc
 import Identity
@@ -17,16 +17,16 @@ extension Runner {
                     throw RunnerFailure(
                         "the spec is of another version", fix: "install mesh and mesh-runner together")
                 }
-                try keep(spec, restarts: restarts)
+                try runSystemWorkload(spec, restarts: restarts)
             case .forget(let name): try order(.remove(name))
             case .restart(let slot):
                 guard supervisor.kept[slot]?.isWanted == true else {
                     throw RunnerFailure("\(slot) doesn't run on this host", fix: "see mesh ps")
                 }
-                carryOut(supervisor.restart(slot, at: MonotonicTime.current()))
-            case .takePart: if placing == nil { try takePart() }
+                execute(supervisor.restart(slot, at: MonotonicTime.current()))
+            case .takePart: if placing == nil { try joinDomain() }
             case .own(let request): return try answer(request, own)
-            // The host takes no part in a domain.
+            // The host isn't in a domain.
             case .placed where placing == nil: return .done
             default:
                 guard let placing else {
@@ -58,8 +58,8 @@ extension Runner {
 
     /// Runs one of mesh's own workloads on this host.
     ///
-    /// - Parameter restarts: a program that runs by an earlier spec is started again; else it takes this one over.
-    func keep(_ spec: WorkloadSpec, restarts: Bool) throws(RunnerFailure) {
+    /// - Parameter restarts: whether a running program is restarted, instead of updated in place.
+    func runSystemWorkload(_ spec: WorkloadSpec, restarts: Bool) throws(RunnerFailure) {
         var (spec, turn) = (spec, UInt64(0))
         if case .run(let former, _, let last)? = own.order(of: spec.workload)?.subject {
             spec.statedLaunchVersion = former.launchVersion

@@ -1,4 +1,4 @@
-// The state that clients watch, and the runner's answers to them.
+// The runner's state as clients watch it.
 
 import Identity
 import Placement
@@ -28,7 +28,7 @@ struct WatchedState: Equatable {
             others = placing.placer.marks(at: now)
             storedStatuses = placing.store?.statuses
             earlierHosts = placing.facts.earlier
-            isHeard = placing.isHeard(at: now)
+            isHeard = placing.isSynced(at: now)
             awaitsKeys = placing.awaitsKeys(at: now)
         }
     }

@@ -1,4 +1,4 @@
-// Makes the runner's socket and lock again after the runtime directory was cleaned.
+// Recreates the runner's socket and lock after the runtime directory was cleaned.
 
 import CLinuxShims
 import Glibc
@@ -10,7 +10,7 @@ final class RuntimeRecovery {
     private let launch: Launch
     private let log: (String) -> Void
     private var notice = DirectoryNotice(signal: SIGIO)
-    /// When the runner looks at its own files.
+    /// When to check the socket and the lock.
     private var checkAt: MonotonicTime? = MonotonicTime(nanoseconds: 0)
     /// When launches that haven't made their directories again are restarted.
     private var restartAt: MonotonicTime?
@@ -22,7 +22,7 @@ final class RuntimeRecovery {
 
     var next: MonotonicTime? { MonotonicTime?.earlier(checkAt, restartAt) }
 
-    /// The removal of a whole tree has time to finish.
+    /// Gives a recursive removal time to finish.
     private static let delay: MonotonicTime.Duration = .milliseconds(100)
     private static let launchTimeout: MonotonicTime.Duration = .seconds(15)
 

@@ -1,4 +1,4 @@
-// The runner's own actions, as entries of the history: starts, ends, moves and orders.
+// Records starts, exits, moves, orders and state changes in this host's history.
 
 import Glibc
 import Identity
@@ -21,7 +21,7 @@ final class HistoryRecorder {
     private var programEnds: [pid_t: [String: UInt64]] = [:]
     private var setbacks: Set<Setback> = []
     private var refusals: [WorkloadName: HostStatus.Refusal] = [:]
-    /// Hosts whose loss this one has recorded.
+    /// Hosts that this host has recorded as lost.
     private var lost: Set<String> = []
 
     init(paths: MeshPaths, files: HistoryFiles) {
@@ -59,7 +59,7 @@ final class HistoryRecorder {
         files.add(HistoryEntry(kind, "", text, details: details, at: WallTime.current()))
     }
 
-    /// Call this before the supervisor hears of the start.
+    /// Records a start. Must be called before the supervisor is notified.
     func recordStart(of entry: InstanceSupervisor.Kept) {
         guard !entry.slot.workload.isMeshOwn else { return }
         let text =
@@ -69,11 +69,11 @@ final class HistoryRecorder {
         record(.start, entry.slot, text, details: image.map { ["image": $0] } ?? [:])
     }
 
-    /// Call this before the supervisor hears of the end.
+    /// Records an exit. Must be called before the supervisor is notified.
     ///
     /// - Parameter said: its last line of output.
     /// - Returns: the recorded text if the exit may raise an alert, otherwise nil.
-    func recordEnd(_ end: ProcessEnd, of entry: InstanceSupervisor.Kept, said: String, isShuttingDown: Bool)
+    func recordExit(_ end: ProcessEnd, of entry: InstanceSupervisor.Kept, said: String, isShuttingDown: Bool)
         -> String?
     {
         let slot: Slot = entry.slot
@@ -101,12 +101,12 @@ final class HistoryRecorder {
             details["reason"] = "unhealthy"
         }
         record(.end, slot, text, output: output, details: details)
-        // mesh's own workloads end now and then, as when their host joins a domain.
+        // mesh's own workloads exit routinely, for example when the host joins a domain.
         guard !slot.workload.isMeshOwn || entry.failures >= Limits.failuresBeforeMove else { return nil }
         return text
     }
 
-    /// An instance that the former runner had started is gone.
+    /// Records that an instance started by the previous runner is gone.
     func recordLoss(of slot: Slot) {
         let name = "\(slot.workload)"
         let kinds = [HistoryEntry.Kind.start.rawValue, HistoryEntry.Kind.end.rawValue]
@@ -118,13 +118,13 @@ final class HistoryRecorder {
         record(.end, slot, text, details: ["reason": hasBooted ? "reboot" : "unknown"])
     }
 
-    /// Tells the entry for an instance's end why it was asked to end.
-    func explainEnd(of entry: InstanceSupervisor.Kept?, _ reason: String) {
+    /// Sets the reason to record when the instance exits.
+    func setStopReason(of entry: InstanceSupervisor.Kept?, _ reason: String) {
         guard let entry, case .running(let process, _) = entry.phase else { return }
         reasons[process] = reason
     }
 
-    /// A slot comes to this host.
+    /// Records that an instance has moved to this host.
     func recordArrival(of slot: Slot, _ placing: Placing, at now: MonotonicTime) {
         let placer = placing.placer
         let holders = placer.others.filter { $0.assignments[slot] != nil }
@@ -160,7 +160,7 @@ final class HistoryRecorder {
         let given = PlacementOrder(accepted: bytes)
         var key = given?.key ?? ""
         if placing.scope == .host, case .host? = given?.subject { key = PlacementOrder.key(ofHost: "") }
-        // The domain takes this host's own orders over.
+        // A domain order may replace a local order.
         let former = (placing.orders[key] ?? (placing.scope == .domain ? own.orders[key] : nil))?.order
         let author = OrderAuthor(at: client)
         do {
@@ -206,7 +206,7 @@ final class HistoryRecorder {
         self.unhealthy = unhealthy
     }
 
-    /// A launch with several programs starts each of them again by itself.
+    /// Records the exits of individual programs, which a multi-program launch restarts itself.
     func recordPrograms(
         _ supervisor: InstanceSupervisor, _ instances: InstanceSearch,
         onExit: (InstanceSupervisor.Kept, String) -> Void
@@ -222,7 +222,7 @@ final class HistoryRecorder {
             for program in programs {
                 let ends = program.restarts + (program.startsAgain ? 1 : 0)
                 // For a launch that an earlier runner has started, the ends so far are on record.
-                let known = programEnds[process]?[program.name] ?? (waitsFor(process) ? 0 : ends)
+                let known = programEnds[process]?[program.name] ?? (isChild(process) ? 0 : ends)
                 all[process, default: [:]][program.name] = max(known, ends)
                 guard ends > known, let status = program.lastEnd else { continue }
                 let text =
@@ -237,7 +237,7 @@ final class HistoryRecorder {
     }
 
     /// Whether a process is this runner's child.
-    private func waitsFor(_ process: pid_t) -> Bool {
+    private func isChild(_ process: pid_t) -> Bool {
         var info = siginfo_t()
         return waitid(P_PID, id_t(process), &info, WEXITED | WNOHANG | WNOWAIT) == 0
     }
@@ -281,7 +281,8 @@ final class HistoryRecorder {
         setbacks = all
     }
 
-    /// A host's lack of something is an event only where no other host takes the workload.
+    /// Records why this host refuses workloads. An unmet requirement counts only if no other host accepts the
+    /// workload.
     func recordRefusals(_ own: Placing, _ placing: Placing?) {
         var all: [WorkloadName: HostStatus.Refusal] = [:]
         for placing in [own, placing].compactMap({ $0 }) {
@@ -304,7 +305,8 @@ final class HistoryRecorder {
         refusals = all
     }
 
-    /// The first of the living hosts that keep a history records it for all.
+    /// Records lost and recovered hosts. Of the live hosts with a history, only the first by name records a
+    /// loss.
     func recordLosses(_ lost: Set<String>, _ view: AlertLedger.View, _ placing: Placing) {
         for host in self.lost.sorted() where view.silent[host] == nil {
             self.lost.remove(host)
@@ -323,7 +325,7 @@ extension WorkloadName {
 }
 
 extension ProcessEnd {
-    /// Without the program's output.
+    /// The exit status without the program's output.
     fileprivate var summary: String {
         if case .exited(let code, _) = self { "exit code \(code)" } else { text }
     }

@@ -1,5 +1,5 @@
-// Keeps the history and the alerts going: once in each round of the runner's loop it records the changes that nobody announces,
-// and exchanges pages, records and reports with the domain.
+// Drives history and alerts. In each reconcile pass it polls for changes that raise no event, and exchanges
+// history pages, manager records and reports with the domain.
 
 import Identity
 import Placement
@@ -15,7 +15,7 @@ final class HostMonitor {
     private var troubles: HostTroubles
     private var managers = DomainManagerKeys()
     private var readers: [X25519PublicKey] = []
-    private var lookedAt: MonotonicTime?
+    private var polledAt: MonotonicTime?
 
     init(host: String, launch: Launch, poller: EventPoller, instances: InstanceSearch) {
         self.instances = instances
@@ -27,11 +27,11 @@ final class HostMonitor {
     }
 
     /// Records an instance's exit. `entry` is its state before the exit.
-    func recordEnd(
+    func recordExit(
         _ end: ProcessEnd, of entry: InstanceSupervisor.Kept?, said: String = "", isShuttingDown: Bool
     ) {
         guard let entry,
-            let text = history.recordEnd(end, of: entry, said: said, isShuttingDown: isShuttingDown)
+            let text = history.recordExit(end, of: entry, said: said, isShuttingDown: isShuttingDown)
         else { return }
         troubles.services.ended(entry, end, text, at: MonotonicTime.current())
     }
@@ -41,31 +41,31 @@ final class HostMonitor {
         troubles.services.ended(entry, end, "ended with \(end.text)", at: now)
     }
 
-    func next(_ placing: Placing?, isCalm: Bool, at now: MonotonicTime) -> MonotonicTime? {
-        let next = files.next(isShared: placing?.isHeard(at: now) == true)
-        return .earlier(.earlier(next, nextLook(placing, isCalm: isCalm, at: now)), alerts.next)
+    func next(_ placing: Placing?, isQuiescent: Bool, at now: MonotonicTime) -> MonotonicTime? {
+        let next = files.next(isShared: placing?.isSynced(at: now) == true)
+        return .earlier(.earlier(next, nextPoll(placing, isQuiescent: isQuiescent, at: now)), alerts.next)
     }
 
-    private func nextLook(_ placing: Placing?, isCalm: Bool, at now: MonotonicTime) -> MonotonicTime {
-        let isWatchful: Bool = placing == nil ? alerts.isOn : !isCalm
-        return lookedAt.map { $0 + Limits.troubleDuration * (isWatchful ? 1 : 5) } ?? now
+    private func nextPoll(_ placing: Placing?, isQuiescent: Bool, at now: MonotonicTime) -> MonotonicTime {
+        let isWatchful: Bool = placing == nil ? alerts.isOn : !isQuiescent
+        return polledAt.map { $0 + Limits.troubleDuration * (isWatchful ? 1 : 5) } ?? now
     }
 
     func update(
-        _ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, isCalm: Bool,
+        _ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, isQuiescent: Bool,
         isDismissed: Bool, at now: MonotonicTime
     ) {
         let isNew = alerts.readSettings()
         if isNew { history.recordSettings(alerts.receivers) }
-        if isNew || nextLook(placing, isCalm: isCalm, at: now) <= now {
-            look(supervisor, own, placing, at: now)
+        if isNew || nextPoll(placing, isQuiescent: isQuiescent, at: now) <= now {
+            poll(supervisor, own, placing, at: now)
         }
         history.recordHealth(supervisor)
         history.recordRefusedCalls()
         history.recordSetbacks(own, placing)
         troubles.services.review(supervisor, at: now)
         files.save(at: now)
-        if let placing { hearDomain(placing, at: now) }
+        if let placing { processDomainUpdates(placing, at: now) }
         if isDismissed {
             alerts.suspend()
         } else {
@@ -73,7 +73,7 @@ final class HostMonitor {
             alerts.update(troubles.all(on: host), on: host, placing, managers, at: now)
         }
         files.save(at: now)
-        guard let placing, placing.isHeard(at: now) else { return }
+        guard let placing, placing.isSynced(at: now) else { return }
         if readers != managers.readers {
             readers = managers.readers
             files.reseal(for: readers)
@@ -83,13 +83,13 @@ final class HostMonitor {
         alerts.share(placing, managers)
     }
 
-    private func hearDomain(_ placing: Placing, at now: MonotonicTime) {
+    private func processDomainUpdates(_ placing: Placing, at now: MonotonicTime) {
         if placing.reports.hasEntered {
             placing.reports.hasEntered = false
             files.enterStore(at: now)
             readers = []
             alerts.markUnshared()
-            reviewManagers(placing)
+            refreshManagers(placing)
         }
         for (key, value) in placing.reports.takeInbox() {
             if key.hasPrefix(HistoryPage.keyPrefix) {
@@ -104,11 +104,11 @@ final class HostMonitor {
     }
 
     /// Checks everything that is read from files, or changes by time alone.
-    private func look(
+    private func poll(
         _ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, at now: MonotonicTime
     ) {
-        lookedAt = now
-        reviewManagers(placing)
+        polledAt = now
+        refreshManagers(placing)
         let host: String = (placing ?? own).host
         for (trouble, isOver) in troubles.look(as: host, [own, placing].compactMap { $0 }, at: now) {
             let text = isOver ? "resolved: \(trouble.title)" : "\(trouble.title): \(trouble.text)"
@@ -122,7 +122,7 @@ final class HostMonitor {
         history.recordRefusals(own, placing)
     }
 
-    private func reviewManagers(_ placing: Placing?) {
+    private func refreshManagers(_ placing: Placing?) {
         guard let placing else {
             managers = DomainManagerKeys()
             return
@@ -134,6 +134,7 @@ final class HostMonitor {
 }
 
 extension Limits {
-    /// How often disk, memory, backups and certificates are looked at. A host alone without alerts takes five times as long.
+    /// The polling interval for disk, memory, backups and certificates. It is five times as long on a
+    /// quiescent host, and on a standalone host without alerts.
     static let troubleDuration = MonotonicTime.Duration.seconds(2)
 }

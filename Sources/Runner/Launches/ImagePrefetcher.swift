@@ -1,4 +1,5 @@
-// The images of a new version are fetched while the former one serves on. `mesh apply` has brought those of its own host.
+// Pulls a new version's images while the previous version keeps serving. `mesh apply` has pulled them on its
+// own host.
 
 import CLinuxShims
 import Glibc
@@ -26,7 +27,7 @@ final class ImagePrefetcher {
     }
 
     /// - Parameter changed: workloads with new orders.
-    func noteMissingImages(
+    func updateMissingImages(
         of changed: Set<WorkloadName>, _ supervisor: InstanceSupervisor, _ placing: Placing
     ) {
         for name in changed.union(placing.facts.unprepared) {
@@ -58,7 +59,7 @@ final class ImagePrefetcher {
                 placing.refuse(
                     name, because: "its image can't be fetched; see \(launch.files.paths.runnerLog) there")
             }
-            // Another host begins the new version, and fetches it itself.
+            // If the instance is moving, its new host pulls the image.
             let isLeaving = placing.placer.hostStatus.assignments[Slot(name)]?.standing == .leaving
             guard fetch.process == nil, fetch.due <= now, let spec = placing.order(of: name)?.spec else {
                 continue
@@ -76,8 +77,8 @@ final class ImagePrefetcher {
         }
     }
 
-    /// `noteMissingImages` checks whether the images are here now.
-    func fetchEnded(_ name: WorkloadName) {
+    /// Reaps the pull and schedules a retry, which `updateMissingImages` cancels if the images have arrived.
+    func handleExit(_ name: WorkloadName) {
         guard var fetch = fetches[name], let process = fetch.process else { return }
         ChildProcess.wait(for: process)
         (fetch.process, fetch.failures) = (nil, fetch.failures + 1)
@@ -91,7 +92,7 @@ final class ImagePrefetcher {
 }
 
 extension WorkloadSpec {
-    /// The image that the spec was applied with; nil where this host doesn't have that.
+    /// The image that the spec was applied with; nil if this host doesn't have that.
     func storedImage(_ name: ImageName, _ paths: MeshPaths) -> StoredImage? {
         func read(_ path: String) -> StoredImage? {
             FileBytes.read(path, limit: Limits.runnerFrameBytesMaximum, followsLink: false).flatMap {

@@ -1,4 +1,4 @@
-// Launches that outlive their programs to deliver the last bytes.
+// Watches launches for their exit, including those that outlive their programs to deliver the last bytes.
 //
 // Such a launch sends an `ExitNotice`. The runner then treats the instance as ended, so that its successor starts at once. An
 // instance that is being stopped has no successor, and stays "ending" so that `mesh stop` and the gateway's ports wait for it.
@@ -45,7 +45,8 @@ final class LaunchWatcher {
         close(fifo)
     }
 
-    /// Limits the launches whose workloads were stopped or changed, and signals those whose time is over.
+    /// Starts the stop timeout of draining launches whose workloads were stopped or changed, and signals
+    /// overdue launches.
     func enforceTimeouts(_ supervisor: InstanceSupervisor, isShuttingDown: Bool, at now: MonotonicTime) {
         for (process, launch) in draining {
             let isCurrent: Bool = supervisor.instances(of: launch.workload).contains {
@@ -58,7 +59,7 @@ final class LaunchWatcher {
     }
 
     /// Reads an exit notice, and returns the slot whose instance now counts as exited, if any.
-    func takeExitNotice(of process: pid_t, _ supervisor: InstanceSupervisor, goesOn: (WorkloadName) -> Bool)
+    func readExitNotice(of process: pid_t, _ supervisor: InstanceSupervisor, staysUp: (WorkloadName) -> Bool)
         -> Slot?
     {
         guard let fifo = exitNotices[process]?.fifo else { return nil }
@@ -76,7 +77,7 @@ final class LaunchWatcher {
                 stopTimeout: entry.spec.stopTimeout)
             if case .ending(_, _, let killAt?) = entry.phase { launch.limit(to: killAt) }
             draining[process] = launch
-            guard !entry.phase.isEnding || goesOn(slot.workload) else { return nil }
+            guard !entry.phase.isEnding || staysUp(slot.workload) else { return nil }
             poller.replace(token, with: .drainingLaunch(process: process, pidfd: pidfd))
             return slot
         }

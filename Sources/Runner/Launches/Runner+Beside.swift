@@ -7,10 +7,10 @@ import Primitives
 import Workloads
 
 extension Runner {
-    /// Frees a slot for another version where its instance may serve on meanwhile.
+    /// Frees a slot for a new version if the current instance may keep serving meanwhile.
     ///
-    /// - Returns: true where that version was the predecessor's, which has the slot again.
-    func makeWay(
+    /// - Returns: true if this is a rollback, and the predecessor has got its slot back.
+    func vacateSlot(
         in slot: Slot, for spec: WorkloadSpec, by placement: InstanceSupervisor.Placement, _ placing: Placing,
         at now: MonotonicTime
     ) throws(RunnerFailure) -> Bool {
@@ -27,14 +27,14 @@ extension Runner {
             return false
         }
         guard predecessor.placement.version == placement.version else {
-            if !mayRun(spec, beside: predecessor.spec) { end(predecessor, isStop: false, at: now) }
+            if !mayRun(spec, beside: predecessor.spec) { stop(predecessor, isStop: false, at: now) }
             return false
         }
         guard move(slot, to: spare), let failed = supervisor.kept[spare] else { return false }
-        end(failed, isStop: false, at: now)
+        stop(failed, isStop: false, at: now)
         guard move(predecessor.slot, to: slot) else { return false }
         try store(spec, as: slot.number, by: placement)
-        carryOut(supervisor.update(slot, to: spec, by: placement, at: now))
+        execute(supervisor.update(slot, to: spec, by: placement, at: now))
         return true
     }
 

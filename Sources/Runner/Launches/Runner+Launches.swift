@@ -9,7 +9,7 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    func recall() {
+    func adoptRunningInstances() {
         var restored: Set<WorkloadName> = []
         for known in files.load(printError: log) {
             let name = known.spec.workload
@@ -19,13 +19,13 @@ extension Runner {
                 own.restore(known.spec, isStopped: !known.isWanted, at: MonotonicTime.current())
             }
             if let placement = known.placement, placement.scope == .domain || !restored.contains(name) {
-                recall(known, by: placement)
+                adopt(known, by: placement)
                 continue
             }
             let placement = InstanceSupervisor.Placement(
                 .host, epoch: 1, version: known.spec.version(turn: 0))
             try? files.at(known.number).save(known.spec, isWanted: known.isWanted, by: placement)
-            recall(known, by: placement)
+            adopt(known, by: placement)
         }
         guard own.works[WorkloadName.domainStore]?.isWanted == true else { return }
         strandedChanges.load(supervisor)
@@ -34,7 +34,7 @@ extension Runner {
         }
     }
 
-    private func recall(_ known: ManagedFiles.Known, by placement: InstanceSupervisor.Placement) {
+    private func adopt(_ known: ManagedFiles.Known, by placement: InstanceSupervisor.Placement) {
         let name = Slot(known.spec.workload, known.number)
         let files = files.at(known.number)
         let record = LaunchRecord.running(by: files.launch(name.workload))
@@ -50,20 +50,20 @@ extension Runner {
         guard process != nil || !isTheirs && UInt64(known.number) < Limits.instancesMaximum else {
             return files.remove(name.workload)
         }
-        carryOut(
+        execute(
             supervisor.recall(
                 known.spec, as: known.number, by: placement, isWanted: known.isWanted, process: process,
                 since: process == nil ? nil : record?.start, end: end, at: MonotonicTime.current()))
         schedule(known.spec, since: files.time(of: name.workload))
     }
 
-    func carryOut(_ orders: [InstanceSupervisor.Order]) {
+    func execute(_ orders: [InstanceSupervisor.Order]) {
         for order in orders {
             switch order {
             case .start(let name): start(name)
             // A draining launch has no program to stop, and `LaunchWatcher` applies the stop timeout.
             case .signal(_, let process, _) where launchWatcher.draining[process] != nil: continue
-            case .signal(let name, let process, false): leave(name, process)
+            case .signal(let name, let process, false): stopGracefully(name, process)
             case .signal(_, let process, true): kill(process, SIGKILL)
             case .remove(let name):
                 files.at(name.number).remove(name.workload)
@@ -74,7 +74,7 @@ extension Runner {
                     timetable.take(Schedule(), of: name.workload, at: WallTime.current(), TimeZones.offset)
                 }
             case .check(let name, let process, let question):
-                beginCheck(ActiveChecks.Key(slot: name, question: question), process)
+                startCheck(ActiveChecks.Key(slot: name, question: question), process)
             case .abandonCheck(let name, let question):
                 checks.remove(ActiveChecks.Key(slot: name, question: question))
             case .tell(_, let process, let isReady): instances.tell(process, isReady: isReady)
@@ -98,7 +98,7 @@ extension Runner {
             spec.environment +=
                 try leases.prepareLaunch(of: name, placing) + launchVariables(of: entry)
                 + launchWatcher.makeExitNotice(for: name)
-            noteBegin(of: entry)
+            recordRunStart(of: entry)
             files.at(name.number).note(nil, of: name.workload)
             let others = supervisor.instances(of: name.workload).filter { $0.slot != name }
             let process = try launch.at(name.number).start(
@@ -116,14 +116,14 @@ extension Runner {
             launchWatcher.watchLaunch(name, process: process, pidfd: pidfd)
         } catch {
             log("\(name): \(error)")
-            monitor.recordEnd(
+            monitor.recordExit(
                 .notStarted(error.description), of: supervisor.kept[name], isShuttingDown: shutdown.isActive)
-            noteEnd(.notStarted(error.description), of: name)
-            carryOut(supervisor.ended(name, .notStarted(error.description), at: MonotonicTime.current()))
+            recordRunExit(.notStarted(error.description), of: name)
+            execute(supervisor.ended(name, .notStarted(error.description), at: MonotonicTime.current()))
         }
     }
 
-    func ended(_ name: Slot, _ process: pid_t) {
+    func handleExit(_ name: Slot, _ process: pid_t) {
         checks.removeAll(of: name)
         leases.handleExit(of: name, at: MonotonicTime.current(), restart: restart)
         programStops.removeAll(of: process)
@@ -131,8 +131,8 @@ extension Runner {
         instances.forget(process)
         volumeUses.note(supervisor.kept[name]?.spec.volumes ?? [], at: WallTime.current())
         supervisor.begun[process] = nil
-        admission.noteVolumes(of: supervisor.kept[name], .use)
-        // A launch that a former runner has started is no child of this one.
+        admission.enqueueExamination(of: supervisor.kept[name], .use)
+        // A launch started by a previous runner isn't a child of this process.
         let status: Int32 =
             launchWatcher.draining[process]?.waitStatus ?? ChildProcess.wait(for: process, unknown: -1)
         let isChild: Bool = status >= 0
@@ -141,9 +141,9 @@ extension Runner {
         let end: ProcessEnd =
             isLate ? .expired : isChild ? ProcessEnd(waitStatus: status, said: said) : .unseen
         if case .running? = supervisor.kept[name]?.phase { log("\(name) ended: \(end.text)") }
-        monitor.recordEnd(end, of: supervisor.kept[name], said: said, isShuttingDown: shutdown.isActive)
-        noteEnd(end, of: name)
-        carryOut(supervisor.ended(name, end, at: MonotonicTime.current()))
+        monitor.recordExit(end, of: supervisor.kept[name], said: said, isShuttingDown: shutdown.isActive)
+        recordRunExit(end, of: name)
+        execute(supervisor.ended(name, end, at: MonotonicTime.current()))
         // Record the final end, so that the next runner doesn't restart the instance either.
         if isChild, let kept = supervisor.kept[name], kept.isWanted, kept.phase == .idle(due: nil) {
             files.at(name.number).note(isLate ? SIGKILL : status, of: name.workload)
@@ -154,12 +154,12 @@ extension Runner {
     func restart(_ slot: Slot, because reason: String, at now: MonotonicTime) {
         guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
         log("\(slot) is stopped: \(reason)")
-        carryOut(supervisor.restart(slot, at: now))
+        execute(supervisor.restart(slot, at: now))
     }
 
-    /// A launch of an earlier release, or one that runs as another user, can't make its directory again. Without that it gets
-    /// no health checks, and isn't paused for a snapshot.
-    func restartHiddenLaunches(at now: MonotonicTime) {
+    /// Restarts launches that can't recreate their runtime directory: those of an earlier release or another
+    /// user. Without the directory they get no health checks, and aren't paused for snapshots.
+    func restartUnreachableLaunches(at now: MonotonicTime) {
         for entry in supervisor.kept.values where entry.spec.restart == .always && !entry.spec.schedule.isSet
         {
             guard let process = entry.phase.process, supervisor.lasting.contains(process) else { continue }
@@ -198,7 +198,7 @@ extension Runner {
 
     // MARK: Health
 
-    private func beginCheck(_ name: ActiveChecks.Key, _ process: pid_t) {
+    private func startCheck(_ name: ActiveChecks.Key, _ process: pid_t) {
         guard let wanted = supervisor.kept[name.slot]?.watches[name.question]?.check else { return }
         checks.remove(name)
         do throws(RunnerFailure) {
@@ -211,14 +211,14 @@ extension Runner {
             }
             checks.add(try RunningCheck(wanted, of: name.slot, process, at: path), as: name)
         } catch {
-            carryOut(
+            execute(
                 supervisor.checked(
                     name.slot, process: process, of: name.question, .notAsked(error.description),
                     at: MonotonicTime.current()))
         }
     }
 
-    func takeCheck(_ name: ActiveChecks.Key) {
+    func handleCheckEvent(_ name: ActiveChecks.Key) {
         guard let (process, answer) = checks.poll(name) else { return }
         let was = supervisor.kept[name.slot]?.watches[name.question]?.health
         let orders = supervisor.checked(
@@ -231,6 +231,6 @@ extension Runner {
                 "\(name.slot)\(program.isEmpty ? "" : " (\(program))") is \(word)\(health.state)"
                     + (health.reason.isEmpty ? "" : ": \(health.reason)"))
         }
-        carryOut(orders)
+        execute(orders)
     }
 }

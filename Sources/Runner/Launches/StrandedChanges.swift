@@ -1,5 +1,6 @@
-// After a reboot a host has the changes of instances that it ran before. An instance that returns goes on with them. Those of
-// the others are given up as after a move, so that the volumes of their images are set aside and listed.
+// Tracks the container changes left on disk by instances that ran before a reboot. A returning instance
+// reuses its changes. The others are discarded as after a move, so that their images' volumes are set aside
+// and listed.
 
 import Glibc
 import Identity
@@ -17,7 +18,7 @@ final class StrandedChanges {
         self.launch = launch
     }
 
-    /// The slots that have changes on the disk, and no instance.
+    /// Finds the slots that have changes on disk but no instance.
     func load(_ supervisor: InstanceSupervisor) {
         let top = paths.imageChangesDirectory + "/kept"
         var found: Set<Slot> = []
@@ -37,8 +38,8 @@ final class StrandedChanges {
     func claimMarked(_ supervisor: InstanceSupervisor, _ placing: Placing, at now: MonotonicTime) {
         guard !slots.isEmpty || !placing.facts.details.returning.isEmpty
         else { return }
-        let until: MonotonicTime = placing.claimsMarkedUntil ?? now + Limits.claimDuration
-        placing.claimsMarkedUntil = until
+        let until: MonotonicTime = placing.claimDeadline ?? now + Limits.claimDuration
+        placing.claimDeadline = until
         let names: Set<WorkloadName> = Set(slots.map(\.workload)).filter { name in
             now < until && supervisor.kept[Slot(name)] == nil
                 && access(paths.ownFilesMark(of: name), F_OK) == 0

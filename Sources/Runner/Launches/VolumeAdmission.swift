@@ -1,4 +1,4 @@
-// A workload with data starts only after `mesh` has found its volumes to be the right ones (`VolumeGate`).
+// Blocks a workload's start until `mesh` has verified its volumes (`VolumeGate`).
 
 import CLinuxShims
 import Glibc
@@ -14,7 +14,7 @@ final class VolumeAdmission {
         var running: (process: pid_t, occasion: VolumeExamination.Occasion, request: VolumeExamination)?
         /// Examinations that come before the next start.
         var queued: [(occasion: VolumeExamination.Occasion, request: VolumeExamination)] = []
-        /// The request that has just passed, and until when its instances may start by that.
+        /// The last request that passed, and when that result expires.
         var passed: (request: VolumeExamination, until: MonotonicTime)?
         /// When a start that has failed is examined again; nil while none waits.
         var retryAt: MonotonicTime?
@@ -61,8 +61,8 @@ final class VolumeAdmission {
         return held
     }
 
-    /// Has the volumes recorded as the instance's programs have them, or set aside with a workload that is removed.
-    func noteVolumes(of entry: InstanceSupervisor.Kept?, _ occasion: VolumeExamination.Occasion) {
+    /// Queues an examination that records the volumes' use, or sets them aside after a removal.
+    func enqueueExamination(of entry: InstanceSupervisor.Kept?, _ occasion: VolumeExamination.Occasion) {
         guard let entry, let request = examination(of: entry),
             occasion != .removal || request.mounts.contains(where: { $0.source == .image })
         else { return }
@@ -78,15 +78,15 @@ final class VolumeAdmission {
     /// Remembers an instance of a removed workload for `finishRemoval`.
     func beginRemoval(of name: WorkloadName, instance: InstanceSupervisor.Kept?) { removed[name] = instance }
 
-    /// Call it once the workload has no instance here.
+    /// Sets a removed workload's image volumes aside, once its last local instance is gone.
     func finishRemoval(of name: WorkloadName, _ own: Placing, _ placing: Placing?) {
         guard let entry = removed.removeValue(forKey: name), own.works[name] == nil,
             placing?.works[name] == nil
         else { return }
-        noteVolumes(of: entry, .removal)
+        enqueueExamination(of: entry, .removal)
     }
 
-    func examinationEnded(_ name: WorkloadName, _ placing: Placing?) {
+    func handleExit(_ name: WorkloadName, _ placing: Placing?) {
         guard let (process, occasion, request) = admissions[name]?.running else { return }
         let hasPassed: Bool = ChildProcess.wait(for: process) == 0
         let now = MonotonicTime.current()
@@ -96,7 +96,7 @@ final class VolumeAdmission {
             admissions[name]?.passed = hasPassed ? (request, now + Limits.examinationInterval) : nil
             if hasPassed { admissions[name]?.hasPassed = true }
         }
-        placing?.noteLineages()
+        placing?.refreshLineages()
         examineNext(of: name)
         if occasion == .removal, admissions[name]?.running == nil { admissions[name] = nil }
     }
@@ -144,6 +144,6 @@ final class VolumeAdmission {
 }
 
 extension Limits {
-    /// How often a volume that waits is examined, so that a late mount heals it.
+    /// How often a blocked volume is examined again, so that a late mount unblocks it.
     static let examinationInterval = MonotonicTime.Duration.seconds(2)
 }

@@ -1,4 +1,5 @@
-// The files that come with an order are written to this host's volumes. Frozen files never replace data (`GeneratedVolume`).
+// Writes the files embedded in an order to this host's volumes. Frozen files never replace data
+// (`GeneratedVolume`).
 
 import Glibc
 import Identity
@@ -33,7 +34,7 @@ final class CarriedVolumes {
         volumes.formUnion(spec.generatedVolumes.map(spec.title(ofVolume:)))
     }
 
-    /// The volumes that an earlier runner has written. Only a runner gives a single file such a name.
+    /// Finds the volumes that a previous runner wrote. Only a runner gives such names to regular files.
     func load(_ supervisor: InstanceSupervisor) {
         let directory: String = paths.volumesDirectory
         let left: [String] = FileBytes.names(in: directory).flatMap { namespace in
@@ -48,7 +49,8 @@ final class CarriedVolumes {
         volumes = Set(left + specs.flatMap { $0.generatedVolumes.map($0.title(ofVolume:)) })
     }
 
-    /// A secret that was replaced or removed must not stay on the disk. An order that comes back brings its files along.
+    /// Deletes unreferenced volumes, so that old secrets don't stay on disk. A reapplied order brings its
+    /// files again.
     func removeUnused(_ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?) {
         // A program that is ending may still read its former files.
         guard !volumes.isEmpty, !supervisor.kept.values.contains(where: \.phase.isEnding) else {

@@ -1,4 +1,5 @@
-// A machine that is no longer its host ends its workloads, sites, backups and alerts. Volumes and orders stay on the disk.
+// Detects that this machine was removed, replaced or cloned. The runner then stops its workloads, sites,
+// backups and alerts. Volumes and orders stay on disk.
 //
 // The reason is read from the disk each time, so it outlasts a boot, and ends when `mesh join` gives the machine another key.
 
@@ -28,7 +29,7 @@ final class DismissalWatch {
         guard isUrgent || nextCheckAt <= now else { return nil }
         nextCheckAt = now + Limits.dismissalCheckInterval
         let former = current
-        current = saveHeardDismissal(placing) ?? read()
+        current = saveReceivedDismissal(placing) ?? read()
         return former == nil ? current : nil
     }
 
@@ -43,8 +44,8 @@ final class DismissalWatch {
         return HostDismissal(of: issuer, trust, cloned: cloned, paths)
     }
 
-    /// The node saves a removal, and the runner the reasons that come through the domain's store.
-    private func saveHeardDismissal(_ placing: Placing?) -> HostDismissal? {
+    /// Persists a dismissal received through the domain's store. Removals are persisted by the node.
+    private func saveReceivedDismissal(_ placing: Placing?) -> HostDismissal? {
         if let replacement = placing?.duplicates.replacement {
             save(replacement.encoded, to: paths.replacedFile)
             return .replaced

@@ -1,4 +1,5 @@
-// Two machines must not be one host. The one that was restored last stays, and the other ends all that it runs.
+// Detects two machines with the same host identity. The most recently restored machine stays; the other stops
+// its workloads.
 
 import Identity
 import Placement
@@ -8,7 +9,7 @@ import SystemIO
 import Workloads
 
 extension HostRestoration {
-    /// Nil also where the file is of an issuer that this host had before it joined again.
+    /// Fails if the file is unreadable, or belongs to an issuer from before this host rejoined.
     init?(in file: String, _ paths: MeshPaths) {
         guard let bytes = FileBytes.read(file, limit: HostRestoration.bytesMaximum, followsLink: false) else {
             return nil
@@ -40,7 +41,7 @@ final class DuplicateHostWatch {
     private let paths: MeshPaths
     /// The record of a copy of this host that was restored from its backup, and has taken its place.
     private(set) var replacement: HostRestoration?
-    /// Nil for a host's own orders, and where this user can't read the host's key.
+    /// Nil in the host scope, or if this user can't read the host's key.
     private var clones: CloneWatch?
 
     init(host: String, paths: MeshPaths, clones: CloneWatch?) {
@@ -54,14 +55,14 @@ final class DuplicateHostWatch {
     var ownMark: RunMark? { clones?.own }
 
     /// Handles a heartbeat that carries this host's name, and returns whether to answer with a broadcast.
-    func hear(_ mark: RunMark) -> Bool { clones?.hear(mark) == true }
+    func receive(_ mark: RunMark) -> Bool { clones?.hear(mark) == true }
 
     func announceRestoration(to store: inout SharedStore?) {
         guard replacement == nil, let own = HostRestoration(in: paths.restoredFile, paths) else { return }
         store?.write(HostRestoration.key(of: host), own.encoded)
     }
 
-    func hear(restoration bytes: [UInt8], store: inout SharedStore?) {
+    func receive(restoration bytes: [UInt8], store: inout SharedStore?) {
         let own = HostRestoration(in: paths.restoredFile, paths)
         guard bytes != own?.encoded else { return }
         guard let heard = HostRestoration(bytes, paths), own.map({ $0.time < heard.time }) ?? true else {

@@ -19,7 +19,7 @@ struct EligibilityCheck {
         self.devices = devices
     }
 
-    /// Why this host can't run the spec, whatever room it has.
+    /// Returns why this host can't run the spec, or nil if it can.
     func obstacle(to spec: WorkloadSpec) -> String? {
         guard placing.names.contains(where: { $0.matches(spec.workload) }) else {
             return "it wasn't invited to run \(spec.workload) (mesh invite --may-run)"
@@ -38,7 +38,7 @@ struct EligibilityCheck {
             }
         }
         if let address = PublishedAddresses.missing(for: spec) { return "it has no address \(address)" }
-        // mesh's own programs lie beside this one.
+        // mesh's own programs are installed next to the runner.
         guard !spec.programs.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload) else { return nil }
         guard access(spec.directory, X_OK) == 0 else { return "the directory \(spec.directory) isn't there" }
         let search = spec.inheritedEnvironment.last { $0.hasPrefix("PATH=") }?.dropFirst(5) ?? "/usr/bin:/bin"
@@ -54,7 +54,7 @@ struct EligibilityCheck {
         return nil
     }
 
-    /// Nil also where the workload might not be able to run beside its data, and so would run nowhere.
+    /// Keeps a workload on the host of its untied volumes, unless it might be unable to run there.
     private func obstacle(ofUntied spec: WorkloadSpec) -> String? {
         guard spec.placement.home.isEmpty, spec.placement.conditions.isEmpty,
             spec.placement.count != .eachHost,
@@ -88,8 +88,8 @@ struct EligibilityCheck {
         return "a host of an earlier release has signed its order without its mounts; apply it again"
     }
 
-    /// Keeps a service from beginning with an empty volume here, where its order means the former machine by this name.
-    /// The `VolumeGate` does that for an order that names its machine, as those of 0.2.0 don't.
+    /// Prevents a start with an empty volume if the order refers to a previous machine with this host's name.
+    /// `VolumeGate` covers orders that identify their machine, which those of 0.2.0 don't.
     private func obstacle(ofInherited spec: WorkloadSpec) -> String? {
         guard spec.placement.home == host, spec.placement.data.homeMachine == 0,
             let volume = spec.volumes.first(where: { !placing.facts.volumes.contains($0) }),

@@ -1,4 +1,4 @@
-// This host's gateway follows the published ports of all standing orders: its own, and the domain's.
+// Keeps this host's gateway in sync with the published ports of all local and domain orders.
 //
 // The runner gives itself an order for `mesh/gateway`, which is then kept and reloaded like any other workload.
 
@@ -13,9 +13,9 @@ final class GatewayReconciler {
     private let instances: InstanceSearch
     /// Whether orders have changed since the gateway's order was written.
     private var isOutdated = true
-    /// Workloads that are stopped or removed, and whose instances here have yet to end their connections.
+    /// Stopped or removed workloads whose local instances are still closing their connections.
     private var ending: Set<WorkloadName> = []
-    /// When its ports are looked at again; nil while all are open.
+    /// When to check the ports again, or nil if all are open.
     private(set) var nextCheckAt: MonotonicTime?
     /// The gateway's last seen version and launch, and when they last changed.
     private var seen: (version: UInt64?, process: Int32?)?
@@ -27,14 +27,14 @@ final class GatewayReconciler {
 
     func invalidate() { isOutdated = true }
 
-    /// To be called before the placers take the orders that have changed.
+    /// Updates the gateway's order. Must run before the placers consume the changed orders.
     func reconcile(
         _ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, at now: MonotonicTime
     ) {
         let placings = [placing, own].compactMap { $0 }
         let ending = supervisor.kept.values.filter { entry in
             !entry.spec.published.isEmpty && entry.phase.process != nil
-                && !placings.contains { $0.goesOn(entry.slot.workload) }
+                && !placings.contains { $0.staysUp(entry.slot.workload) }
         }
         let names = Set(ending.map(\.slot.workload))
         if names != self.ending || placings.contains(where: { !$0.changed.isEmpty }) {
@@ -54,13 +54,13 @@ final class GatewayReconciler {
         let current = own.works[.gateway]?.isWanted == true ? own.order(of: .gateway)?.spec?.typed : nil
         let sites: [PlacementSettings] = placings.flatMap { placing in
             placing.works.values.filter {
-                !($0.placement.sites.isEmpty && $0.placement.claims.isEmpty) && placing.goesOn($0.workload)
+                !($0.placement.sites.isEmpty && $0.placement.claims.isEmpty) && placing.staysUp($0.workload)
             }
         }.map(\.placement)
         let wanted = GatewayPlan.configuration(
             for: standing.compactMap(\.spec) + ending.map(\.spec), beside: sites, after: current)
         guard wanted != current else { return }
-        // Neither needs room on the disk.
+        // Both the update and the removal work on a full disk.
         if let wanted { return own.restore(GatewayPlan.spec(of: wanted), isStopped: false, at: now) }
         let removal = PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: .remove(.gateway))
         _ = try? own.accept(removal.unsigned(), at: now)

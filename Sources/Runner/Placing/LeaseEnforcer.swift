@@ -1,4 +1,5 @@
-// Programs that depend on a lease start only while this host holds it, and each launch is told when it runs out.
+// Lets programs that depend on a lease run only while this host holds it, and passes the deadline to each
+// launch.
 
 import Glibc
 import Placement
@@ -11,7 +12,7 @@ final class LeaseEnforcer {
 
     private let paths: MeshPaths
     private let log: (String) -> Void
-    /// The last deadline that each launch with a lease was told.
+    /// The last deadline written for each launch with a lease.
     private var leaseDeadlines: [Slot: MonotonicTime] = [:]
 
     init(paths: MeshPaths, log: @escaping (String) -> Void) {
@@ -28,7 +29,7 @@ final class LeaseEnforcer {
         defer { placing.leases.isOutdated = false }
         guard placing.leases.isOutdated || !placing.leases.all.isEmpty else { return }
         let running = supervisor.kept.values.filter { $0.phase.process != nil }
-        placing.tendLeases(running: Set(running.map(\.slot.workload)), at: now, log)
+        placing.renewLeases(running: Set(running.map(\.slot.workload)), at: now, log)
         for entry in running where entry.placement.scope == .domain {
             enforceLease(on: entry, placing, at: now, restart: restart)
         }
@@ -44,7 +45,7 @@ final class LeaseEnforcer {
         }
     }
 
-    /// - Returns: the variables by which a new launch finds its deadline.
+    /// Writes the lease file, and returns the environment variables that point the launch to it.
     func prepareLaunch(of slot: Slot, _ placing: Placing?) throws(RunnerFailure) -> [String] {
         let path = paths.leaseFile(of: slot)
         guard let leases = placing?.leases, leases.needed[slot.workload] != nil else {
@@ -65,7 +66,8 @@ final class LeaseEnforcer {
         }
     }
 
-    /// Call it before the supervisor hears of a launch's end. An end by the deadline is no failure of the program's.
+    /// Removes the lease file. Must run before the supervisor is notified, so that an expired lease doesn't
+    /// count as a failure.
     func handleExit(of slot: Slot, at now: MonotonicTime, restart: Restart) {
         guard let deadline = leaseDeadline(of: slot) else { return }
         if deadline <= now { restart(slot, "its lease has run out", now) }
@@ -82,28 +84,29 @@ final class LeaseEnforcer {
         guard let needed = placing.leases.needed[name] else {
             // `takeover` was switched off, or the workload was removed and has its usual time to end.
             if placing.leases.isOutdated, placing.order(of: name) != nil, leaseDeadline(of: slot) != nil {
-                tell(slot, deadline: LeaseFile.never)
+                writeDeadline(slot, deadline: LeaseFile.never)
             }
             return
         }
         let deadline = placing.leases.deadline(of: name)
-        guard let told = leaseDeadline(of: slot) else {
+        guard let written = leaseDeadline(of: slot) else {
             return restart(slot, "it was started without a lease", now)
         }
         let successor = needed.compactMap { placing.works[$0]?.home }.first { $0 != placing.host }
         // A later deadline might reach the launcher too late.
-        if told <= now + LeaseFile.readingDuration || successor != nil {
+        if written <= now + LeaseFile.readingDuration || successor != nil {
             restart(
                 slot, successor.map { "\($0) has taken over" } ?? "its lease has run out", now)
             kill(process, SIGKILL)
-        } else if told == LeaseFile.never {
-            tell(slot, deadline: deadline ?? now + Limits.leaseDuration)
-        } else if let deadline, deadline > told {
-            tell(slot, deadline: deadline)
+        } else if written == LeaseFile.never {
+            writeDeadline(slot, deadline: deadline ?? now + Limits.leaseDuration)
+        } else if let deadline, deadline > written {
+            writeDeadline(slot, deadline: deadline)
         }
     }
 
-    /// Nil for a launch without a deadline. The launch may be an earlier runner's.
+    /// The launch's deadline, if any. Falls back to the file, because a previous runner may have started the
+    /// launch.
     private func leaseDeadline(of slot: Slot) -> MonotonicTime? {
         leaseDeadlines[slot]
             ?? FileBytes.read(paths.leaseFile(of: slot), limit: LeaseFile.bytes, followsLink: false)
@@ -112,7 +115,7 @@ final class LeaseEnforcer {
     }
 
     /// Rewrites the file in place, which needs no room on a full disk.
-    private func tell(_ slot: Slot, deadline: MonotonicTime) {
+    private func writeDeadline(_ slot: Slot, deadline: MonotonicTime) {
         let file = open(paths.leaseFile(of: slot), O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
         guard file >= 0 else { return }
         if pwrite(file, LeaseFile.content(deadline), LeaseFile.bytes, 0) == LeaseFile.bytes {

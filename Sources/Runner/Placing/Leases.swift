@@ -10,7 +10,7 @@ import SystemIO
 import Workloads
 
 struct Leases {
-    /// Stands where a heartbeat has the host's name.
+    /// Marks a lease message, at the position of a heartbeat's host name.
     private static let tag = CBOR.unsigned(80)
 
     private let paths: MeshPaths
@@ -18,9 +18,9 @@ struct Leases {
     private(set) var all: [WorkloadName: Lease] = [:]
     /// For each workload, the leases without which it doesn't run: those of all services that it shares volumes with.
     private(set) var needed: [WorkloadName: Set<WorkloadName>] = [:]
-    /// Whether orders have changed since the leases were tended.
+    /// Whether orders have changed since the leases were last renewed.
     var isOutdated = false
-    /// Volumes that wait here. Their home takes no part in their leases, so that another host takes over.
+    /// Volumes that are blocked here. This host stays out of their leases, so that another host takes over.
     var heldVolumes: Set<String> = []
     /// When to try again after a record couldn't be written.
     private var savesAt = MonotonicTime(nanoseconds: 0)
@@ -33,7 +33,7 @@ struct Leases {
 
     var next: MonotonicTime? { all.values.map { max($0.next, savesAt) }.min() }
 
-    /// The moment until which a workload may run here; nil where one of its leases isn't held.
+    /// The moment until which a workload may run here; nil if one of its leases isn't held.
     func deadline(of name: WorkloadName) -> MonotonicTime? {
         let deadlines = (needed[name] ?? []).map { all[$0]?.deadline }
         return deadlines.contains(nil) ? nil : deadlines.compactMap { $0 }.min()
@@ -60,7 +60,7 @@ struct Leases {
         }
     }
 
-    /// Takes one step of a lease. A step whose record can't be written has never happened.
+    /// Advances a lease. The step is discarded if its record can't be written.
     fileprivate mutating func step(
         _ name: WorkloadName, _ facts: Lease.Facts, _ message: LeaseMessage?, at now: MonotonicTime
     ) throws(RunnerFailure) {
@@ -85,8 +85,8 @@ struct Leases {
         return outbox.isEmpty ? nil : CBOR.array([Leases.tag, .array(outbox)]).encoded()
     }
 
-    /// - Parameter parts: of a message on the channel of the heartbeats.
-    mutating func hear(_ fields: CBORFields) {
+    /// Queues the lease messages received on the heartbeat channel.
+    mutating func receive(_ fields: CBORFields) {
         guard fields[0] == Leases.tag else { return }
         for item in fields[1]?.asArray ?? [] {
             guard let row = try? CBORFields(array: item), let name = try? row.workload(0), all[name] != nil,
@@ -105,7 +105,7 @@ extension Placing {
     /// Answers the other hosts, and renews this host's leases.
     ///
     /// - Parameter running: the workloads that have a process here.
-    func tendLeases(running: Set<WorkloadName>, at now: MonotonicTime, _ log: (String) -> Void) {
+    func renewLeases(running: Set<WorkloadName>, at now: MonotonicTime, _ log: (String) -> Void) {
         let steps: [(name: WorkloadName, message: LeaseMessage?)] =
             leases.inbox.map { ($0.name, $0.message) }
             + leases.all.filter { $0.value.next <= now || leases.isOutdated }.map { ($0.key, nil) }

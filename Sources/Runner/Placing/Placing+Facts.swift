@@ -12,32 +12,35 @@ extension Placing {
         -> HostPlacer.Facts
     {
         if let due = store?.nextCheckAt, due <= now {
-            look(at: now)
+            refreshFacts(at: now)
             frozenReaders.markDirectories(supervisor, self)
-            for name in Set(supervisor.kept.keys.map(\.workload)) { noteVolumes(of: name, supervisor) }
+            for name in Set(supervisor.kept.keys.map(\.workload)) {
+                refreshVolumeWriters(of: name, supervisor)
+            }
         }
         var facts = facts
         if isShuttingDown { facts.duty = .drained }
         for name in ownNames { facts.obstacles[name] = "it runs one of its own by that name" }
         facts.details.own = ownNames.filter { !IdentityPattern.meshOwn.matches($0) }
-        // A volume is there with the first start of its workload.
+        // A volume counts as present from the first start of its workload.
         for entry in supervisor.kept.values where entry.placement.scope == .domain && entry.isWanted {
             facts.volumes.formUnion(entry.spec.volumes)
         }
         let running = supervisor.kept.values.filter { $0.phase.process != nil }
         facts.details.volumeTimes = uses.times(
             of: facts.volumes, inUse: Set(running.flatMap(\.spec.volumes)))
-        // Others hear at once of its instances, and that it lives; it decides once it has heard them.
-        facts.isNewcomer = !isHeard(at: now)
+        // A new host reports its instances at once, but decides nothing until it has the other hosts'
+        // statuses.
+        facts.isNewcomer = !isSynced(at: now)
         return facts
     }
 
-    /// Programs may have been installed or removed.
-    private func look(at now: MonotonicTime) {
+    /// Rescans volumes, keys, images and programs, which may have been installed or removed.
+    private func refreshFacts(at now: MonotonicTime) {
         store?.nextCheckAt = now + Limits.obstacleDuration
         facts.details.operates = Placing.operatedNames(paths.withDomain)
         VolumeUses.survey(paths, into: &facts)
-        noteLineages()
+        refreshLineages()
         (facts.details.imagesOf, facts.details.needsRegistry) = ([], [])
         let specs: [WorkloadSpec] = orders.values.compactMap(\.order.spec)
         for spec in specs {
@@ -56,7 +59,7 @@ extension Placing {
         facts.details.filesOf = namespacesWithFiles(specs)
     }
 
-    func noteVolumes(of name: WorkloadName, _ supervisor: InstanceSupervisor) {
+    func refreshVolumeWriters(of name: WorkloadName, _ supervisor: InstanceSupervisor) {
         if supervisor.instances(of: name).contains(where: { $0.spec.writesVolumes(paths) }) {
             facts.volumeWriters.insert(name)
         } else {
@@ -78,8 +81,9 @@ extension Placing {
         return certificate.contents.names.map(\.description)
     }
 
-    /// Reads this host's lineage records into its status. A home that waits for its data lets its lease go.
-    func noteLineages() {
+    /// Reads this host's lineage records into its status. A home host that is waiting for its data releases
+    /// its lease.
+    func refreshLineages() {
         let lineages: [String: LineageRecord] = VolumeUses.lineages(paths)
         guard lineages != facts.details.lineages else { return }
         facts.details.lineages = lineages
@@ -116,7 +120,7 @@ extension Placing {
         files.host == host && !FileBytes.names(in: files.path).isEmpty
     }
 
-    func noteLiveFiles(of spec: WorkloadSpec) {
+    func refreshLiveFiles(of spec: WorkloadSpec) {
         if spec.projectDirectories.contains(where: hasLive) {
             facts.withLiveFiles.insert(spec.workload)
         } else {
@@ -124,7 +128,7 @@ extension Placing {
         }
     }
 
-    /// The namespaces of which it has the files that were applied last.
+    /// The namespaces whose most recently applied files are on this host.
     func namespacesWithFiles(_ specs: [WorkloadSpec]) -> Set<String> {
         Set(
             AppliedSource.latest(of: specs).filter {
@@ -134,6 +138,6 @@ extension Placing {
 }
 
 extension Limits {
-    /// How often a host looks whether it has the programs and files that specs name.
+    /// How often a host checks for the programs and files that specs require.
     static let obstacleDuration = MonotonicTime.Duration.seconds(10)
 }

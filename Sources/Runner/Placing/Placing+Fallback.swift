@@ -1,8 +1,9 @@
-// A new version that fails before it has proved itself is replaced by the former one, with no operator at hand.
+// Automatically rolls back a new version that fails during its trial.
 //
-// `mesh apply` signs that way back beforehand: the former order, numbered directly behind the new one. The host on which an
-// instance fails puts it in force, and all others follow it as they do any order. Once an instance has proved the version, `mesh
-// apply` sends its order again with a later number, which ends the fallback. So a proof wins over a failure across a partition.
+// `mesh apply` signs the fallback in advance: the previous order, numbered directly after the new order. The
+// host on which an instance fails activates it, and the others apply it like any order. Once an instance has
+// passed the trial, `mesh apply` resends its order with a later number, which cancels the fallback. So across
+// a partition, success wins over failure.
 
 import Identity
 import Placement
@@ -11,8 +12,8 @@ import SystemIO
 import Workloads
 
 extension Placing {
-    /// Call it when the order or the former order about a workload has changed.
-    func reviewFallback(of key: String) {
+    /// Recomputes a workload's fallback after its current or previous order has changed.
+    func refreshFallback(of key: String) {
         guard let order = orders[key]?.order, let name = order.spec?.workload else { return }
         fallbacks[name] = nil
         guard hasFallback(order), let bytes = formerOrders[key], let fallback = try? read(bytes),
@@ -42,8 +43,8 @@ extension Placing {
             log("\(name) goes back to its former version")
             files.saveSoon(bytes, as: fallback.key, at: now)
             store?.write(fallback.key, bytes)
-            take(fallback, bytes)
-            keepFormer(failed.bytes, of: fallback.key, at: now)
+            install(fallback, bytes)
+            storeFormer(failed.bytes, of: fallback.key, at: now)
             facts.setbacks.append(Setback(name, version: version, cause))
         }
     }

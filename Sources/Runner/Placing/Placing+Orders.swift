@@ -1,4 +1,4 @@
-// Orders on their way to the placer: from `mesh`, from the disk, and from the domain's store.
+// Validates and stores orders from `mesh`, the disk and the domain's store, and passes them to the placer.
 
 import Identity
 import Placement
@@ -25,8 +25,8 @@ extension Placing {
 
     /// Checks an order, and returns it as it would be stored.
     func admit(_ bytes: [UInt8]) throws(RunnerFailure) -> (order: PlacementOrder, bytes: [UInt8]) {
-        var order = try readWhole(bytes)
-        // The host's name may change, and the orders of its own go on.
+        var order = try readFullOrder(bytes)
+        // Local orders must survive a change of the host's name.
         if scope == .host, case .host(_, let duty, let labels) = order.subject {
             order.subject = .host("", duty: duty, labels: labels)
         }
@@ -35,7 +35,7 @@ extension Placing {
         if let known, scope == .domain, known.order.issuedAt >= order.issuedAt, !isOrphan(known.bytes) {
             throw RunnerFailure("another host has just changed it", fix: "see mesh ps --wide, and try again")
         }
-        // A stop then differs in one byte.
+        // With the same timestamp, a stop changes only one byte of the file.
         if let known, scope == .host, !isChange, !hasFallback(known.order) {
             order.issuedAt = known.order.issuedAt
         }
@@ -70,24 +70,24 @@ extension Placing {
         switch order.subject {
         case .remove(let name) where scope == .host:
             forget(name)
-            follow(order, isNew: true)
+            apply(order, isNew: true)
             return order
         case .run(_, false, _), .host: try files.save(bytes, as: order.key)
         case .run, .remove: files.saveSoon(bytes, as: order.key, at: now)
         }
-        if let known, isChange { keepFormer(known.bytes, of: order.key, at: now) }
+        if let known, isChange { storeFormer(known.bytes, of: order.key, at: now) }
         store?.write(order.key, bytes)
-        take(order, bytes, isNew: true)
+        install(order, bytes, isNew: true)
         return order
     }
 
-    /// The former order as it was, signed by another key.
+    /// Stores the previous order again, signed with another key.
     func acceptFormer(_ bytes: [UInt8], at now: MonotonicTime) throws(RunnerFailure) {
-        keepFormer(bytes, of: try readWhole(bytes).key, at: now)
+        storeFormer(bytes, of: try readFullOrder(bytes).key, at: now)
     }
 
-    /// An outline that was changed and signed again would take the place of the spec.
-    func readWhole(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
+    /// Decodes an order, and rejects an outline: re-signed, it would replace the full spec.
+    func readFullOrder(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
         let order = try read(bytes)
         guard let spec = order.spec, spec.isOutline else { return order }
         throw RunnerFailure(
@@ -95,15 +95,15 @@ extension Placing {
             fix: "try again while a host that may run it is up, or apply its file here")
     }
 
-    func keepFormer(_ bytes: [UInt8], of key: String, at now: MonotonicTime) {
+    func storeFormer(_ bytes: [UInt8], of key: String, at now: MonotonicTime) {
         formerOrders[key] = bytes
-        reviewFallback(of: key)
+        refreshFallback(of: key)
         // In a domain the store keeps it too.
         files.saveSoon(bytes, as: PlacementOrder.formerPrefix + key, isSynced: store == nil, at: now)
         store?.write(PlacementOrder.formerPrefix + key, bytes)
     }
 
-    /// The domain has taken one of this host's own workloads over.
+    /// Drops a local workload that the domain has taken over.
     func release(_ name: WorkloadName) {
         forget(name)
         placer.release(name)
@@ -134,36 +134,37 @@ extension Placing {
             } else if key.hasPrefix(PlacementOrder.formerPrefix) {
                 formerOrders[String(key.dropFirst(PlacementOrder.formerPrefix.count))] = bytes
             } else if isOrphan(bytes), let order = PlacementOrder(accepted: bytes) {
-                take(order, bytes)
+                install(order, bytes)
             } else {
-                do throws(RunnerFailure) { take(try read(bytes), bytes) } catch {
+                do throws(RunnerFailure) { install(try read(bytes), bytes) } catch {
                     log("\(paths.orderFile(key, scope)) isn't followed: \(error)")
                 }
             }
         }
     }
 
-    /// The order for an instance that was found without one: an earlier release kept it, or the orders' directory is lost.
+    /// Creates a local order for a spec without one, such as an instance of an earlier release or one whose
+    /// order was lost.
     func restore(_ spec: WorkloadSpec, isStopped: Bool, at now: MonotonicTime) {
         let order = PlacementOrder(
             domain: nil, issuedAt: WallTime.current(), subject: .run(spec, isStopped: isStopped, turn: 0))
         files.saveSoon(order.unsigned(), as: order.key, at: now)
-        take(order, order.unsigned())
+        install(order, order.unsigned())
     }
 
-    func hear(order bytes: [UInt8], under key: String, at now: MonotonicTime) throws(RunnerFailure) {
+    func receive(order bytes: [UInt8], under key: String, at now: MonotonicTime) throws(RunnerFailure) {
         if key.hasPrefix(PlacementOrder.formerPrefix), bytes == self.bytes(of: key) { return }
         let trust = try trust.current()
         do throws(PlacementOrderError) {
-            if let step = try disputes.hear(bytes, under: key, orders, trust) { carryOut(step, at: now) }
+            if let step = try disputes.hear(bytes, under: key, orders, trust) { execute(step, at: now) }
         } catch { throw RunnerFailure(error) }
     }
 
     /// Follows changes of the trust bundle and of the revocations.
-    func reviewOrders(at now: MonotonicTime) {
-        guard store != nil, reviewsAt <= now, let trust = try? trust.current() else { return }
-        reviewsAt = now + Limits.heartbeatInterval / 2
-        for step in disputes.review(orders, trust, at: now) { carryOut(step, at: now) }
+    func revalidateOrders(at now: MonotonicTime) {
+        guard store != nil, nextRevalidationAt <= now, let trust = try? trust.current() else { return }
+        nextRevalidationAt = now + Limits.heartbeatInterval / 2
+        for step in disputes.review(orders, trust, at: now) { execute(step, at: now) }
         let orphans = disputes.lastingOrphans(at: now).sorted().compactMap { key -> Setback? in
             guard let order = orders[key]?.order, let name = order.spec?.workload else { return nil }
             return Setback(name, version: order.version, .orphaned)
@@ -173,16 +174,16 @@ extension Placing {
         isOutdated = true
     }
 
-    /// Other hosts have these orders too, and so none waits for the disk.
-    private func carryOut(_ step: OrderDisputes.Step, at now: MonotonicTime) {
+    /// Executes a step without syncing to disk, because other hosts have these orders too.
+    private func execute(_ step: OrderDisputes.Step, at now: MonotonicTime) {
         switch step {
         case .write(let key, let bytes): store?.write(key, bytes)
         case .follow(let key, let order, let bytes):
             files.saveSoon(bytes, as: key, isSynced: false, at: now)
             seals.sealing.doubt(key)
-            guard key != order.key else { return take(order, bytes) }
+            guard key != order.key else { return install(order, bytes) }
             formerOrders[order.key] = bytes
-            reviewFallback(of: order.key)
+            refreshFallback(of: order.key)
         }
     }
 
@@ -190,10 +191,10 @@ extension Placing {
         scope == .domain && (try? trust.current())?.hasEnded(keyOf: bytes) == true
     }
 
-    func take(_ order: PlacementOrder, _ bytes: [UInt8], isNew: Bool = false) {
+    func install(_ order: PlacementOrder, _ bytes: [UInt8], isNew: Bool = false) {
         let known = orders.updateValue((order, bytes), forKey: order.key)?.order
-        follow(order, isNew: isNew)
-        reviewFallback(of: order.key)
+        apply(order, isNew: isNew)
+        refreshFallback(of: order.key)
         guard let known, let name = known.spec?.workload, isNew || order.changesSpec(of: known) else {
             return
         }
@@ -217,13 +218,13 @@ extension Placing {
 
     // MARK: To the placer
 
-    /// - Parameter isNew: it was given here, so that this host finds the places.
-    private func follow(_ order: PlacementOrder, isNew: Bool) {
+    /// - Parameter isNew: whether the order was submitted here, in which case this host places its instances.
+    private func apply(_ order: PlacementOrder, isNew: Bool) {
         isOutdated = true
         switch order.subject {
         case .run(let spec, let isStopped, let turn):
-            if !spec.isOutline { followRun(spec.runID(turn: turn), of: spec.workload) }
-            noteLiveFiles(of: spec)
+            if !spec.isOutline { trackRun(spec.runID(turn: turn), of: spec.workload) }
+            refreshLiveFiles(of: spec)
             let work = work(of: spec, version: order.version, isStopped: isStopped)
             works[spec.workload] = work
             updates.schedule(spec.workload, by: work.isWanted ? order : nil)
@@ -237,14 +238,14 @@ extension Placing {
             if !IdentityPattern.meshOwn.matches(spec.workload),
                 let portRelay = self.order(of: spec.workload.portRelay)
             {
-                follow(portRelay, isNew: false)
+                apply(portRelay, isNew: false)
             }
         case .remove(let name):
             var placed = PlacedSpec(workload: name, version: 0)
             placed.isRemoved = true
             placer.take(placed)
             works[name] = nil
-            followRun(nil, of: name)
+            trackRun(nil, of: name)
             facts.obstacles[name] = nil
             fallbacks[name] = nil
             updates.schedule(name, by: nil)
@@ -258,7 +259,7 @@ extension Placing {
             facts.duty = HostStatus.Duty(rawValue: duty) ?? .cordoned
             facts.labels = labels
             guard scope == .host else { return }
-            for (order, _) in orders.values where order.spec != nil { follow(order, isNew: false) }
+            for (order, _) in orders.values where order.spec != nil { apply(order, isNew: false) }
         case .host(let name, PlacementOrder.removedDuty, _):
             placer.forget(name, before: order.lastGivenUpRun)
         case .host(let name, _, _): placer.readmit(name)
@@ -276,15 +277,16 @@ extension Placing {
         // A scheduled workload's next run begins where the last one did.
         if spec.schedule.isSet { work.placement.endsFirst = true }
         if scope == .host {
-            // With no other host to choose, a file for several hosts runs as it is. Only the labels that it has count.
+            // A standalone host runs a multi-host file unchanged, and ignores conditions on labels that it
+            // lacks.
             work.placement.conditions.removeAll { facts.labels[$0.label] == nil }
             work.placement.home = ""
         }
         return work
     }
 
-    /// Whether instances of it are wanted, now or after a pause.
-    func goesOn(_ name: WorkloadName) -> Bool {
+    /// Whether the workload is meant to run, now or after a pause.
+    func staysUp(_ name: WorkloadName) -> Bool {
         works[name]?.isWanted == true || order(of: name)?.isPause == true
     }
 
@@ -300,7 +302,7 @@ extension Placing {
     /// The orders whose ports are to be open.
     var publishing: [PlacementOrder] {
         orders.values.map(\.order).filter { order in
-            order.spec.map { !$0.published.isEmpty && goesOn($0.workload) } ?? false
+            order.spec.map { !$0.published.isEmpty && staysUp($0.workload) } ?? false
         }
     }
 }

@@ -1,4 +1,4 @@
-// The border between this host and the domain's store: orders and statuses are sealed on their way out, and opened on their way in.
+// Seals orders and statuses written to the domain's store, and opens those read from it.
 
 import Glibc
 import Identity
@@ -10,29 +10,30 @@ import Workloads
 
 struct SealWatch {
     var sealing = OrderSealing(seed: Sealer.random())
-    /// When keys, trust and the hosts of earlier releases are looked at next.
+    /// When keys, trust and the hosts of earlier releases are checked next.
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
     /// The workloads that each host was invited to run, as far as that is known. Only leases need them.
     fileprivate(set) var invitations: [String: [IdentityPattern]] = [:]
-    /// By the files of their certificates.
+    /// This host's keys by certificate path.
     fileprivate var keys: [String: ReaderKey] = [:]
     /// The readers for which this host's status was sealed.
     fileprivate var readers: Set<Certificate> = []
 }
 
 extension Placing {
-    /// All that waits to be written. Orders wait until the store was read, and so their readers are known.
+    /// Dequeues and seals the pending writes. Orders stay queued until the store has been read and their
+    /// readers are known.
     func takeUpdates() -> [(key: String, value: [UInt8])] {
         let isReached = store?.isReached == true
         let updates = store?.takeUpdates { isReached || OrderSealing.workload(of: $0) == nil } ?? []
-        // A host that was removed a moment ago reads no further order.
+        // Reload the keys, so that a host that was just removed can't read further orders.
         if updates.contains(where: { OrderSealing.workload(of: $0.key) != nil }) { readKeys() }
         return updates.map { key, value in
             (key, OrderSealing.workload(of: key) == nil ? value : seals.sealing.seal(value, under: key))
         }
     }
 
-    /// Nil where there is nothing to judge.
+    /// Unseals an order. Returns nil if the value is to be ignored.
     func opened(order value: [UInt8], under key: String) -> [UInt8]? {
         let name = OrderSealing.workload(of: key)
         guard let bytes = name == nil ? value : seals.sealing.open(value, under: key) else { return nil }
@@ -53,9 +54,9 @@ extension Placing {
         names.contains { $0.matches(name) } || seals.sealing.mayRead(name)
     }
 
-    /// Whether this host has just come, and other hosts are about to seal orders for it.
+    /// Whether this host has just joined, and is waiting for other hosts to seal orders for it.
     func awaitsKeys(at now: MonotonicTime) -> Bool {
-        guard let heardAt = store?.heardAt, now < heardAt + Limits.keyWaitDuration else { return false }
+        guard let syncedAt = store?.syncedAt, now < syncedAt + Limits.keyWaitDuration else { return false }
         return orders.values.contains { $0.order.spec.map { $0.isOutline && mayRead($0.workload) } == true }
     }
 
@@ -65,7 +66,8 @@ extension Placing {
         }
     }
 
-    /// A host of an earlier release doesn't refuse the orders that it can't read, so this says it in its place.
+    /// Adds refusals on behalf of a host of an earlier release, which doesn't report the orders that it can't
+    /// read.
     func withRefusals(_ status: HostStatus) -> HostStatus {
         var status = status
         for work in works.values where facts.earlier.isUnaware(status.host, of: work.workload) {
@@ -78,7 +80,7 @@ extension Placing {
 
     // MARK: Review
 
-    func reviewSeals(at now: MonotonicTime) {
+    func refreshSeals(at now: MonotonicTime) {
         guard store != nil else { return }
         if seals.nextCheckAt <= now {
             seals.nextCheckAt = now + Limits.heartbeatInterval / 2
@@ -144,6 +146,6 @@ extension Sealer {
 }
 
 extension Limits {
-    /// For so long after a host has begun to take part, `mesh` waits for the orders that it may read.
+    /// How long after joining `mesh` waits for the orders that the host may read.
     static let keyWaitDuration = MonotonicTime.Duration.seconds(3)
 }

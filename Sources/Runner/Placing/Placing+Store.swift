@@ -1,13 +1,13 @@
-// The domain's store: how the placers of several hosts hear of orders, and of each other.
+// The domain's store, through which placers exchange orders and statuses.
 //
 // Theory of operation
 //
-//   All hosts share a state, of a workload like any other: `mesh/hosts`. Its program (StoreRelay) tells this runner what
-//   stands there, and writes what it is told. Each host writes its own status there, and an operator's host the orders.
-//   Orders that a host has on its disk and doesn't find there, it writes back.
+//   All hosts share the state of an ordinary workload, `mesh/hosts`. Its program (StoreRelay) forwards
+//   entries to and from this runner. Each host writes its own status, and an operator's host writes the
+//   orders. A host writes back any order that is on its disk but missing from the store.
 //
-//   Nothing is decided before all of the store was read, nor while there is no way to it: a host that hears nobody would
-//   take all others for dead.
+//   Nothing is decided until the whole store has been read, or while it is unreachable: a host that receives
+//   no heartbeats would consider all others dead.
 
 import Placement
 import Primitives
@@ -25,19 +25,19 @@ struct SharedStore {
     static func isMessage(_ key: String) -> Bool { key == beatKey || key == routeKey }
 
     /// When the whole store was read, and replicas have had a moment to meet; nil before.
-    fileprivate(set) var heardAt: MonotonicTime?
+    fileprivate(set) var syncedAt: MonotonicTime?
     /// The last status of each other host, including hosts that were given up.
     fileprivate(set) var statuses: [String: HostStatus] = [:]
-    /// When the host's programs and volumes are looked at next.
+    /// When the host's programs and volumes are checked next.
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
     fileprivate var hasRoutes = false
     /// The report in the last heartbeat.
     fileprivate var sentReport: HostReport?
     /// When the next status may be written.
-    fileprivate(set) var showsAt = MonotonicTime(nanoseconds: 0)
+    fileprivate(set) var nextPublishAt = MonotonicTime(nanoseconds: 0)
     fileprivate(set) var otherHostHeardAt: MonotonicTime?
     fileprivate var shown: HostStatus?
-    /// Keys of this host's orders that the first reading hasn't come to.
+    /// Keys of this host's orders that the initial read hasn't returned yet.
     fileprivate var missing: Set<String> = []
     fileprivate var updates: [(key: String, value: [UInt8])] = []
 
@@ -54,7 +54,7 @@ struct SharedStore {
     }
 
     /// Whether the other hosts get messages from this one.
-    var isReached: Bool { heardAt != nil }
+    var isReached: Bool { syncedAt != nil }
 
     /// Sends a message to the hosts that listen now. Like any message it may be lost, here if too many wait.
     mutating func publish(_ message: [UInt8]) {
@@ -64,7 +64,7 @@ struct SharedStore {
         updates.append((SharedStore.beatKey, message))
     }
 
-    /// - Parameter isDue: by a key; the others go on waiting.
+    /// - Parameter isDue: selects the keys to dequeue.
     mutating func takeUpdates(where isDue: (String) -> Bool) -> [(key: String, value: [UInt8])] {
         defer {
             updates.removeAll { isDue($0.key) }
@@ -75,17 +75,17 @@ struct SharedStore {
 
     var hasUpdates: Bool { !updates.isEmpty || !heartbeat.isEmpty }
 
-    mutating func leave() { heardAt = nil }
+    mutating func leave() { syncedAt = nil }
 
     func decidesAt(after now: MonotonicTime) -> MonotonicTime {
-        heardAt.flatMap { $0 > now ? min($0, nextCheckAt) : nil } ?? nextCheckAt
+        syncedAt.flatMap { $0 > now ? min($0, nextCheckAt) : nil } ?? nextCheckAt
     }
 }
 
 extension Placing {
     func enterStore() {
         let keys = Set(allKeys)
-        store?.heardAt = nil
+        store?.syncedAt = nil
         store?.shown = nil
         store?.updates = []
         store?.heartbeat = []
@@ -99,8 +99,8 @@ extension Placing {
     }
 
     /// - Parameter key: empty once all initial entries were delivered.
-    func hear(_ key: String, _ value: [UInt8], at now: MonotonicTime, _ log: (String) -> Void) {
-        guard key != SharedStore.beatKey else { return hear(beat: value, at: now) }
+    func receive(_ key: String, _ value: [UInt8], at now: MonotonicTime, _ log: (String) -> Void) {
+        guard key != SharedStore.beatKey else { return receive(beat: value, at: now) }
         guard key != SharedStore.routeKey else {
             store?.hasRoutes = true
             return
@@ -114,7 +114,7 @@ extension Placing {
         isOutdated = true
         store?.missing.remove(key)
         if key.isEmpty {
-            store?.heardAt = now + Limits.meetingDuration
+            store?.syncedAt = now + Limits.meetingDuration
             for key in store?.missing.sorted() ?? [] {
                 if let bytes = bytes(of: key) { store?.write(key, bytes) }
             }
@@ -125,7 +125,7 @@ extension Placing {
             seals.sealing.hear(record: value, under: key, at: WallTime.current())
             seals.nextCheckAt = now
         } else if key == HostRestoration.key(of: host) {
-            duplicates.hear(restoration: value, store: &store)
+            duplicates.receive(restoration: value, store: &store)
         } else if key.hasPrefix(SharedStore.statusPrefix) {
             guard let status = seals.sealing.open(status: value),
                 key == SharedStore.statusPrefix + status.host
@@ -146,19 +146,19 @@ extension Placing {
             }
         } else if key.hasPrefix(PlacementOrder.keyPrefix) || key.hasPrefix(PlacementOrder.formerPrefix) {
             guard let bytes = opened(order: value, under: key) else { return }
-            do throws(RunnerFailure) { try hear(order: bytes, under: key, at: now) } catch {
+            do throws(RunnerFailure) { try receive(order: bytes, under: key, at: now) } catch {
                 log("\(key) isn't followed: \(error)")
             }
         }
     }
 
-    private func hear(beat value: [UInt8], at now: MonotonicTime) {
+    private func receive(beat value: [UInt8], at now: MonotonicTime) {
         guard let fields = try? CBORFields(array: CBOR(canonical: value)) else { return }
         if let key = fields[0]?.asText, let record = fields[1]?.asBytes, reports.take(key, record) { return }
         guard let host = fields[0]?.asText, let beat = fields[1]?.asUnsigned else {
-            return leases.hear(fields)
+            return leases.receive(fields)
         }
-        if let mark = fields[5].flatMap({ try? RunMark($0) }), host == self.host, duplicates.hear(mark) {
+        if let mark = fields[5].flatMap({ try? RunMark($0) }), host == self.host, duplicates.receive(mark) {
             placer.broadcast(at: now)
         }
         if duplicates.isClone { isOutdated = true }
@@ -173,11 +173,11 @@ extension Placing {
         if host != self.host { store?.otherHostHeardAt = now }
     }
 
-    /// Nil while there is no way to the store.
+    /// When the next heartbeat is due, or nil while the store is unreachable.
     var beatsAt: MonotonicTime? { store?.isReached == true ? placer.beatsAt : nil }
 
     /// Sends this host's heartbeat, if it is due.
-    func beat(at now: MonotonicTime) {
+    func sendHeartbeat(at now: MonotonicTime) {
         guard store?.isReached == true else { return }
         placer.stayAwake(at: now)
         if store?.sentReport != reports.own {
@@ -199,15 +199,16 @@ extension Placing {
     }
 
     /// Whether the status has changed since it was written.
-    var isStatusUnshown: Bool { store != nil && store?.shown != placer.hostStatus }
+    var hasUnpublishedStatus: Bool { store != nil && store?.shown != placer.hostStatus }
 
-    func showStatus(at now: MonotonicTime) {
-        guard isStatusUnshown, let showsAt = store?.showsAt else { return }
+    func publishStatus(at now: MonotonicTime) {
+        guard hasUnpublishedStatus, let nextPublishAt = store?.nextPublishAt else { return }
         let hasOrder: Bool = store?.updates.contains { $0.key.hasPrefix(PlacementOrder.keyPrefix) } == true
-        guard showsAt <= now || hasOrder else { return }
+        guard nextPublishAt <= now || hasOrder else { return }
         store?.shown = placer.hostStatus
-        store?.showsAt = now + placer.statusPause
-        // Ahead of an order, so that all know which host has it already, or was asked to follow it.
+        store?.nextPublishAt = now + placer.statusPause
+        // The status precedes the order, so that other hosts know which host already runs it or has a
+        // reservation.
         let (key, status) = (SharedStore.statusPrefix + host, sealedStatus)
         store?.updates.removeAll { $0.key == key }
         store?.updates.insert((key, status), at: 0)
@@ -218,6 +219,6 @@ extension Limits {
     static let waitingMessagesMaximum = 64
     /// How long the runner waits for its relay to take updates that exceed the socket's buffer.
     static let relayWaitMilliseconds = 3_000
-    /// The time that replicas of the store have to find each other, before one that has just begun believes what it hears.
+    /// How long a new replica has to find its peers before its content is trusted.
     static let meetingDuration = MonotonicTime.Duration.seconds(1)
 }

@@ -1,12 +1,12 @@
-// A placer, with the orders that it follows and the facts of this host.
+// A placer, with its orders and the facts about this host.
 //
 // Theory of operation
 //
-//   Every runner has one for the orders that are for its host alone: a domain of one, which hears no other host. A host that
-//   takes part in a domain has a second one for the domain's signed orders (Placing+Store). Both are the same HostPlacer,
-//   which decides; the runner carries out.
+//   Every runner has a placer for its local orders, which acts as a domain of one host. A member of a domain
+//   has a second placer for the domain's signed orders (Placing+Store). In both, HostPlacer decides and the
+//   runner executes.
 //
-//   All orders lie on this host's disk, and are read at the start. So no store that is empty or lost forgets any.
+//   All orders are stored on this host's disk and loaded at startup, so an empty or lost store loses none.
 
 import Glibc
 import Identity
@@ -25,11 +25,11 @@ final class Placing {
     var placer: HostPlacer
     var facts = HostPlacer.Facts()
 
-    /// By their keys.
+    /// The current orders by key.
     var orders: OrderDisputes.Held = [:]
     /// The orders that held before the last change of each spec, for `mesh rollback`.
     var formerOrders: [String: [UInt8]] = [:]
-    /// The part of each order that the placer decides by.
+    /// The part of each order that the placer uses.
     var works: [WorkloadName: PlacedList.Work] = [:] { didSet { leases.isOutdated = true } }
     /// The fallbacks of orders whose versions have yet to prove themselves.
     var fallbacks: [WorkloadName: PlacementOrder] = [:]
@@ -44,21 +44,21 @@ final class Placing {
     var trust: TrustOnDisk
     var disputes = OrderDisputes()
     lazy var seals = SealWatch()
-    var reviewsAt = MonotonicTime(nanoseconds: 0)
-    /// Workloads whose orders have changed since the runner looked.
+    var nextRevalidationAt = MonotonicTime(nanoseconds: 0)
+    /// Workloads whose orders have changed since the last reconcile pass.
     var changed: Set<WorkloadName> = []
-    /// Nil for a host's own orders.
+    /// The domain's store, or nil in the host scope.
     var store: SharedStore?
     var reports = DomainReports()
-    /// Workloads that this host runs by orders of its own, and so not for the domain.
+    /// Workloads with local orders, which this host therefore doesn't run for the domain.
     var ownNames: Set<WorkloadName> = [] { didSet { if ownNames != oldValue { isOutdated = true } } }
 
-    /// The host hands its work over, whatever duty it has.
+    /// Whether the host reports itself as drained, regardless of its configured duty.
     var isShuttingDown = false { didSet { isOutdated = true } }
     /// See `StrandedChanges.claimMarked`.
-    var claimsMarkedUntil: MonotonicTime?
+    var claimDeadline: MonotonicTime?
 
-    /// Whether something is known that the last decision didn't know.
+    /// Whether any input has changed since the last decision.
     var isOutdated = true
     private var decidedOn: [Slot: HostPlacer.Launch] = [:]
     /// When the next decision is due, whatever the placer says.
@@ -66,7 +66,7 @@ final class Placing {
     /// When `decide` is due, besides the placer's own times.
     private var wakesAt: MonotonicTime?
     var next: MonotonicTime? { store?.isReached == false ? wakesAt : .earlier(wakesAt, placer.next) }
-    /// When a decision last had something new to go by.
+    /// When a decision last had changed inputs.
     private(set) var changedAt = MonotonicTime(nanoseconds: 0)
 
     /// Makes the placer for the orders of this host alone, which may not have an issuer yet.
@@ -105,7 +105,7 @@ final class Placing {
             facts.capacity.memory = UInt64(max(0, sysconf(Int32(_SC_PHYS_PAGES)))) * UInt64(getpagesize())
             facts.capacity.processors = UInt64(HostUsage.processors) * 1_000
         } else {
-            // Reservations choose between hosts. The only one takes all that it is given.
+            // Reservations only serve to choose between hosts, so a standalone host accepts everything.
             facts.capacity.memory = .max
             facts.capacity.processors = .max
         }
@@ -127,10 +127,10 @@ final class Placing {
         .flatMap { try? Certificate(canonical: $0) }
     }
 
-    /// Whether it knows enough to decide.
-    func isHeard(at now: MonotonicTime) -> Bool {
+    /// Whether the placer has received enough of the domain's state to decide.
+    func isSynced(at now: MonotonicTime) -> Bool {
         guard let store else { return true }
-        return store.heardAt.map { $0 <= now } ?? false
+        return store.syncedAt.map { $0 <= now } ?? false
     }
 
     /// This host's zone, by the labels that an operator gave it.
@@ -148,12 +148,12 @@ final class Placing {
     ) -> [HostPlacer.Order] {
         files.retry(at: now)
         wakesAt = files.next
-        guard store == nil || store?.heardAt != nil else { return [] }
+        guard store == nil || store?.syncedAt != nil else { return [] }
         placer.stayAwake(at: now)
-        beat(at: now)
+        sendHeartbeat(at: now)
         probe.measure(self, at: now)
-        reviewOrders(at: now)
-        reviewSeals(at: now)
+        revalidateOrders(at: now)
+        refreshSeals(at: now)
         var orders: [HostPlacer.Order] = []
         let due = MonotonicTime?.earlier(placer.next, decidesAt)
         let isChanged: Bool = isOutdated || launches.all != decidedOn
@@ -167,21 +167,22 @@ final class Placing {
             // Repeat the orders later, in case the runner can't carry them out.
             if !orders.isEmpty { decidesAt = .earlier(decidesAt, now + Limits.heartbeatInterval) }
         }
-        showStatus(at: now)
-        for time in [decidesAt, launches.next, isStatusUnshown ? store?.showsAt : nil] {
+        publishStatus(at: now)
+        for time in [decidesAt, launches.next, hasUnpublishedStatus ? store?.nextPublishAt : nil] {
             wakesAt = .earlier(wakesAt, time)
         }
         if store != nil { wakesAt = .earlier(wakesAt, seals.sealing.next) }
         return orders
     }
 
-    /// A workload that was to run here can't be kept. In a domain another host gets it, until this one looks again.
+    /// Marks a workload as unable to run here. In a domain another host gets it, until the next eligibility
+    /// check.
     func refuse(_ workload: WorkloadName, because why: String) {
         guard facts.obstacles.updateValue(why, forKey: workload) != why else { return }
         isOutdated = true
     }
 
-    /// Needs that the other placer's workloads meet.
+    /// Records which dependencies the other placer's workloads satisfy.
     func meetNeeds(by other: Placing) {
         let met = Set(placer.specs.values.flatMap(\.needs).filter { other.placer.isMet($0) })
         if met != facts.metNeeds {
@@ -194,7 +195,7 @@ final class Placing {
 
     func placed(at now: MonotonicTime) -> PlacedList {
         var list = PlacedList()
-        (list.host, list.isHeard) = (host, isHeard(at: now))
+        (list.host, list.isHeard) = (host, isSynced(at: now))
         list.works = works.values.sorted { $0.workload < $1.workload }
         let known = Set(placer.others.map(\.host))
         list.formerHosts = (store?.statuses.values.filter { !known.contains($0.host) } ?? [])
@@ -203,7 +204,7 @@ final class Placing {
     }
 
     func hosts(at now: MonotonicTime) -> [PlacedHost] {
-        guard isHeard(at: now), !awaitsKeys(at: now) else { return [] }
+        guard isSynced(at: now), !awaitsKeys(at: now) else { return [] }
         return placer.allHosts.map {
             PlacedHost(
                 hostStatus: withRefusals($0).encoded(), isAlive: placer.isAlive($0.host, at: now),

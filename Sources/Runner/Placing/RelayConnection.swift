@@ -32,7 +32,7 @@ final class RelayConnection {
     /// Sends the pending updates to the relay.
     func flush(_ placing: Placing, at now: MonotonicTime) {
         guard let token, case .client(let client)? = poller.sources[token] else { return }
-        if placing.isHeard(at: now) { nodeNotice.tell(placing.zone, paths) }
+        if placing.isSynced(at: now) { nodeNotice.tell(placing.zone, paths) }
         // While the relay is behind, updates wait here, where newer ones replace them.
         isBacklogged = placing.store?.hasUpdates == true && !client.hasRoom
         guard !isBacklogged else { return }
@@ -40,7 +40,7 @@ final class RelayConnection {
         if updates.contains(where: { !SharedStore.isMessage($0.key) }) {
             storeClock.noteWrite(at: WallTime.current())
         }
-        // A relay that doesn't listen ends, and the next one hears all again.
+        // Disconnecting makes a stalled relay exit, and its successor resynchronizes.
         if !client.send(
             updates.map { .tell(key: $0.key, value: $0.value) }, waiting: Limits.relayWaitMilliseconds)
         {

@@ -8,8 +8,8 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    /// Starts the workload whose state all hosts share, and keeps it from now on.
-    func takePart() throws(RunnerFailure) {
+    /// Starts and manages the workload that holds the domain's store.
+    func joinDomain() throws(RunnerFailure) {
         try refuseIfDismissed()
         let domain = try Placing(domain: files.paths, log: log)
         let configuration = """
@@ -26,38 +26,40 @@ extension Runner {
             workload: WorkloadName.domainStore, configuration: Array(configuration.utf8), source: "mesh",
             directory: "/")
         spec.keepsLog = true
-        try keep(spec, restarts: true)
+        try runSystemWorkload(spec, restarts: true)
         placing = domain
     }
 
-    /// The host has left its domain, and may take part in another one.
+    /// Drops the domain's state, so that the host can join another domain.
     func leaveDomain() {
         placing = nil
         gateway = GatewayReconciler(instances: instances)
         for entry in supervisor.kept.values
         where entry.placement.scope == .domain && entry.phase.process == nil {
-            end(entry, isStop: false, at: MonotonicTime.current())
+            stop(entry, isStop: false, at: MonotonicTime.current())
         }
     }
 
     /// - Parameter isUrgent: bypasses the rate limit, because an instance may be about to start.
-    func reviewDismissal(isUrgent: Bool) {
+    func checkDismissal(isUrgent: Bool) {
         let now = MonotonicTime.current()
-        if let reason = dismissal.check(placing, isUrgent: isUrgent, at: now) { standDown(reason, at: now) }
+        if let reason = dismissal.check(placing, isUrgent: isUrgent, at: now) {
+            handleDismissal(reason, at: now)
+        }
     }
 
     func refuseIfDismissed() throws(RunnerFailure) {
-        reviewDismissal(isUrgent: true)
+        checkDismissal(isUrgent: true)
         if let reason = dismissal.current { throw RunnerFailure(reason.what, fix: reason.fix) }
     }
 
-    private func standDown(_ reason: HostDismissal, at now: MonotonicTime) {
+    private func handleDismissal(_ reason: HostDismissal, at now: MonotonicTime) {
         log("\(reason.what); \(reason.fix)")
         hostAgent.end()
         monitor.alerts.clearTroubles()
         leaveDomain()
         for entry in supervisor.kept.values where entry.placement.scope == .domain {
-            end(entry, isStop: false, at: now)
+            stop(entry, isStop: false, at: now)
         }
         for (order, _) in own.orders.values {
             guard case .run(let spec, _, let turn) = order.subject else { continue }

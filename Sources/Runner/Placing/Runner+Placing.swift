@@ -8,45 +8,45 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    /// Has the placers decide, and the supervisor follow, until nothing more is to be done now.
-    func settle() {
-        reviewDismissal(isUrgent: placing?.isOutdated == true)
+    /// Runs the placers and the supervisor until neither has anything left to do.
+    func converge() {
+        checkDismissal(isUrgent: placing?.isOutdated == true)
         supervisor.lasting.formIntersection(supervisor.begun.keys)
-        // An order that can't be followed comes again and again.
+        // The loop is bounded, because an order that can't be executed is repeated.
         for _ in 0..<4 {
             let now = MonotonicTime.current()
             for entry in supervisor.kept.values {
                 guard case .running(let process, let since) = entry.phase else { continue }
-                noteBegin(process)
-                guard confirmBegin(process, since: since, at: now) else { continue }
-                admission.noteVolumes(of: entry, .use)
+                detectProgramStart(process)
+                guard confirmProgramStart(process, since: since, at: now) else { continue }
+                admission.enqueueExamination(of: entry, .use)
                 supervisor.checkHealthNow(of: entry.slot, at: now)
             }
             if dismissal.current == nil { gateway.reconcile(supervisor, own, placing, at: now) }
             leases.enforce(supervisor, placing, at: now, restart: restart)
-            tendRuns(at: now)
+            syncRuns(at: now)
             var hasActed = place(own, at: now)
             if let placing {
                 placing.ownNames = Set(own.works.keys)
                 gateway.reportPorts(supervisor, placing, at: now)
-                showInstances(placing, at: now)
+                publishInstances(placing, at: now)
                 hasActed = place(placing, at: now) || hasActed
                 own.meetNeeds(by: placing)
                 relay.flush(placing, at: now)
                 if relay.resetStoreIfAhead(placing, at: now) {
-                    carryOut(supervisor.restart(Slot(WorkloadName.domainStore), at: now))
+                    execute(supervisor.restart(Slot(WorkloadName.domainStore), at: now))
                 }
             }
             let moment = MonotonicTime.current()
-            // A slot that has just come here may have had its run.
-            if hasActed { tendRuns(at: moment) }
+            // A job that has just moved here may already have run.
+            if hasActed { syncRuns(at: moment) }
             supervisor.held = own.placer.held.union(placing?.placer.held ?? [])
             let blocked: [Slot] =
                 admission.blockedSlots(supervisor, at: moment)
                 + leases.blockedSlots(supervisor, placing, at: now)
             supervisor.held.formUnion(blocked)
             let orders = supervisor.orders(at: moment)
-            carryOut(orders)
+            execute(orders)
             guard hasActed || !orders.isEmpty || own.isOutdated else { return }
         }
     }
@@ -57,7 +57,7 @@ extension Runner {
         placing.changed = []
         if !changed.isEmpty { gateway.invalidate() }
         for name in changed {
-            takeOver(name, placing, at: now)
+            updateInPlace(name, placing, at: now)
             if let order = placing.order(of: name) {
                 supervisor.takeStopTimeout(of: order, in: placing.scope, at: now)
             }
@@ -68,36 +68,36 @@ extension Runner {
         }
         if placing.scope == .domain {
             if !shutdown.isActive { strandedChanges.claimMarked(supervisor, placing, at: now) }
-            prefetcher.noteMissingImages(of: changed, supervisor, placing)
-            for name in changed { placing.noteVolumes(of: name, supervisor) }
+            prefetcher.updateMissingImages(of: changed, supervisor, placing)
+            for name in changed { placing.refreshVolumeWriters(of: name, supervisor) }
         }
-        carryOut(supervisor.endPredecessors(at: now))
+        execute(supervisor.endPredecessors(at: now))
         let launches = supervisor.launches(
             in: placing.scope, reloading: reloads.slots, recording: admission.recordedWorkloads, at: now)
         let orders = placing.decide(launches, supervisor, volumeUses, at: now)
         for order in orders {
             switch order {
             case .start(let slot, let epoch, let version):
-                hold(
+                assign(
                     slot, InstanceSupervisor.Placement(placing.scope, epoch: epoch, version: version),
                     placing,
                     at: now)
-            case .end(let slot, let why): end(slot, because: why, placing, at: now)
+            case .end(let slot, let why): stop(slot, because: why, placing, at: now)
             }
         }
-        if placing.isHeard(at: now) { forgetStopped(placing, at: now) }
+        if placing.isSynced(at: now) { removeStopped(placing, at: now) }
         if placing.scope == .domain {
             prefetcher.fetchImages(placing, at: now)
             restartFrozenReaders(placing, at: now)
-            if placing.isHeard(at: now) { strandedChanges.discardUnclaimed(supervisor, own, placing) }
+            if placing.isSynced(at: now) { strandedChanges.discardUnclaimed(supervisor, own, placing) }
         }
         if !changed.isEmpty { carriedVolumes.removeUnused(supervisor, own, self.placing) }
         if !shutdown.isActive { placing.updates.startDue(placing, launch, poller, at: now) }
         return !orders.isEmpty
     }
 
-    /// Notes when a launch's program runs, and not only the steps before it, such as the fetching of an image.
-    private func noteBegin(_ process: pid_t) {
+    /// Records when a launch's program starts, as opposed to preparation such as pulling an image.
+    private func detectProgramStart(_ process: pid_t) {
         guard supervisor.begun[process] == nil,
             PreparationRun.hasBegun(below: process) || instances.isOpenGateway(process),
             instances.orders(of: process) != nil
@@ -105,10 +105,11 @@ extension Runner {
         supervisor.begun[process] = MonotonicTime.current()
     }
 
-    /// A launcher outlives its program, by seconds on a busy host. That time mustn't count as a good start.
+    /// Confirms that a program has stayed up. On a busy host a launcher outlives its program by seconds,
+    /// which must not count.
     ///
-    /// - Returns: true once, when the program has lasted.
-    private func confirmBegin(_ process: pid_t, since: MonotonicTime, at now: MonotonicTime) -> Bool {
+    /// - Returns: true once, when the start is confirmed.
+    private func confirmProgramStart(_ process: pid_t, since: MonotonicTime, at now: MonotonicTime) -> Bool {
         guard let begun = supervisor.begun[process], begun + Limits.startedDuration <= now,
             !supervisor.lasting.contains(process)
         else { return false }
@@ -129,26 +130,25 @@ extension Runner {
         placing.frozenReaders.removeOutdated(placing) { slot, volume in
             guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
             log("\(slot) is restarted, since \(volume) is here now")
-            carryOut(supervisor.restart(slot, at: now))
-
+            execute(supervisor.restart(slot, at: now))
         }
     }
 
     // MARK: Starts
 
-    private func hold(
+    private func assign(
         _ slot: Slot, _ placement: InstanceSupervisor.Placement, _ placing: Placing, at now: MonotonicTime
     ) {
         let entry = supervisor.kept[slot]
         guard placing.works[slot.workload]?.version == placement.version,
             case .run(let spec, _, let turn)? = placing.order(of: slot.workload)?.subject, !spec.isOutline,
             entry?.placement != placement || entry?.isWanted == false,
-            // The other placer's instance of that name goes first.
+            // The other placer's instance with this name has to exit first.
             entry == nil || entry?.placement.scope == placement.scope
                 || entry?.isWanted == false && entry?.phase.process == nil
         else { return }
         do throws(RunnerFailure) {
-            guard try !makeWay(in: slot, for: spec, by: placement, placing, at: now) else { return }
+            guard try !vacateSlot(in: slot, for: spec, by: placement, placing, at: now) else { return }
             try store(spec, as: slot.number, by: placement)
         } catch {
             log("\(slot) can't be saved: \(error)")
@@ -158,15 +158,15 @@ extension Runner {
         log("\(slot) runs here from now on")
         if entry?.isWanted != true { history.recordArrival(of: slot, placing, at: now) }
         let isRestart = entry?.spec.launchVersion == spec.launchVersion
-        history.explainEnd(of: supervisor.kept[slot], isRestart ? "it is restarted" : "it was changed")
-        carryOut(supervisor.keep(spec, as: slot.number, by: placement, at: now))
+        history.setStopReason(of: supervisor.kept[slot], isRestart ? "it is restarted" : "it was changed")
+        execute(supervisor.keep(spec, as: slot.number, by: placement, at: now))
         schedule(spec)
-        // `mesh restart` runs a scheduled one at once.
-        if spec.schedule.isSet, entry?.isOfTurn(turn) == false { carryOut(supervisor.restart(slot, at: now)) }
+        // `mesh restart` runs a scheduled workload immediately.
+        if spec.schedule.isSet, entry?.isOfTurn(turn) == false { execute(supervisor.restart(slot, at: now)) }
     }
 
-    /// Has instances follow a new order where that needs no new start.
-    private func takeOver(_ name: WorkloadName, _ placing: Placing, at now: MonotonicTime) {
+    /// Applies a new order to the instances that need no restart for it.
+    private func updateInPlace(_ name: WorkloadName, _ placing: Placing, at now: MonotonicTime) {
         guard case .run(let spec, _, let turn)? = placing.order(of: name)?.subject, !spec.isOutline,
             let version = placing.works[name]?.version
         else { return }
@@ -183,11 +183,11 @@ extension Runner {
             do throws(RunnerFailure) { try store(spec, as: entry.slot.number, by: placement) } catch {
                 log("\(entry.slot) has changed, which isn't on the disk: \(error)")
             }
-            carryOut(supervisor.update(entry.slot, to: spec, by: placement, at: now))
+            execute(supervisor.update(entry.slot, to: spec, by: placement, at: now))
             if entry.isRunning, entry.spec.volumes != spec.volumes {
-                admission.noteVolumes(of: supervisor.kept[entry.slot], .use)
+                admission.enqueueExamination(of: supervisor.kept[entry.slot], .use)
             }
-            if !follows { carryOut(supervisor.restart(entry.slot, at: now)) }
+            if !follows { execute(supervisor.restart(entry.slot, at: now)) }
             schedule(spec)
         }
     }
@@ -200,31 +200,31 @@ extension Runner {
         CompiledFile.keep(spec, files.at(number))
     }
 
-    // MARK: Ends
+    // MARK: Stops
 
-    private func end(_ slot: Slot, because why: String, _ placing: Placing, at now: MonotonicTime) {
+    private func stop(_ slot: Slot, because why: String, _ placing: Placing, at now: MonotonicTime) {
         guard let entry = supervisor.kept[slot], entry.isWanted, entry.placement.scope == placing.scope else {
             return
         }
         log("\(slot) ends here: \(why)")
         let isStop = placing.works[slot.workload]?.isWanted == false
         let isRemoved = placing.works[slot.workload] == nil
-        history.explainEnd(of: entry, isStop ? "it was stopped" : isRemoved ? "it was removed" : why)
-        end(entry, isStop: isStop, at: now)
-        // Predecessors, and runs beside others by a schedule, go with the last of them.
+        history.setStopReason(of: entry, isStop ? "it was stopped" : isRemoved ? "it was removed" : why)
+        stop(entry, isStop: isStop, at: now)
+        // Predecessors and overlapping scheduled runs stop with the last regular instance.
         let entries = supervisor.instances(of: slot.workload).filter(\.isWanted)
         guard entries.allSatisfy(\.isExtra) else { return }
-        for entry in entries { end(entry, isStop: false, at: now) }
+        for entry in entries { stop(entry, isStop: false, at: now) }
     }
 
-    func end(_ entry: InstanceSupervisor.Kept, isStop: Bool, at now: MonotonicTime) {
-        // Should the runner end before the program does, the next one goes on ending it.
+    func stop(_ entry: InstanceSupervisor.Kept, isStop: Bool, at now: MonotonicTime) {
+        // If the runner exits before the program, the next runner finishes the stop.
         try? files.at(entry.slot.number).save(entry.spec, isWanted: false, by: entry.placement)
-        carryOut(isStop ? supervisor.stop(entry.slot, at: now) : supervisor.forget(entry.slot, at: now))
+        execute(isStop ? supervisor.stop(entry.slot, at: now) : supervisor.forget(entry.slot, at: now))
     }
 
-    /// A stopped instance goes once its workload is removed, or runs again without it.
-    private func forgetStopped(_ placing: Placing, at now: MonotonicTime) {
+    /// Removes stopped instances whose workload was removed, or is running again without them.
+    private func removeStopped(_ placing: Placing, at now: MonotonicTime) {
         for entry in supervisor.kept.values
         where !entry.isWanted && !entry.isForgotten && entry.placement.scope == placing.scope {
             let name = entry.slot.workload
@@ -233,14 +233,14 @@ extension Runner {
             else {
                 continue
             }
-            carryOut(supervisor.forget(entry.slot, at: now))
+            execute(supervisor.forget(entry.slot, at: now))
         }
     }
 
     // MARK: Status
 
     /// Lists the instances in the host status, for `mesh ps` on other hosts.
-    private func showInstances(_ placing: Placing, at now: MonotonicTime) {
+    private func publishInstances(_ placing: Placing, at now: MonotonicTime) {
         let shown = placing.facts.details.instances
         let former = Dictionary((shown ?? []).map { ($0.slot, $0) }) { $1 }
         let wall = WallTime.current()
@@ -267,7 +267,7 @@ extension InstanceSupervisor.Kept {
 }
 
 extension ProcessEnd {
-    /// Without the output of the program and of its health check.
+    /// The description without the output of the program or its health check.
     fileprivate var withoutOutput: String {
         switch self {
         case .exited(let code, _): ProcessEnd.exited(code: code, said: "").text

@@ -22,22 +22,22 @@ struct DomainRuns {
             bytes.flatMap { try? [Slot: RunRecord](runs: CBOR(canonical: $0).asArray ?? []) } ?? [:])
     }
 
-    /// On a full disk the other hosts still hear of the records.
+    /// Ignores errors: with a full disk, the other hosts still receive the records.
     fileprivate func save(isDurable: Bool) {
         try? FileBytes.replace(file, with: ledger.records.item.encoded(), isDurable: isDurable)
     }
 }
 
 extension Placing {
-    /// Call it when the order about a workload has changed.
-    func followRun(_ run: UInt64?, of name: WorkloadName) {
+    /// Updates the ledger after a workload's order has changed.
+    func trackRun(_ run: UInt64?, of name: WorkloadName) {
         guard scope == .domain else { return }
         runs.ledger.follow(run, of: name)
         if run != nil { for status in placer.others { runs.ledger.hear(status) } }
     }
 
     /// Puts changed records on the disk and into the status.
-    fileprivate func showRuns() {
+    fileprivate func publishRuns() {
         let shown: [Slot: RunRecord] = facts.details.runs
         guard runs.ledger.records != shown else { return }
         runs.save(
@@ -46,15 +46,15 @@ extension Placing {
         isOutdated = true
     }
 
-    /// An instance of a former version has no part in the run that the order asks for.
+    /// Whether the instance has the ordered version. Other versions don't count toward the run.
     fileprivate func isCurrent(_ entry: InstanceSupervisor.Kept) -> Bool {
         entry.placement.scope == .domain && works[entry.slot.workload]?.version == entry.placement.version
     }
 }
 
 extension Runner {
-    /// Call it before the supervisor starts anything.
-    func tendRuns(at now: MonotonicTime) {
+    /// Synchronizes local jobs with the ledger. Must run before the supervisor starts anything.
+    func syncRuns(at now: MonotonicTime) {
         guard let placing else { return }
         let wall = WallTime.current()
         for entry in supervisor.kept.values where entry.spec.restart != .always && placing.isCurrent(entry) {
@@ -69,18 +69,19 @@ extension Runner {
             log("\(entry.slot) isn't started, since it has run on \(record.host)")
             if !end.isClean { monitor.reportFailedRun(end, of: entry, at: now) }
         }
-        placing.showRuns()
+        placing.publishRuns()
     }
 
-    /// The record is on the disk, and on its way to the other hosts, before the program begins.
-    func noteBegin(of entry: InstanceSupervisor.Kept) {
+    /// Persists and publishes the run's record before the program starts.
+    func recordRunStart(of entry: InstanceSupervisor.Kept) {
         guard let placing, placing.isCurrent(entry), entry.spec.runsAtMostOnce, !entry.isExtra else { return }
         placing.runs.ledger.note(.begun, of: entry.slot, on: placing.host, at: WallTime.current())
-        placing.showRuns()
+        placing.publishRuns()
     }
 
-    /// A run that an order has interrupted, or that never began, may begin again. Call it before the supervisor hears of the end.
-    func noteEnd(_ end: ProcessEnd, of slot: Slot) {
+    /// Reopens a run that an order interrupted or that never started. Must run before the supervisor is
+    /// notified.
+    func recordRunExit(_ end: ProcessEnd, of slot: Slot) {
         guard let placing, let entry = supervisor.kept[slot], entry.placement.scope == .domain,
             entry.spec.restart != .always
         else { return }
@@ -93,15 +94,15 @@ extension Runner {
             record.state == .begun, record.host == placing.host
         else { return }
         placing.runs.ledger.note(.open, of: slot, on: placing.host, at: WallTime.current())
-        placing.showRuns()
+        placing.publishRuns()
     }
 
     // MARK: Schedules
 
-    /// Passes over the times that another host has followed.
+    /// Skips the scheduled runs that another host has handled.
     ///
-    /// - Returns: the workloads whose times wait until this host has heard the others.
-    func followScheduledRuns(at wall: WallTime) -> Set<WorkloadName> {
+    /// - Returns: the workloads whose runs wait for the other hosts' statuses.
+    func syncScheduledRuns(at wall: WallTime) -> Set<WorkloadName> {
         guard let placing else { return [] }
         let entries: [InstanceSupervisor.Kept] = supervisor.kept.values.filter {
             $0.spec.schedule.isSet && $0.placement.scope == .domain && !$0.isExtra
@@ -116,20 +117,20 @@ extension Runner {
         let now = MonotonicTime.current()
         placing.placer.stayAwake(at: now)
         let isBehind: Bool =
-            !entries.isEmpty && !(placing.isHeard(at: now) && placing.placer.hasCaughtUp(at: now))
+            !entries.isEmpty && !(placing.isSynced(at: now) && placing.placer.hasCaughtUp(at: now))
         placing.runs.waitsSince = isBehind ? placing.runs.waitsSince ?? now : nil
-        // A host that stays deaf keeps its schedules.
+        // A host that stays isolated runs its schedules anyway.
         guard let since = placing.runs.waitsSince, now - since < Limits.scheduleWaitMaximum else { return [] }
         return Set(entries.map(\.slot.workload))
     }
 
-    func noteScheduledRun(of name: WorkloadName, at wall: WallTime) {
+    func recordScheduledRun(of name: WorkloadName, at wall: WallTime) {
         guard let placing else { return }
         for entry in supervisor.instances(of: name)
         where entry.placement.scope == .domain && entry.isWanted && !entry.isExtra {
             placing.runs.ledger.note(.open, time: wall, of: entry.slot, on: placing.host, at: wall)
         }
-        placing.showRuns()
+        placing.publishRuns()
     }
 }
 

@@ -1,6 +1,6 @@
-// A host that is shut down in the ordinary way hands its work over first, as after `mesh hosts drain`. It takes work again once it is
-// back. Workloads that only this host can run end with it, and their copies are then renewed a last time. A single instance
-// whose own files look like data isn't handed over, and starts here again after the reboot.
+// On an orderly shutdown a host first hands its workloads over, as with `mesh hosts drain`, until it is back.
+// Workloads that only this host can run are stopped, and their copies are updated a last time. A single
+// instance whose container files look like data isn't handed over, and restarts here after the reboot.
 
 import Glibc
 import Identity
@@ -28,23 +28,23 @@ final class ShutdownSequence {
 
     private let launch: Launch
     private let log: (String) -> Void
-    /// The host shuts down: until then it waits for other hosts to take its work over.
-    private var handsOverUntil: MonotonicTime?
-    /// Nil until the hand-over is finished.
-    private var closing: ShutdownStep?
+    /// The deadline for other hosts to take over, or nil if the host isn't shutting down.
+    private var handoverDeadline: MonotonicTime?
+    /// Nil before the shutdown and during the handover.
+    private var step: ShutdownStep?
 
     init(launch: Launch, log: @escaping (String) -> Void) {
         self.launch = launch
         self.log = log
     }
 
-    var isActive: Bool { handsOverUntil != nil }
+    var isActive: Bool { handoverDeadline != nil }
     /// Whether schedules and autoscaling still run, as they do during the handover.
-    var allowsScheduling: Bool { closing == nil }
-    var isDone: Bool { closing == .done }
+    var allowsScheduling: Bool { step == nil }
+    var isDone: Bool { step == .done }
 
     func begin(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime) {
-        handsOverUntil = now + Limits.handOverDuration
+        handoverDeadline = now + Limits.handOverDuration
         let names: [String] = movableContainers(supervisor).map(\.description)
         guard !names.isEmpty,
             let process = launch.runGroup(
@@ -53,7 +53,7 @@ final class ShutdownSequence {
             placing?.isShuttingDown = true
             return
         }
-        closing = .marking(process: process, until: now + Limits.markingDuration)
+        step = .marking(process: process, until: now + Limits.markingDuration)
     }
 
     /// The single instances of images that any host may run.
@@ -65,10 +65,10 @@ final class ShutdownSequence {
         }.map(\.slot.workload)
     }
 
-    /// The heartbeat has this called each second.
+    /// Advances the shutdown. Heartbeats trigger a call every second.
     func advance(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime) -> Action? {
-        guard let handsOverUntil else { return nil }
-        switch closing {
+        guard let handoverDeadline else { return nil }
+        switch step {
         case .marking(let process, let until)?:
             let hasEnded: Bool = ChildProcess.reapIfEnded(process) != nil
             guard hasEnded || until <= now else { return nil }
@@ -79,11 +79,11 @@ final class ShutdownSequence {
             for name in marked { log("\(name) waits for this host's return, since its own files hold data") }
             placing?.facts.details.returning = Set(marked)
             placing?.isShuttingDown = true
-            closing = nil
+            step = nil
         case nil:
             guard isHandedOver(placing, at: now) else { return nil }
             guard hasCopiedVolumes(placing) else { return finish() }
-            closing = .endingPrograms
+            step = .endingPrograms
             return .stopAllButStore
         case .endingPrograms?:
             guard !supervisor.kept.values.contains(where: { $0.phase.isEnding && !$0.spec.volumes.isEmpty })
@@ -93,8 +93,8 @@ final class ShutdownSequence {
                     mesh: [VolumeRecord.lastCopiesSubcommand], with: launch.commandVariables)
             else { return finish() }
             let until: MonotonicTime = min(
-                now + Limits.lastCopiesDuration, handsOverUntil + Limits.closingDuration)
-            closing = .copying(process: process, until: until)
+                now + Limits.lastCopiesDuration, handoverDeadline + Limits.closingDuration)
+            step = .copying(process: process, until: until)
         case .copying(let process, let until)?:
             let status: Int32? = ChildProcess.reapIfEnded(process)
             guard status != nil || until <= now else { return nil }
@@ -107,7 +107,7 @@ final class ShutdownSequence {
     }
 
     private func finish() -> Action {
-        closing = .done
+        step = .done
         return .stopAll
     }
 
@@ -120,7 +120,7 @@ final class ShutdownSequence {
 
     /// Whether no other host will take anything more.
     private func isHandedOver(_ placing: Placing?, at now: MonotonicTime) -> Bool {
-        guard let placing, placing.isHeard(at: now), let until = handsOverUntil, now < until else {
+        guard let placing, placing.isSynced(at: now), let until = handoverDeadline, now < until else {
             return true
         }
         let placer = placing.placer

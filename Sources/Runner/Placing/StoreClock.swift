@@ -1,4 +1,4 @@
-// The hosts' shared state after this host has written to it by a clock that was ahead.
+// Detects that this host wrote to the domain's store while its clock was ahead.
 //
 // Theory of operation
 //

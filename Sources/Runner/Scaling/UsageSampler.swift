@@ -7,7 +7,7 @@ import Workloads
 
 final class UsageSampler {
     private var watch = UsageWatch()
-    /// When the instances are looked at next; nil where there are none.
+    /// When to sample next, or nil if no instance is autoscaled.
     private(set) var next: MonotonicTime?
 
     func sample(_ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, at now: MonotonicTime)

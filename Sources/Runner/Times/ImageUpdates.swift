@@ -1,5 +1,5 @@
-// `update:`: at its times one host runs `mesh image update`, which fetches the images and signs the orders. Every host follows the
-// times, so that the next one steps in where that host is gone.
+// Implements `update:`. At each scheduled time one host runs `mesh image update`, which pulls the images and
+// signs the orders. Every host tracks the schedule, so that another can step in if that host is down.
 
 import CLinuxShims
 import Glibc
@@ -25,21 +25,22 @@ final class ImageUpdates {
 
     var next: WallTime? { timetable.next }
 
-    /// - Parameter order: nil where the workload is stopped or removed.
+    /// - Parameter order: nil if the workload is stopped or removed.
     func schedule(_ name: WorkloadName, by order: PlacementOrder?) {
         let schedule = order?.spec.map { $0.zoned($0.placement.update) } ?? Schedule()
         let last =
             schedule.isSet
             ? order.map { max($0.issuedAt, TimeFile.time(in: updateTimeFile) ?? $0.issuedAt) } : nil
         timetable.take(schedule, of: name, last: last, at: WallTime.current(), TimeZones.offset)
-        // A registry that doesn't answer would keep the update, and so the runner, for minutes after its workloads are gone.
+        // An unresponsive registry would keep the update, and so the runner, alive for minutes after its
+        // workloads are gone.
         guard order == nil, let (process, names) = running else { return }
         running?.names.removeAll { $0 == name }
         if names == [name] { kill(-process, SIGKILL) }
     }
 
     func startDue(_ placing: Placing, _ launch: Launch, _ poller: EventPoller, at now: MonotonicTime) {
-        guard placing.isHeard(at: now) else { return }
+        guard placing.isSynced(at: now) else { return }
         let names = timetable.due(at: WallTime.current(), TimeZones.offset)
         if !names.isEmpty { TimeFile.note(WallTime.current(), in: updateTimeFile) }
         for name in names {
@@ -48,7 +49,7 @@ final class ImageUpdates {
             {
                 pending.insert(name)
             } else {
-                note(nil, updating: name, placing)
+                publishResult(nil, updating: name, placing)
             }
         }
         guard running == nil, !pending.isEmpty else { return }
@@ -70,14 +71,14 @@ final class ImageUpdates {
         for name in names {
             let failure = FileBytes.read(
                 paths.updateFailureFile(name), limit: 4_096, followsLink: false)
-            note(
+            publishResult(
                 failure.map { String(String(decoding: $0, as: UTF8.self).prefix(300)) }, updating: name,
                 placing)
         }
     }
 
-    /// For `mesh ps` on every host.
-    private func note(_ failure: String?, updating name: WorkloadName, _ placing: Placing) {
+    /// Publishes an update's result for `mesh ps` on every host.
+    private func publishResult(_ failure: String?, updating name: WorkloadName, _ placing: Placing) {
         placing.facts.setbacks.removeAll { $0.workload == name && !$0.hasReplaced }
         if let failure, let version = placing.works[name]?.version {
             placing.facts.setbacks.append(Setback(name, version: version, .notUpdated(failure)))

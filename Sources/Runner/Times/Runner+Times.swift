@@ -9,12 +9,12 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    /// Follows a spec's schedule from now on, or from where an earlier runner was.
+    /// Tracks a spec's schedule from now, or from where the previous runner stopped.
     func schedule(_ spec: WorkloadSpec, since last: WallTime? = nil) {
         let schedule = spec.zoned(spec.schedule)
         let now = WallTime.current()
         let isNew = timetable.take(schedule, of: spec.workload, last: last, at: now, TimeZones.offset)
-        // From here on missed times are made up for, whatever becomes of this runner.
+        // Storing the time lets the next runner catch up on missed runs.
         guard isNew, last == nil else { return }
         for entry in supervisor.instances(of: spec.workload) {
             files.at(entry.slot.number).note(now, of: spec.workload)
@@ -25,19 +25,19 @@ extension Runner {
     func startScheduled() {
         let now = WallTime.current()
         guard timetable.next != nil else { return }
-        let waiting: Set<WorkloadName> = followScheduledRuns(at: now)
+        let waiting: Set<WorkloadName> = syncScheduledRuns(at: now)
         for name in timetable.due(at: now, but: waiting, TimeZones.offset) {
-            noteScheduledRun(of: name, at: now)
+            recordScheduledRun(of: name, at: now)
             for entry in supervisor.instances(of: name) { files.at(entry.slot.number).note(now, of: name) }
             let (orders, isLeftOut) = supervisor.timeCame(for: name, at: MonotonicTime.current())
             if isLeftOut { log("\(name) still runs, and this time is left out") }
-            carryOut(orders)
+            execute(orders)
         }
     }
 
     /// When the schedules are checked again. The clock may be set meanwhile.
     func nextScheduled(at now: MonotonicTime) -> MonotonicTime? {
-        let heard = [own, placing].compactMap { $0 }.filter { $0.isHeard(at: now) && !shutdown.isActive }
+        let heard = [own, placing].compactMap { $0 }.filter { $0.isSynced(at: now) && !shutdown.isActive }
         // Times that wait for the other hosts' statuses are due already.
         let least: MonotonicTime.Duration = .milliseconds(placing?.runs.waitsSince == nil ? 0 : 250)
         return ([timetable.next] + heard.map(\.updates.next)).compactMap { $0 }.min()
@@ -70,7 +70,7 @@ extension ManagedFiles {
 }
 
 extension WorkloadSpec {
-    /// Times without a zone are in the one that the program has.
+    /// Gives a schedule without a time zone the program's zone.
     func zoned(_ times: Schedule) -> Schedule {
         guard times.isSet, times.zone == nil else { return times }
         var times = times
