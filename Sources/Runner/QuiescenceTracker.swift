@@ -83,7 +83,8 @@ final class QuiescenceTracker {
         if case let held = placing.placer.heldHosts, held != heldHosts {
             if heldHosts.isEmpty {
                 log(
-                    "many hosts have fallen silent at once, so their work is replaced slowly: \(held.joined(separator: ", "))"
+                    "many hosts became unreachable at once; rescheduling their workloads gradually: "
+                        + held.joined(separator: ", ")
                 )
             }
             heldHosts = held

@@ -67,7 +67,7 @@ package enum RunnerProgram {
     /// Held until this process ends, and by launches that are just beginning. Nil where another runner serves.
     static func lock(_ paths: MeshPaths) throws(RunnerFailure) -> Int32? {
         let lock = open(paths.runnerLock, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
-        guard lock >= 0 else { throw RunnerFailure("can't make \(paths.runnerLock)", code: errno) }
+        guard lock >= 0 else { throw RunnerFailure("cannot create \(paths.runnerLock)", code: errno) }
         for _ in 0..<2_000 {
             if flock(lock, LOCK_EX | LOCK_NB) == 0 { return lock }
             if RunnerSocket.answers(at: paths.runnerSocket) {
@@ -77,14 +77,14 @@ package enum RunnerProgram {
             usleep(5_000)
         }
         throw RunnerFailure(
-            "another process holds \(paths.runnerLock), and doesn't answer",
-            fix: "end it: fuser \(paths.runnerLock)")
+            "another process holds \(paths.runnerLock) and is not responding",
+            fix: "stop that process; find it with fuser \(paths.runnerLock)")
     }
 
     static func ownPath() throws(RunnerFailure) -> String {
         var buffer = [UInt8](repeating: 0, count: Int(PATH_MAX))
         let count = readlink("/proc/self/exe", &buffer, buffer.count)
-        guard count > 0 else { throw RunnerFailure("can't find the path of mesh-runner", code: errno) }
+        guard count > 0 else { throw RunnerFailure("cannot find the path of mesh-runner", code: errno) }
         return String(decoding: buffer[..<count], as: UTF8.self)
     }
 
@@ -92,7 +92,7 @@ package enum RunnerProgram {
         let own = try ownPath()
         let path = own[..<(own.lastIndex(of: "/") ?? own.startIndex)] + "/mesh-launch"
         guard access(String(path), X_OK) == 0 else {
-            throw RunnerFailure("\(path) isn't there", fix: "install all of mesh's programs together")
+            throw RunnerFailure("\(path) does not exist", fix: "install all of mesh's programs together")
         }
         return String(path)
     }
@@ -138,7 +138,7 @@ package enum RunnerProgram {
             rename(path, path + ".1")
         }
         let log = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
-        guard log >= 0 else { throw RunnerFailure("can't write \(path)", code: errno) }
+        guard log >= 0 else { throw RunnerFailure("cannot write \(path)", code: errno) }
         dup2(log, 2)
         close(log)
         logPath = path
@@ -173,12 +173,12 @@ package enum RunnerProgram {
                mesh-runner hold -- COMMAND [ARGUMENT…]
                mesh-runner place SOCKET
 
-        Keeps the workloads of `mesh apply` running. `mesh` starts it when it is needed, and it ends by itself once
-        it keeps nothing. It can be ended and started again at any time: workloads go on without it.
+        Keeps the workloads of `mesh apply` running. `mesh` starts it on demand, and it exits when it has
+        nothing to manage. It can be restarted at any time: workloads keep running without it.
 
-          --detach   go into the background, and end once it serves
-          place      tell the runner at SOCKET what the hosts of the domain say at state.mesh; it starts this itself
-          hold       run a command that goes into the background itself, and end with the last of its processes
+          --detach   run in the background; return once the runner accepts requests
+          place      relay the hosts' shared state (state.mesh) to the runner at SOCKET; used internally
+          hold       run a command that daemonizes, and exit when its last process exits
 
         Environment: MESH_STATE_DIR, MESH_RUNTIME_DIR (see `mesh check`).
         """

@@ -134,7 +134,8 @@ final class AlertDispatcher {
                 let (failure, pause) = DeliveryFailure.read(
                     exitCode: status >> 8 & 0xFF, failures: channel.failures + 1)
                 if alerting.status.failures.updateValue(failure.text, forKey: id) != failure.text {
-                    history.record(.alert, "alerts don't get to \(message.receiver.label): \(failure.text)")
+                    history.record(
+                        .alert, "cannot deliver alerts to \(message.receiver.label): \(failure.text)")
                 }
                 // Attempts during an outage must not lengthen the backoff after a later rejection.
                 channel.failures =

@@ -32,7 +32,8 @@ struct CopyTroubles {
             let since: MonotonicTime = before[work.workload] ?? now
             failingSince[work.workload] = since
             let trouble = Trouble(
-                .copy, "\(work.workload)", on: host, "it isn't renewed; mesh check has the reason")
+                .copy, "\(work.workload)", on: host,
+                "the copy is not being updated; run mesh check for details")
             if now - since >= CopyTroubles.lateDuration || known.contains(trouble) { found.append(trouble) }
         }
         for volume in facts.volumes {
@@ -44,7 +45,7 @@ struct CopyTroubles {
             found.append(
                 Trouble(
                     .setAside, volume, on: host,
-                    "it may have writes that its service lacks; mesh volume remove ends this"))
+                    "the volume may have writes that its service lacks; clear this with mesh volume remove"))
         }
         return found.sorted { $0.name < $1.name }
     }

@@ -101,14 +101,14 @@ struct DomainWatch {
         let names = Set(hostStatus.assignments.keys.map(\.workload) + homed).filter { !$0.isMeshOwn }.sorted()
             .map(\.description)
         let work = names.isEmpty ? "it ran no workload" : "it ran \(names.joined(separator: ", "))"
-        return Trouble(.hostLost, on: hostStatus.host, "it doesn't answer; \(work)")
+        return Trouble(.hostLost, on: hostStatus.host, "the host is unreachable; \(work)")
     }
 
     /// Hosts of earlier releases report no troubles. Their status names a workload that ends again and again, but only between
     /// its runs.
     private mutating func troubles(of hostStatus: HostStatus, at now: MonotonicTime) -> [Trouble] {
         for (name, refusal) in hostStatus.refusals where refusal.kind == .failing && !name.isMeshOwn {
-            inferred[Trouble(.restarting, "\(name)", on: hostStatus.host, "ends again and again")] = now
+            inferred[Trouble(.restarting, "\(name)", on: hostStatus.host, "keeps exiting")] = now
         }
         inferred = inferred.filter { now - $0.value < Limits.calmDuration * 5 }
         return inferred.keys.filter { $0.host == hostStatus.host }.sorted { $0.name < $1.name }

@@ -33,7 +33,7 @@ struct HostTroubles {
         }
         found += placings.flatMap(\.facts.setbacks).compactMap { setback in
             guard case .notUpdated = setback.cause else { return nil }
-            return Trouble(.update, "\(setback.workload)", on: host, "mesh check has the reason")
+            return Trouble(.update, "\(setback.workload)", on: host, "run mesh check for details")
         }
         let files: [String] =
             [paths.siteTroublesFile]
@@ -99,13 +99,13 @@ struct HostTroubles {
         if CertificateLifetime(of: issuer).isAlarming(at: now),
             placings.contains(where: { !$0.placer.hostStatus.assignments.isEmpty })
         {
-            let text = "it ends at \(issuer.notAfter.rfc3339), and wasn't renewed in time"
+            let text = "expires at \(issuer.notAfter.rfc3339) and was not renewed in time"
             found.append(Trouble(.certificate, "host \(host)", on: host, text))
         }
         if let root = (try? placings[0].trust.current())?.bundle.roots.map(\.notAfter).max(),
             root < now + Limits.certificateWarningDuration
         {
-            found.append(Trouble(.certificate, "the domain's root", on: host, "it ends at \(root.rfc3339)"))
+            found.append(Trouble(.certificate, "the domain's root", on: host, "expires at \(root.rfc3339)"))
         }
         return found
     }
@@ -121,9 +121,10 @@ extension VolumeRecord.Backups {
     /// Nil while backups are made as they should be.
     func lateness(_ settings: BackupSettings, appliedAt: WallTime, at now: WallTime) -> String? {
         let last =
-            time == 0 ? "none was made yet" : "the last one is of \(WallTime(seconds: Int64(time)).rfc3339)"
+            time == 0
+            ? "no backup exists yet" : "the last backup is from \(WallTime(seconds: Int64(time)).rfc3339)"
         guard trouble.isEmpty else {
-            return "its \(isMade ? "trial or clean-up" : "last try") has failed; \(last)"
+            return "the \(isMade ? "restore test or cleanup" : "last attempt") failed; \(last)"
         }
         var schedule = settings.schedule
         if !schedule.isSet { try? schedule.read("@daily") }
@@ -131,7 +132,7 @@ extension VolumeRecord.Backups {
             let due = time == 0 ? appliedAt : schedule.next(after: since, TimeZones.offset),
             due + Limits.backupDelayMaximum < now
         else { return nil }
-        return "one was due at \(due.rfc3339); \(last)"
+        return "a backup was due at \(due.rfc3339); \(last)"
     }
 }
 

@@ -66,7 +66,7 @@ final class ConfigReloads {
         else { return false }
         let answer = response?.split(separator: UInt8(ascii: "\n")).last ?? []
         log(
-            "\(slot) is restarted, since its sidecar refuses the change: \(String(decoding: answer, as: UTF8.self))"
+            "restarting \(slot): sidecar rejected the change: \(String(decoding: answer, as: UTF8.self))"
         )
         return true
     }

@@ -62,7 +62,7 @@ final class ProgramStops {
             let ending = ProgramStop(
                 program, process, at: path, killAt: MonotonicTime.current() + spec.stopTimeout)
         else { return }
-        log("\(slot) (\(program)) is stopped for a restart")
+        log("stopping \(slot) (\(program)) for a restart")
         poller.watch(ending.connection, as: .ending(ending))
     }
 

@@ -21,7 +21,7 @@ struct RunningCheck {
         self.slot = slot
         self.process = process
         connection = Socket.connected(to: path, .packets, isBlocking: false) ?? -1
-        guard connection >= 0 else { throw RunnerFailure("can't ask its launch", code: errno) }
+        guard connection >= 0 else { throw RunnerFailure("cannot reach the launcher", code: errno) }
         var ends: [Int32] = [-1, -1]
         let null = open("/dev/null", O_RDONLY | O_CLOEXEC)
         let file = mesh_memory_file("order")
@@ -29,7 +29,7 @@ struct RunningCheck {
         let order = check.order.encoded()
         guard null >= 0, file >= 0, mesh_pipe(&ends) == 0, write(file, order, order.count) == order.count
         else {
-            let failure = RunnerFailure("can't ask its launch", code: errno)
+            let failure = RunnerFailure("cannot reach the launcher", code: errno)
             close(connection)
             if ends[0] >= 0 { close(ends[0]) }
             throw failure
@@ -57,7 +57,7 @@ struct RunningCheck {
         var buffer = [UInt8](repeating: 0, count: 65_536)
         let count = recv(connection, &buffer, buffer.count, 0)
         if count < 0, errno == EAGAIN || errno == EINTR { return nil }
-        guard count > 0 else { return .notAsked("its launch has ended") }
+        guard count > 0 else { return .notAsked("the launcher has exited") }
         switch try? ProgramReport(canonical: Array(buffer[..<count])) {
         case .ended(waitStatus: 0)?: return .well
         case .ended(let status)?:
@@ -65,7 +65,7 @@ struct RunningCheck {
             return .ill(lastOutput ?? "the check ended with \(ProcessEnd(waitStatus: status, said: "").text)")
         // A command that isn't there is permanently wrong, and a launch without room isn't the program's fault.
         case .notStarted(let what, _, let code)?: return code == 125 ? .notAsked(what) : .ill(what)
-        case nil: return .notAsked("its launch is another version's")
+        case nil: return .notAsked("the launcher is from a different mesh version")
         }
     }
 

@@ -9,13 +9,16 @@ extension Runner {
     /// - Parameter staged: the `stage` and `stageFormer` requests since the connection's last commit.
     func commit(_ staged: [RunnerRequest], to placing: Placing?) -> RunnerAnswer {
         guard let placing else {
-            return .refused("this host decides for itself alone", fix: "invite another one first")
+            return .refused(
+                "this host is not part of a multi-host domain", fix: "add a host with mesh invite first")
         }
         do throws(RunnerFailure) {
             var admitted: [(order: PlacementOrder, bytes: [UInt8])] = []
             for case .stage(let bytes, let expected) in staged {
                 guard let order = PlacementOrder(accepted: bytes) else {
-                    throw RunnerFailure("an order is damaged", fix: "install mesh and mesh-runner together")
+                    throw RunnerFailure(
+                        "a deployment order is corrupt",
+                        fix: "install the same version of mesh and mesh-runner")
                 }
                 guard order.mayReplace(placing.orders[order.key]?.order, expecting: expected) else {
                     return .outdated(order.key)
@@ -93,7 +96,8 @@ extension Runner {
         }
         guard count > Limits.managedWorkloadsMaximum else { return }
         throw RunnerFailure(
-            "\(Limits.managedWorkloadsMaximum) workloads are managed already", fix: "remove some by mesh rm")
+            "too many managed workloads: the limit is \(Limits.managedWorkloadsMaximum)",
+            fix: "remove some with mesh rm")
     }
 
     /// Transfers a local workload to the domain. Its instances keep running.

@@ -35,7 +35,8 @@ extension Runner {
             return clients.addWatcher(token, after: revision)
                 || client.send(
                     .refused(
-                        "\(clients.watcherCount) clients watch the runner already", fix: "try again later"))
+                        "too many clients are watching the runner: \(clients.watcherCount)",
+                        fix: "try again later"))
         case .stage, .stageFormer:
             client.staged.append(request)
             // Each workload may have an order and a former one, and so may its port relay.

@@ -15,13 +15,14 @@ extension Runner {
             case .keep(let bytes, let restarts):
                 guard let spec = try? WorkloadSpec(canonical: bytes) else {
                     throw RunnerFailure(
-                        "the spec is of another version", fix: "install mesh and mesh-runner together")
+                        "the workload spec is from a different mesh version",
+                        fix: "install the same version of mesh and mesh-runner")
                 }
                 try runSystemWorkload(spec, restarts: restarts)
             case .forget(let name): try order(.remove(name))
             case .restart(let slot):
                 guard supervisor.kept[slot]?.isWanted == true else {
-                    throw RunnerFailure("\(slot) doesn't run on this host", fix: "see mesh ps")
+                    throw RunnerFailure("\(slot) is not running on this host", fix: "run mesh ps")
                 }
                 execute(supervisor.restart(slot, at: MonotonicTime.current()))
             case .takePart: if placing == nil { try joinDomain() }
@@ -30,7 +31,9 @@ extension Runner {
             case .placed where placing == nil: return .done
             default:
                 guard let placing else {
-                    throw RunnerFailure("this host decides for itself alone", fix: "invite another one first")
+                    throw RunnerFailure(
+                        "this host is not part of a multi-host domain",
+                        fix: "add a host with mesh invite first")
                 }
                 return try answer(request, placing)
             }
@@ -49,7 +52,8 @@ extension Runner {
             return placing.order(after: key).map { .tell(key: $0.key, value: $0.value) } ?? .done
         case .hosts: return .hosts(placing.hosts(at: now))
         case .placed: return .placed(placing.placed(at: now))
-        default: throw RunnerFailure("unknown request", fix: "install mesh and mesh-runner together")
+        default:
+            throw RunnerFailure("unknown request", fix: "install the same version of mesh and mesh-runner")
         }
         return .done
     }

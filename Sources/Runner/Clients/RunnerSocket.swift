@@ -11,7 +11,7 @@ enum RunnerSocket {
     static func listen(at path: String) throws(RunnerFailure) -> Int32 {
         unlink(path)
         guard let socket = Socket.listening(at: path, backlog: 64, isBlocking: false) else {
-            throw RunnerFailure("can't listen on \(path)", code: errno)
+            throw RunnerFailure("cannot listen on \(path)", code: errno)
         }
         return socket
     }

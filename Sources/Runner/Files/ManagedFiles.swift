@@ -108,7 +108,7 @@ struct ManagedFiles {
                     }
                     found.append(known)
                 } else {
-                    printError("\(path) can't be read; it is written again where an order names it")
+                    printError("cannot read \(path); it will be rewritten if the workload is still deployed")
                 }
             }
         }

@@ -18,10 +18,10 @@ struct RunnerFailure: Error, CustomStringConvertible {
 
     private static func fix(_ code: Int32) -> String {
         switch code {
-        case ENOSPC, EDQUOT: "make room on that disk"
-        case EROFS: "make it writable, or name another directory in MESH_STATE_DIR"
-        case EMFILE, ENFILE: "raise the limit of open files (ulimit -n)"
-        case EAGAIN: "raise the limit of processes (ulimit -u, or the unit's TasksMax)"
+        case ENOSPC, EDQUOT: "free disk space"
+        case EROFS: "make the file system writable, or set MESH_STATE_DIR to another directory"
+        case EMFILE, ENFILE: "raise the open file limit (ulimit -n)"
+        case EAGAIN: "raise the process limit (ulimit -u, or the unit's TasksMax)"
         default: ""
         }
     }

@@ -61,7 +61,7 @@ final class RuntimeRecovery {
             let socket: Int32 = try RunnerSocket.listen(at: paths.runnerSocket)
             clients.replaceListener(with: socket)
             leases.restoreLeaseFiles()
-            log("files in \(paths.runnerDirectory) were removed, and are made again")
+            log("files in \(paths.runnerDirectory) were removed and have been recreated")
             (checkAt, restartAt) = (now, now + RuntimeRecovery.launchTimeout)
         } catch {
             log("\(error)")

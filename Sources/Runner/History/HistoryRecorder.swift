@@ -35,7 +35,7 @@ final class HistoryRecorder {
             try? FileBytes.replace(paths.historyDirectory + "/boot", with: boot ?? [], isDurable: false)
         }
         guard hasBooted || files.journal.pages.isEmpty else { return }
-        let text = hasBooted ? "the host has started again" : "the history of this host begins"
+        let text = hasBooted ? "host rebooted" : "history started on this host"
         files.add(HistoryEntry(.host, "", text, at: WallTime.current()))
     }
 
@@ -64,7 +64,7 @@ final class HistoryRecorder {
         guard !entry.slot.workload.isMeshOwn else { return }
         let text =
             entry.spec.schedule.isSet && !entry.runsAgain
-            ? "started by its schedule" : entry.failures > 0 ? "started again" : "started"
+            ? "started on schedule" : entry.failures > 0 ? "started again" : "started"
         let image = entry.spec.imageNames.first.map { "\($0)" }
         record(.start, entry.slot, text, details: image.map { ["image": $0] } ?? [:])
     }
@@ -87,16 +87,16 @@ final class HistoryRecorder {
             let why =
                 reason
                 ?? (isShuttingDown
-                    ? "the host shuts down"
-                    : entry.isPredecessor ? "its next version has taken over" : "an order says so")
-            record(.end, slot, "ended with \(end.summary), since \(why)", details: details)
+                    ? "the host is shutting down"
+                    : entry.isPredecessor ? "the new version took over" : "a stop was requested")
+            record(.end, slot, "ended with \(end.summary) because \(why)", details: details)
             return nil
         }
         var (text, output) = (end.sentence, end.isClean ? "" : said)
         if case .notStarted(let why) = end { output = why }
         if case .exceeded = end { output = "" }
         if let answer = entry.endsUnhealthy {
-            text = "ended as unhealthy"
+            text = "stopped as unhealthy"
             output = answer
             details["reason"] = "unhealthy"
         }
@@ -114,7 +114,7 @@ final class HistoryRecorder {
             $0.name == name && $0.instance == slot.number && kinds.contains($0.kind)
         }
         guard last?.kind == kinds[0] else { return }
-        let text = hasBooted ? "ended when the host went down" : "ended while no runner was there"
+        let text = hasBooted ? "stopped when the host went down" : "exited while the runner was down"
         record(.end, slot, text, details: ["reason": hasBooted ? "reboot" : "unknown"])
     }
 
@@ -136,15 +136,15 @@ final class HistoryRecorder {
         else { return }
         let why =
             if !placer.isAlive(former.host, at: now) {
-                ", which doesn't answer"
+                ", which is unreachable"
             } else if former.duty == .drained {
-                ", which is drained or shuts down"
+                ", which is drained or shutting down"
             } else if former.refusals[slot.workload] != nil {
-                ", where it fails"
+                ", where it was failing"
             } else if let pressure = former.details.pressure {
-                pressure.cause == .disk ? ", whose disk is nearly full" : ", which is short of memory"
+                pressure.cause == .disk ? ", whose disk is nearly full" : ", which is low on memory"
             } else if former.assignments[slot]?.version != placing.works[slot.workload]?.version {
-                ", for its next version"
+                ", to run the new version"
             } else {
                 ""
             }
@@ -181,7 +181,7 @@ final class HistoryRecorder {
     func recordRefusal(of order: [UInt8], _ failure: RunnerFailure) {
         guard let name = PlacementOrder(accepted: order)?.spec?.workload else { return }
         let user: String = OrderAuthor(at: client).user
-        record(.refusal, Slot(name), "an order by \(user) was refused: \(failure.what)")
+        record(.refusal, Slot(name), "a deployment by \(user) was rejected: \(failure.what)")
     }
 
     func recordSettings(_ receivers: [AlertReceiver]) {
@@ -226,7 +226,7 @@ final class HistoryRecorder {
                 all[process, default: [:]][program.name] = max(known, ends)
                 guard ends > known, let status = program.lastEnd else { continue }
                 let text =
-                    "its program \(program.name) ended with \(ProcessEnd(waitStatus: status, said: "").text)"
+                    "program \(program.name) ended with \(ProcessEnd(waitStatus: status, said: "").text)"
                 record(
                     .end, entry.slot, text, details: ["reason": "program", "program": program.name],
                     count: ends - known)
@@ -255,7 +255,7 @@ final class HistoryRecorder {
                 let name = try? WorkloadName(namespace: parts[1], name: parts[2]), !name.isMeshOwn
             else { continue }
             record(
-                .refusal, Slot(name), "a call was refused",
+                .refusal, Slot(name), "a connection was refused",
                 output: String(parts[3].dropping(prefix: "refused ")),
                 at: WallTime(milliseconds: Int64(time)))
         }
@@ -268,13 +268,14 @@ final class HistoryRecorder {
         for setback in all.subtracting(setbacks) {
             let (text, output): (String, String) =
                 switch setback.cause {
-                case .ended(let how): ("went back to its former version, since the new one ended", how)
+                case .ended(let how): ("rolled back because the new version exited", how)
                 case .unhealthy(let why):
-                    ("went back to its former version, since the new one is unhealthy", why)
-                case .overridden(let host): ("a change from \(host) has replaced the one from here", "")
-                case .notUpdated(let why): ("its image wasn't updated", why)
-                case .orphaned: ("runs by an order of a removed host", "")
-                case .undone: ("the last change of a removed host was undone", "")
+                    ("rolled back because the new version is unhealthy", why)
+                case .overridden(let host):
+                    ("a change from \(host) overrode the change made on this host", "")
+                case .notUpdated(let why): ("image update failed", why)
+                case .orphaned: ("was deployed by a host that has been removed", "")
+                case .undone: ("the last change from a removed host was reverted", "")
                 }
             record(setback.hasReplaced ? .change : .refusal, Slot(setback.workload), text, output: output)
         }
@@ -296,9 +297,11 @@ final class HistoryRecorder {
                 all[name] = refusal
                 guard !isKnown else { continue }
                 if refusal.kind == .failed {
-                    record(.refusal, Slot(name), "is left to other hosts", output: refusal.reason)
+                    record(
+                        .refusal, Slot(name), "failed here and is left to other hosts", output: refusal.reason
+                    )
                 } else {
-                    record(.refusal, Slot(name), "can't run on this host: \(refusal.reason)")
+                    record(.refusal, Slot(name), "cannot run on this host: \(refusal.reason)")
                 }
             }
         }
@@ -310,12 +313,14 @@ final class HistoryRecorder {
     func recordLosses(_ lost: Set<String>, _ view: AlertLedger.View, _ placing: Placing) {
         for host in self.lost.sorted() where view.silent[host] == nil {
             self.lost.remove(host)
-            if view.living[host] != nil { record(.host, "\(host) answers again", details: ["host": host]) }
+            if view.living[host] != nil {
+                record(.host, "\(host) is reachable again", details: ["host": host])
+            }
         }
         let holders = view.living.keys.filter { $0 == view.host || placing.reports.heard[$0] != nil }
         guard holders.min() == view.host else { return }
         for host in lost.sorted() where self.lost.insert(host).inserted {
-            record(.host, "\(host) doesn't answer \(view.host)", details: ["host": host])
+            record(.host, "\(host) is unreachable from \(view.host)", details: ["host": host])
         }
     }
 }
@@ -332,12 +337,12 @@ extension ProcessEnd {
 
     fileprivate var sentence: String {
         switch self {
-        case .expired: "was ended at its deadline"
+        case .expired: "was stopped at its deadline"
         case .exited, .killed, .lost: "ended with \(summary)"
-        case .unseen: "ended for an unknown reason, since another runner had started it"
-        case .notStarted: "couldn't be started"
-        case .unhealthy: "ended as unhealthy"
-        case .exceeded(let what): "was killed, since it \(what)"
+        case .unseen: "exited with unknown status (started by a previous runner)"
+        case .notStarted: "failed to start"
+        case .unhealthy: "stopped as unhealthy"
+        case .exceeded(let what): "was killed because it \(what)"
         }
     }
 

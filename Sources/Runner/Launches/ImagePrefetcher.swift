@@ -57,7 +57,7 @@ final class ImagePrefetcher {
             var fetch = fetches[name] ?? ImageFetch()
             if fetch.failures >= Limits.failuresBeforeMove {
                 placing.refuse(
-                    name, because: "its image can't be fetched; see \(launch.files.paths.runnerLog) there")
+                    name, because: "cannot pull the image; see \(launch.files.paths.runnerLog) there")
             }
             // If the instance is moving, its new host pulls the image.
             let isLeaving = placing.placer.hostStatus.assignments[Slot(name)]?.standing == .leaving
@@ -111,7 +111,7 @@ extension WorkloadSpec {
         where !origin.hasOtherImage(for: own) && !ImageProcessor.runs(origin.architecture) {
             let others: [String] = origin.platforms.isEmpty ? [origin.architecture] : origin.platforms
             let title: String = (try? ImageName(parsing: name))?.familiar ?? name
-            return "its processor is \(own), and \(title) is for \(others.joined(separator: ", "))"
+            return "the host is \(own), but \(title) is built for \(others.joined(separator: ", "))"
         }
         return nil
     }

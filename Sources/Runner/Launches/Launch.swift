@@ -24,7 +24,7 @@ struct Launch {
         let name = spec.workload
         try files.saveConfiguration(spec)
         let output = Output.open(in: files.directory(name))
-        guard output >= 0 else { throw RunnerFailure("can't write its output", code: errno) }
+        guard output >= 0 else { throw RunnerFailure("cannot open the workload's output file", code: errno) }
         defer { close(output) }
         let logged =
             (spec.keepsLog ? ["--log", "file"] : []) + (isPlaced ? ["--name", "\(name)"] : [])
@@ -40,7 +40,7 @@ struct Launch {
             variables.free()
         }
         let child: pid_t? = ChildProcess.fork { become(spec, output, arguments, variables) }
-        guard let child else { throw RunnerFailure("can't start mesh-launch", code: errno) }
+        guard let child else { throw RunnerFailure("cannot start mesh-launch", code: errno) }
         return child
     }
 
@@ -52,18 +52,18 @@ struct Launch {
         dup2(output, 1)
         dup2(output, 2)
         guard let record = LaunchRecord(of: getpid()), record.write(to: files.launch(spec.workload)) else {
-            Launch.give("can't note its process: \(String(cString: strerror(errno)))")
+            Launch.give("cannot record the process ID: \(String(cString: strerror(errno)))")
         }
         _ = mesh_close_range(3, .max)
         guard chdir(spec.directory) == 0 else {
-            Launch.give("can't begin in the directory \(spec.directory): \(String(cString: strerror(errno)))")
+            Launch.give("cannot change to directory \(spec.directory): \(String(cString: strerror(errno)))")
         }
         do throws(RunnerFailure) {
             try PreparationRun(preparation: spec.preparation, variables: variables).run()
         } catch { Launch.give(error.description) }
         ChildProcess.resetSignals()
         execve(program, arguments.pointers, variables.pointers)
-        Launch.give("can't execute \(program): \(String(cString: strerror(errno)))")
+        Launch.give("cannot execute \(program): \(String(cString: strerror(errno)))")
     }
 
     /// From 0 on; the directories of further instances count from 2 on, after a dot.

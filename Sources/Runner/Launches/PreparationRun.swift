@@ -14,7 +14,8 @@ struct PreparationRun {
         var account: (user: uid_t, group: gid_t)?
         if !preparation.user.isEmpty {
             guard let entry = getpwnam(preparation.user) else {
-                throw RunnerFailure("user \(preparation.user) isn't known on this host", fix: "make it first")
+                throw RunnerFailure(
+                    "user \(preparation.user) does not exist on this host", fix: "create the user first")
             }
             account = (entry.pointee.pw_uid, entry.pointee.pw_gid)
         }
@@ -108,7 +109,7 @@ struct PreparationRun {
             }
             let code = errno
             guard code == EEXIST || access(path, F_OK) == 0 else {
-                throw RunnerFailure("can't make the directory \(path)", code: code)
+                throw RunnerFailure("cannot create directory \(path)", code: code)
             }
         }
     }
@@ -132,12 +133,12 @@ struct PreparationRun {
             _ = mesh_execute(step.words[0], CStrings(step.words).pointers, variables.pointers)
             return 127
         }
-        guard let child else { throw RunnerFailure("can't start \(step.words[0])", code: errno) }
+        guard let child else { throw RunnerFailure("cannot start \(step.words[0])", code: errno) }
         let status: Int32 = ChildProcess.wait(for: child)
         guard status != 0, !step.mayFail else { return }
         let end = ProcessEnd(waitStatus: status, said: "")
         throw RunnerFailure(
-            "`\(step.words.joined(separator: " "))`, a step of the start, ended with \(end.text)",
+            "pre-start command `\(step.words.joined(separator: " "))` failed with \(end.text)",
             fix: "see its output above")
     }
 }

@@ -22,7 +22,7 @@ extension Runner {
                 placing.placer.hasRoomBeside(slot.workload), mayRun(spec, beside: entry.spec),
                 move(slot, to: spare)
             {
-                log("\(slot) serves on while its next version starts")
+                log("\(slot) keeps serving while the new version starts")
             }
             return false
         }

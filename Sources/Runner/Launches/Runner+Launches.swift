@@ -106,7 +106,7 @@ extension Runner {
                 hasOthers: others.contains { $0.phase.process != nil })
             let pidfd = mesh_pidfd_open(process)
             guard pidfd >= 0 else {
-                let failure = RunnerFailure("can't watch its process", code: errno)
+                let failure = RunnerFailure("cannot watch the launcher process", code: errno)
                 ChildProcess.killAndReap(process)
                 throw failure
             }
@@ -140,7 +140,7 @@ extension Runner {
         let isLate: Bool = supervisor.kept[name]?.run.isLate == true
         let end: ProcessEnd =
             isLate ? .expired : isChild ? ProcessEnd(waitStatus: status, said: said) : .unseen
-        if case .running? = supervisor.kept[name]?.phase { log("\(name) ended: \(end.text)") }
+        if case .running? = supervisor.kept[name]?.phase { log("\(name) exited: \(end.text)") }
         monitor.recordExit(end, of: supervisor.kept[name], said: said, isShuttingDown: shutdown.isActive)
         recordRunExit(end, of: name)
         execute(supervisor.ended(name, end, at: MonotonicTime.current()))
@@ -153,7 +153,7 @@ extension Runner {
     /// Stops the instance. It starts again once it has a lease, whatever its `restart` says.
     func restart(_ slot: Slot, because reason: String, at now: MonotonicTime) {
         guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
-        log("\(slot) is stopped: \(reason)")
+        log("stopping \(slot): \(reason)")
         execute(supervisor.restart(slot, at: now))
     }
 
@@ -205,9 +205,9 @@ extension Runner {
             // Until the program has run, a check would judge the files that its previous run has left.
             guard name.question != .health || supervisor.lasting.contains(process),
                 let path = instances.orders(of: process)
-            else { throw RunnerFailure("it hasn't begun yet", fix: "") }
+            else { throw RunnerFailure("the program has not started yet", fix: "") }
             guard !FileBytes.isLocked(files.paths.pauseMark(of: process)) else {
-                throw RunnerFailure("it is paused for a snapshot", fix: "")
+                throw RunnerFailure("the program is paused for a snapshot", fix: "")
             }
             checks.add(try RunningCheck(wanted, of: name.slot, process, at: path), as: name)
         } catch {

@@ -349,7 +349,7 @@ package struct InstanceSupervisor: Sendable {
     ) -> [Order] {
         guard let watch = kept[name]?.watches[question], watch.next <= now else { return [] }
         if watch.isChecking {
-            let why = "no answer within \(watch.check.timeout.milliseconds) ms"
+            let why = "timed out after \(watch.check.timeout.milliseconds) ms"
             return [.abandonCheck(name, of: question)]
                 + checked(name, process: process, of: question, .ill(why), at: now)
         }

@@ -63,9 +63,9 @@ package enum ProcessEnd: Hashable, Sendable {
         switch self {
         case .exited(let code, let said): "exit code \(code)" + (said.isEmpty || code == 0 ? "" : ": \(said)")
         case .killed(let signal): "signal \(signal)" + (ProcessEnd.names[signal].map { " (\($0))" } ?? "")
-        case .unseen: "unknown, since no runner saw it"
+        case .unseen: "unknown (not observed by the runner)"
         case .notStarted(let why): "not started: \(why)"
-        case .unhealthy(let why): "ended as unhealthy: \(why)"
+        case .unhealthy(let why): "stopped as unhealthy: \(why)"
         case .exceeded(let what): what
         case .expired: "its deadline"
         case .lost(let host): "an unknown result on \(host); mesh restart runs it again"

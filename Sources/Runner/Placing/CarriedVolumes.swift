@@ -94,7 +94,8 @@ final class CarriedVolumes {
             if mkdir(directory, 0o755) == 0 { Durable.syncName(String(directory.dropLast())) }
             var status = stat()
             guard lstat(String(directory.dropLast()), &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
-                throw RunnerFailure("\(directory) is no directory", fix: "remove it: mesh volume remove")
+                throw RunnerFailure(
+                    "\(directory) is not a directory", fix: "remove it with mesh volume remove")
             }
         }
         try checked(

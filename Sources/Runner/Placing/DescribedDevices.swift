@@ -26,7 +26,7 @@ final class DescribedDevices {
         if answers[name] == nil, !files.isEmpty { answers[name] = DescribedDevices.ask(name) }
         guard let edits = answers[name], edits.failure.isEmpty else { return "no CDI file describes \(name)" }
         return edits.nodes.first { access($0.source, F_OK) != 0 }.map {
-            "\($0.source) of \(name) isn't there"
+            "\($0.source) of \(name) does not exist"
         }
     }
 

@@ -22,9 +22,9 @@ struct EligibilityCheck {
     /// Returns why this host can't run the spec, or nil if it can.
     func obstacle(to spec: WorkloadSpec) -> String? {
         guard placing.names.contains(where: { $0.matches(spec.workload) }) else {
-            return "it wasn't invited to run \(spec.workload) (mesh invite --may-run)"
+            return "the host wasn't invited to run \(spec.workload) (mesh invite --may-run)"
         }
-        guard !spec.isOutline else { return "it has no key to its secrets yet" }
+        guard !spec.isOutline else { return "the host has no key for the workload's secrets yet" }
         if let obstacle = obstacle(ofUntied: spec) ?? obstacle(ofMounts: spec) ?? obstacle(ofInherited: spec)
             ?? obstacle(ofProjectFiles: spec) ?? spec.obstacleOfPlatform
         {
@@ -34,13 +34,13 @@ struct EligibilityCheck {
             if case .described? = try? Device(parsing: path) {
                 if let obstacle = devices.obstacle(to: path, paths) { return obstacle }
             } else if access(path.hasPrefix("/") ? path : "\(spec.directory)/\(path)", F_OK) != 0 {
-                return "\(path) isn't there"
+                return "\(path) does not exist"
             }
         }
-        if let address = PublishedAddresses.missing(for: spec) { return "it has no address \(address)" }
+        if let address = PublishedAddresses.missing(for: spec) { return "the host has no address \(address)" }
         // mesh's own programs are installed next to the runner.
         guard !spec.programs.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload) else { return nil }
-        guard access(spec.directory, X_OK) == 0 else { return "the directory \(spec.directory) isn't there" }
+        guard access(spec.directory, X_OK) == 0 else { return "directory \(spec.directory) does not exist" }
         let search = spec.inheritedEnvironment.last { $0.hasPrefix("PATH=") }?.dropFirst(5) ?? "/usr/bin:/bin"
         for program in spec.programs {
             let places =
@@ -48,7 +48,7 @@ struct EligibilityCheck {
                 ? [program.hasPrefix("/") ? program : "\(spec.directory)/\(program)"]
                 : search.split(separator: ":").map { "\($0)/\(program)" }
             guard places.contains(where: { access($0, X_OK) == 0 }) else {
-                return "the program \(program) isn't there"
+                return "program \(program) not found"
             }
         }
         return nil
@@ -76,7 +76,7 @@ struct EligibilityCheck {
                 access("\(paths.volumesDirectory)/\(volume)", F_OK) != 0,
                 access(origin.path, F_OK) != 0, spec.placement.data.epoch == 0
             {
-                return "\(origin.path) isn't there"
+                return "\(origin.path) does not exist"
             }
         }
         // An earlier release drops the roles from an order that it signs, and the config's paths may lack the data by now.
@@ -85,7 +85,7 @@ struct EligibilityCheck {
                 !named.contains($0) && placing.facts.details.lineages?[$0]?.location.isEmpty != false
             })
         else { return nil }
-        return "a host of an earlier release has signed its order without its mounts; apply it again"
+        return "a host with an older release signed the deployment order without its mounts; apply it again"
     }
 
     /// Prevents a start with an empty volume if the order refers to a previous machine with this host's name.
@@ -96,8 +96,8 @@ struct EligibilityCheck {
             let order = placing.order(of: spec.workload), isBeforeJoining(order.issuedAt)
         else { return nil }
         return
-            "\(volume) was on an earlier machine of this name (mesh volume restore here, or begin without it:"
-            + " mesh rm \(spec.workload), and mesh apply)"
+            "\(volume) was on a previous machine with this name (run mesh volume restore here,"
+            + " or start without the volume: mesh rm \(spec.workload), then mesh apply)"
     }
 
     private func isBeforeJoining(_ time: WallTime) -> Bool {
@@ -120,6 +120,6 @@ struct EligibilityCheck {
         spec.projectDirectories.first {
             access(paths.projectTree($0.digest), F_OK) != 0 && !placing.hasLive($0)
         }
-        .map { "the files of ./\($0.relativePath) haven't come there yet" }
+        .map { "the files of ./\($0.relativePath) have not reached the host yet" }
     }
 }

@@ -70,7 +70,7 @@ final class LeaseEnforcer {
     /// count as a failure.
     func handleExit(of slot: Slot, at now: MonotonicTime, restart: Restart) {
         guard let deadline = leaseDeadline(of: slot) else { return }
-        if deadline <= now { restart(slot, "its lease has run out", now) }
+        if deadline <= now { restart(slot, "its lease expired", now) }
         leaseDeadlines[slot] = nil
         unlink(paths.leaseFile(of: slot))
     }
@@ -96,7 +96,7 @@ final class LeaseEnforcer {
         // A later deadline might reach the launcher too late.
         if written <= now + LeaseFile.readingDuration || successor != nil {
             restart(
-                slot, successor.map { "\($0) has taken over" } ?? "its lease has run out", now)
+                slot, successor.map { "\($0) has taken over" } ?? "its lease expired", now)
             kill(process, SIGKILL)
         } else if written == LeaseFile.never {
             writeDeadline(slot, deadline: deadline ?? now + Limits.leaseDuration)

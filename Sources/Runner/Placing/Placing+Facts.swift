@@ -20,7 +20,7 @@ extension Placing {
         }
         var facts = facts
         if isShuttingDown { facts.duty = .drained }
-        for name in ownNames { facts.obstacles[name] = "it runs one of its own by that name" }
+        for name in ownNames { facts.obstacles[name] = "the host runs a local workload with the same name" }
         facts.details.own = ownNames.filter { !IdentityPattern.meshOwn.matches($0) }
         // A volume counts as present from the first start of its workload.
         for entry in supervisor.kept.values where entry.placement.scope == .domain && entry.isWanted {

@@ -40,7 +40,7 @@ extension Placing {
             else {
                 continue
             }
-            log("\(name) goes back to its former version")
+            log("rolling back \(name) to its previous version")
             files.saveSoon(bytes, as: fallback.key, at: now)
             store?.write(fallback.key, bytes)
             install(fallback, bytes)

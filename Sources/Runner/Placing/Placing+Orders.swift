@@ -33,7 +33,8 @@ extension Placing {
         let known = orders[order.key]
         let isChange = known.map { order.changesSpec(of: $0.order) } ?? false
         if let known, scope == .domain, known.order.issuedAt >= order.issuedAt, !isOrphan(known.bytes) {
-            throw RunnerFailure("another host has just changed it", fix: "see mesh ps --wide, and try again")
+            throw RunnerFailure(
+                "another host made a conflicting change", fix: "check mesh ps --wide and try again")
         }
         // With the same timestamp, a stop changes only one byte of the file.
         if let known, scope == .host, !isChange, !hasFallback(known.order) {
@@ -91,8 +92,8 @@ extension Placing {
         let order = try read(bytes)
         guard let spec = order.spec, spec.isOutline else { return order }
         throw RunnerFailure(
-            "this host has no key to the secrets of \(spec.workload) yet",
-            fix: "try again while a host that may run it is up, or apply its file here")
+            "this host has no key for the secrets of \(spec.workload) yet",
+            fix: "try again while a host that may run the workload is up, or apply its file here")
     }
 
     func storeFormer(_ bytes: [UInt8], of key: String, at now: MonotonicTime) {
@@ -137,7 +138,7 @@ extension Placing {
                 install(order, bytes)
             } else {
                 do throws(RunnerFailure) { install(try read(bytes), bytes) } catch {
-                    log("\(paths.orderFile(key, scope)) isn't followed: \(error)")
+                    log("\(paths.orderFile(key, scope)) ignored: \(error)")
                 }
             }
         }
@@ -210,7 +211,8 @@ extension Placing {
         guard scope == .domain else {
             if let order = try? PlacementOrder(unsigned: bytes) { return order }
             throw RunnerFailure(
-                "the order is damaged, or of a later version", fix: "install mesh and mesh-runner together")
+                "the deployment order is corrupt or from a newer release",
+                fix: "install the same version of mesh and mesh-runner")
         }
         let trust = try trust.current()
         do throws(PlacementOrderError) { return try trust.read(bytes) } catch { throw RunnerFailure(error) }
@@ -309,6 +311,6 @@ extension Placing {
 
 extension RunnerFailure {
     fileprivate init(_ error: PlacementOrderError) {
-        self.init("the order can't be followed: \(error)", fix: "")
+        self.init("cannot apply the deployment order: \(error)", fix: "")
     }
 }

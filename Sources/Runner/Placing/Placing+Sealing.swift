@@ -73,7 +73,7 @@ extension Placing {
         for work in works.values where facts.earlier.isUnaware(status.host, of: work.workload) {
             status.refusals[work.workload] = HostStatus.Refusal(
                 version: work.version,
-                reason: "its mesh can't read sealed orders (mesh upgrade --local there)")
+                reason: "the host's mesh version cannot read sealed orders (run mesh upgrade --local there)")
         }
         return status
     }

@@ -130,7 +130,7 @@ extension Placing {
             guard let status = seals.sealing.open(status: value),
                 key == SharedStore.statusPrefix + status.host
             else {
-                log("\(key) can't be read, and that host gets no work from here; install the same mesh there")
+                log("cannot read \(key), so that host gets no workloads; install this mesh version there")
                 return
             }
             if status.isOfEarlierRelease != (facts.earlier.names[status.host] != nil) {
@@ -147,7 +147,7 @@ extension Placing {
         } else if key.hasPrefix(PlacementOrder.keyPrefix) || key.hasPrefix(PlacementOrder.formerPrefix) {
             guard let bytes = opened(order: value, under: key) else { return }
             do throws(RunnerFailure) { try receive(order: bytes, under: key, at: now) } catch {
-                log("\(key) isn't followed: \(error)")
+                log("\(key) ignored: \(error)")
             }
         }
     }

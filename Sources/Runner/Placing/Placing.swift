@@ -78,8 +78,8 @@ final class Placing {
     convenience init(domain paths: MeshPaths, log: (String) -> Void) throws(RunnerFailure) {
         guard let issuer = Placing.issuer(paths) else {
             throw RunnerFailure(
-                "\(paths.withDomain.issuerCertificateFile) doesn't say which host this is",
-                fix: "see mesh hosts")
+                "cannot read the host name from \(paths.withDomain.issuerCertificateFile)",
+                fix: "run mesh hosts")
         }
         self.init(.domain, issuer.host, issuer.names, paths, log)
     }

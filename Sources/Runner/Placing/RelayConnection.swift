@@ -54,7 +54,7 @@ final class RelayConnection {
             let heard = placing.store?.otherHostHeardAt, now - heard < Limits.heartbeatInterval
         else { return false }
         log(
-            "the clock was ahead when this host wrote to the hosts' shared state; it fetches that state again"
+            "the clock was ahead when this host wrote to the hosts' shared state; resynchronizing"
         )
         storeClock.startsEmpty = true
         return true

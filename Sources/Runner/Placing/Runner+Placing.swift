@@ -129,7 +129,7 @@ extension Runner {
     private func restartFrozenReaders(_ placing: Placing, at now: MonotonicTime) {
         placing.frozenReaders.removeOutdated(placing) { slot, volume in
             guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
-            log("\(slot) is restarted, since \(volume) is here now")
+            log("restarting \(slot): volume \(volume) has moved to this host")
             execute(supervisor.restart(slot, at: now))
         }
     }
@@ -151,14 +151,14 @@ extension Runner {
             guard try !vacateSlot(in: slot, for: spec, by: placement, placing, at: now) else { return }
             try store(spec, as: slot.number, by: placement)
         } catch {
-            log("\(slot) can't be saved: \(error)")
+            log("cannot save \(slot): \(error)")
             return placing.refuse(slot.workload, because: error.description)
         }
         if placing.scope == .host { placing.facts.obstacles[slot.workload] = nil }
-        log("\(slot) runs here from now on")
+        log("\(slot) assigned to this host")
         if entry?.isWanted != true { history.recordArrival(of: slot, placing, at: now) }
         let isRestart = entry?.spec.launchVersion == spec.launchVersion
-        history.setStopReason(of: supervisor.kept[slot], isRestart ? "it is restarted" : "it was changed")
+        history.setStopReason(of: supervisor.kept[slot], isRestart ? "it was restarted" : "it was changed")
         execute(supervisor.keep(spec, as: slot.number, by: placement, at: now))
         schedule(spec)
         // `mesh restart` runs a scheduled workload immediately.
@@ -181,7 +181,7 @@ extension Runner {
             // Reload before storing the spec: if the runner is killed in between, the next one does it.
             let follows = reloads.reload(entry, to: spec)
             do throws(RunnerFailure) { try store(spec, as: entry.slot.number, by: placement) } catch {
-                log("\(entry.slot) has changed, which isn't on the disk: \(error)")
+                log("cannot save the change to \(entry.slot): \(error)")
             }
             execute(supervisor.update(entry.slot, to: spec, by: placement, at: now))
             if entry.isRunning, entry.spec.volumes != spec.volumes {
@@ -206,7 +206,7 @@ extension Runner {
         guard let entry = supervisor.kept[slot], entry.isWanted, entry.placement.scope == placing.scope else {
             return
         }
-        log("\(slot) ends here: \(why)")
+        log("stopping \(slot) on this host: \(why)")
         let isStop = placing.works[slot.workload]?.isWanted == false
         let isRemoved = placing.works[slot.workload] == nil
         history.setStopReason(of: entry, isStop ? "it was stopped" : isRemoved ? "it was removed" : why)
@@ -271,7 +271,7 @@ extension ProcessEnd {
     fileprivate var withoutOutput: String {
         switch self {
         case .exited(let code, _): ProcessEnd.exited(code: code, said: "").text
-        case .unhealthy: "ended as unhealthy"
+        case .unhealthy: "stopped as unhealthy"
         case .killed, .unseen, .notStarted, .exceeded, .expired, .lost: text
         }
     }

@@ -66,7 +66,7 @@ extension Runner {
                 let end = supervisor.follow(
                     record, in: entry.slot, age: record.time.duration(until: wall), at: now)
             else { continue }
-            log("\(entry.slot) isn't started, since it has run on \(record.host)")
+            log("not starting \(entry.slot): it already ran on \(record.host)")
             if !end.isClean { monitor.reportFailedRun(end, of: entry, at: now) }
         }
         placing.publishRuns()

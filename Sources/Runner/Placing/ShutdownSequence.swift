@@ -76,7 +76,7 @@ final class ShutdownSequence {
             let marked: [WorkloadName] = movableContainers(supervisor).filter {
                 access(launch.files.paths.ownFilesMark(of: $0), F_OK) == 0
             }
-            for name in marked { log("\(name) waits for this host's return, since its own files hold data") }
+            for name in marked { log("not moving \(name) during shutdown: its container files hold data") }
             placing?.facts.details.returning = Set(marked)
             placing?.isShuttingDown = true
             step = nil
@@ -99,7 +99,7 @@ final class ShutdownSequence {
             let status: Int32? = ChildProcess.reapIfEnded(process)
             guard status != nil || until <= now else { return nil }
             if status == nil { kill(-process, SIGKILL) }
-            log(status == 0 ? "the copies are up to date" : "not all copies have got the last writes")
+            log(status == 0 ? "volume copies are up to date" : "some volume copies lack the latest writes")
             return finish()
         case .done?: break
         }

@@ -45,7 +45,8 @@ struct StoreRelay {
         commands = ServiceCall.connect("state.mesh", port: 6379)
         events = ServiceCall.connect("state.mesh", port: 6379)
         guard runner >= 0, commands >= 0, events >= 0 else {
-            let line = Array("can't reach the runner at \(path), or the state: errno \(errno)\n".utf8)
+            let line = Array(
+                "cannot connect to the runner at \(path) or to state.mesh: errno \(errno)\n".utf8)
             _ = write(2, line, line.count)
             return nil
         }

@@ -25,7 +25,7 @@ struct TrustOnDisk {
                 paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum + 1, followsLink: false),
             let bundle = try? TrustBundle(canonical: file)
         else {
-            throw RunnerFailure("\(paths.trustBundleFile) can't be read", fix: "restore it from a backup")
+            throw RunnerFailure("cannot read \(paths.trustBundleFile)", fix: "restore it from a backup")
         }
         let policies = paths.policyFiles.compactMap { path in
             FileBytes.read(path, limit: Limits.policyBytesMaximum, followsLink: false).flatMap {

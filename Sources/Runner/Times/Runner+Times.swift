@@ -30,7 +30,7 @@ extension Runner {
             recordScheduledRun(of: name, at: now)
             for entry in supervisor.instances(of: name) { files.at(entry.slot.number).note(now, of: name) }
             let (orders, isLeftOut) = supervisor.timeCame(for: name, at: MonotonicTime.current())
-            if isLeftOut { log("\(name) still runs, and this time is left out") }
+            if isLeftOut { log("skipping a scheduled run of \(name): still running") }
             execute(orders)
         }
     }

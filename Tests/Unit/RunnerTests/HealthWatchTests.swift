@@ -91,7 +91,7 @@ import Workloads
         _ = supervisor.ended(InstanceSupervisorTests.web, .killed(signal: 15), at: now)
         let report = try #require(supervisor.kept[InstanceSupervisorTests.web]?.report(at: now))
         #expect(report.state == .waiting && report.health == nil)
-        #expect(report.lastEnd == "ended as unhealthy: no answer within 2000 ms")
+        #expect(report.lastEnd == "stopped as unhealthy: timed out after 2000 ms")
         #expect(supervisor.next == now + .milliseconds(100))
     }
 
