@@ -35,7 +35,7 @@ final class Runner {
     let poller: EventPoller
     let instances: InstanceSearch
     let dismissal: DismissalWatch
-    let relay: RelayConnection
+    let relay: StoreConnection
     let monitor: HostMonitor
     let quiescence: QuiescenceTracker
     private let recovery: RuntimeRecovery
@@ -78,7 +78,7 @@ final class Runner {
         volumeUses = VolumeUses(paths: paths)
         instances = InstanceSearch(paths: paths)
         dismissal = DismissalWatch(paths: paths, log: log)
-        relay = RelayConnection(paths: paths, poller: poller, log: log)
+        relay = StoreConnection(paths: paths, poller: poller, log: log)
         monitor = HostMonitor(host: own.host, launch: launch, poller: poller, instances: instances)
         quiescence = QuiescenceTracker(paths: paths, poller: poller, log: log)
         recovery = RuntimeRecovery(launch: launch, log: log)

@@ -7,7 +7,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-final class RelayConnection {
+final class StoreConnection {
     private let paths: MeshPaths
     private let poller: EventPoller
     private let log: (String) -> Void
