@@ -3,22 +3,23 @@ import HostSupport
 
 struct Completion: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "completion", abstract: "Print a shell's completion of this command.",
+        commandName: "completion", abstract: "Generate a shell completion script.",
         discussion: """
             bash: mesh completion bash > ~/.local/share/bash-completion/completions/mesh
-            zsh:  mesh completion zsh > a directory of $fpath, as _mesh
+            zsh:  mesh completion zsh > DIR/_mesh, for a DIR in $fpath
             fish: mesh completion fish > ~/.config/fish/completions/mesh.fish
-            With --launch it is that of mesh-launch, for a file beside it: mesh-launch, _mesh-launch, mesh-launch.fish.
+            With --launch, save the script in the same directory as mesh-launch, _mesh-launch or \
+            mesh-launch.fish.
 
-            Exit codes: 0 printed; 64 no such shell.
+            Exit codes: 0 success; 64 unknown shell.
             """)
 
     @Argument(help: "bash, zsh or fish.", completion: .list(["bash", "zsh", "fish"]))
     var shell: Shell
 
-    @Flag(help: "Complete mesh-launch instead.") var launch = false
+    @Flag(help: "Generate the script for mesh-launch instead.") var launch = false
 
-    @Flag(help: "Answer in JSON: the script as one text.") var json = false
+    @Flag(help: "Print JSON, with the script as a single string.") var json = false
 
     enum Shell: String, ExpressibleByArgument {
         case bash

@@ -73,12 +73,12 @@ package enum MeshProcess {
 struct Mesh: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "mesh",
-        abstract: "Run compose files and other programs on one machine or on several.",
+        abstract: "Run compose files and other programs on one or more machines.",
         discussion: """
-            With MESH_HOST=ssh://USER@MACHINE a command runs on that machine.
+            Set MESH_HOST=ssh://USER@MACHINE to run a command on another machine.
 
-            Exit codes: 0 done; 1 a negative result or a failure; 2 a config file is wrong;
-            64 wrong use of this command.
+            Exit codes: 0 success; 1 failure or negative result; 2 invalid config file;
+            64 usage error.
             """,
         version: Release.version,
         // Each of them is named in `CommandList.overview`, too.

@@ -11,24 +11,27 @@ struct Reload: Command {
     static let configuration = CommandConfiguration(
         commandName: "reload", abstract: "Apply a changed config file to a running workload.",
         discussion: """
-            Sets serves, accepts, calls, egress, records and otlp from the file and the flags \
-            of mesh-launch; a missing key gets its default. Flows that are no longer allowed end at once, and \
-            the others continue. Keys that need a restart keep their values if the file omits \
-            them, and are refused if it changes them.
+            Sets serves, accepts, calls, egress, records and otlp from the file and the flags of \
+            mesh-launch; omitted keys are reset to their defaults. Flows that are no longer allowed are \
+            closed immediately; other flows continue. Keys that require a restart keep their values if \
+            omitted, and cannot be changed.
 
-            Exit codes: 0 applied; 1 refused, and the old configuration stays; 2 the file is wrong, and \
-            the old configuration stays.
+            Exit codes: 0 applied; 1 rejected; 2 invalid file. After a failure, the old configuration stays \
+            in effect.
             """)
 
     @Argument(
         help:
-            "NAME, NAMESPACE/NAME, an instance's id, or the whole path of the config file that it was started with.",
+            """
+            NAME, NAMESPACE/NAME, an instance ID, or the absolute path of the config file that the workload \
+            was started with.
+            """,
         completion: .workloads)
     var workload: String
 
     @Option(
         name: .customLong("config"),
-        help: "The config file; by default the one that the workload was started with.",
+        help: "Config file (default: the file that the workload was started with).",
         completion: .file(extensions: ["yaml", "yml"]))
     var file: String?
 
@@ -54,10 +57,11 @@ struct Reload: Command {
                 let reason = answer.text.isEmpty ? "status \(answer.status)" : answer.text
                 outcomes.fail(
                     instance, "refused the configuration: \(reason)",
-                    fix: "the old one stays; correct the file, or restart the workload")
+                    fix: "the old configuration stays in effect; correct the file, or restart the workload")
             case .failure(let failure):
                 outcomes.fail(
-                    instance, failure.description, fix: "the old configuration stays; see mesh status")
+                    instance, failure.description,
+                    fix: "the old configuration stays in effect; see mesh status")
             }
         }
         var answer: CommandOutput = outcomes.answer
@@ -76,7 +80,7 @@ struct Reload: Command {
         let path = real.map { String(cString: $0) } ?? workload
         let found = try Instance.all(in: paths).filter { (try? Reload.path(of: $0)) == path }
         guard !found.isEmpty else {
-            throw CommandError("no workload runs that was started with \(workload)", fix: "see mesh status")
+            throw CommandError("no running workload was started with \(workload)", fix: "see mesh status")
         }
         return found
     }
@@ -98,7 +102,7 @@ struct Reload: Command {
         guard file == nil || compiled.configuration.workload.description == instance.workload else {
             throw CommandError(
                 "\(path) is the configuration of \(compiled.configuration.workload), not of \(instance.workload)",
-                fix: "give the workload's own file by --config", exitCode: 2)
+                fix: "specify the workload's own file with --config", exitCode: 2)
         }
         let flags = instance.flags
         var merged = compiled.onto(instance.configuration)
@@ -122,12 +126,13 @@ struct Reload: Command {
         }
         guard let path = answer.json?["config_path"].text else {
             throw CommandError(
-                "\(instance.workload) was started without a config file", fix: "give one by --config FILE")
+                "\(instance.workload) was started without a config file",
+                fix: "specify the file with --config FILE")
         }
         guard path.hasPrefix("/") else {
             throw CommandError(
-                "the config file of \(instance.workload), \(path), is relative to a directory that isn't known",
-                fix: "give it by --config FILE")
+                "the config file of \(instance.workload), \(path), is relative to an unknown directory",
+                fix: "specify the file with --config FILE")
         }
         return path
     }

@@ -6,10 +6,11 @@ import HostSupport
 struct Shutdown: Command {
     static let configuration = CommandConfiguration(
         commandName: "shutdown",
-        abstract: "End a workload: its program is told to stop, and its sidecar follows.",
-        discussion: "Exit codes: 0 all of its instances were told; 1 one wasn't, or none has the name.")
+        abstract: "Shut down a workload: stop its program, then its sidecar.",
+        discussion:
+            "Exit codes: 0 all instances received the request; 1 an instance did not, or no such workload.")
 
-    @Argument(help: "NAME, NAMESPACE/NAME or an instance's id.", completion: .workloads)
+    @Argument(help: "NAME, NAMESPACE/NAME or an instance ID.", completion: .workloads)
     var workload: String
 
     @OptionGroup var options: ReportOptions
@@ -26,12 +27,12 @@ struct Shutdown: Command {
             case .success(let answer):
                 outcomes.fail(
                     instance,
-                    "refused to end: \(answer.text.isEmpty ? "status \(answer.status)" : answer.text)",
-                    fix: "end its launcher (process \(instance.report["launcher_pid"].integer ?? 0))")
+                    "refused to stop: \(answer.text.isEmpty ? "status \(answer.status)" : answer.text)",
+                    fix: "stop its launcher (process \(instance.report["launcher_pid"].integer ?? 0))")
             case .failure(let failure):
                 outcomes.fail(
                     instance, failure.description,
-                    fix: "end its launcher (process \(instance.report["launcher_pid"].integer ?? 0))")
+                    fix: "stop its launcher (process \(instance.report["launcher_pid"].integer ?? 0))")
             }
         }
         return outcomes.answer

@@ -11,14 +11,15 @@ struct Status: Command {
     static let configuration = CommandConfiguration(
         commandName: "status", abstract: "Show this host's running workloads and their state.",
         discussion: """
-            If a strong state doesn't answer, it prints the reason and the fix. A workload that doesn't run here is looked for on \
-            the other hosts of the domain.
+            If a strong state is unavailable, prints the reason and a fix. If the workload is not running on \
+            this host, the other hosts of the domain are searched.
 
-            Exit codes: 0 all that run are ready; 1 one isn't, doesn't answer, or none has the name given.
+            Exit codes: 0 all running workloads are ready; 1 a workload is not ready, did not respond, or \
+            was not found.
             """)
 
     @Argument(
-        help: "Only this workload, with its calls and peers: NAME, NAMESPACE/NAME or an instance's id.",
+        help: "Show only this workload, with its calls and peers: NAME, NAMESPACE/NAME or an instance ID.",
         completion: .workloads)
     var workload: String?
 
@@ -40,7 +41,7 @@ struct Status: Command {
         }
         guard !instances.isEmpty else {
             return CommandOutput(
-                text: "No workload runs in \(paths.runtime). Start one with mesh-launch.\n"
+                text: "No workloads are running in \(paths.runtime). Start one with mesh-launch.\n"
                     + host.troubleLines)
         }
         let shown: [Instance] = instances.filter {
@@ -62,7 +63,7 @@ struct Status: Command {
         guard !reports.isEmpty else {
             view.tellWarning()
             if view.includesOwn { return nil }
-            throw CommandError("\(hosts.host ?? "") shows no such instance", fix: "see mesh ps")
+            throw CommandError("no such instance on \(hosts.host ?? "")", fix: "see mesh ps")
         }
         let list = JSON.list(
             reports.flatMap { host, report in report["instances"].list.map { $0.from(host) } })

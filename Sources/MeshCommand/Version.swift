@@ -5,7 +5,7 @@ import Primitives
 struct Version: Command {
     static let configuration = CommandConfiguration(commandName: "version", abstract: "Print the version.")
 
-    @Flag(help: "Answer in JSON.") var json = false
+    @Flag(help: "Print the output as JSON.") var json = false
 
     func answer() -> CommandOutput {
         CommandOutput(

@@ -7,17 +7,17 @@ import Workloads
 
 struct Whois: Command {
     static let configuration = CommandConfiguration(
-        commandName: "whois", abstract: "Name the workload behind an address or a flow.",
+        commandName: "whois", abstract: "Look up the workload behind an address or flow.",
         discussion: """
-            An address of the mesh is private to the sidecar that gave it out, so each answer names the \
-            workload that sees it so. A flow that isn't open is looked for in the records.
+            A mesh address is private to the sidecar that assigned it, so each result also shows which \
+            workload sees that address. Flows that are no longer open are looked up in the records.
 
-            Exit codes: 0 known; 1 nobody here knows it.
+            Exit codes: 0 found; 1 not found on this host.
             """)
 
     @Argument(
         help: ArgumentHelp(
-            "An address as programs log it, such as 10.198.3.4, or the first digits (4 at least) of a flow's id.",
+            "An address from a program's log, such as 10.198.3.4, or a flow ID prefix of at least 4 digits.",
             valueName: "subject"))
     var given: String
 
@@ -33,8 +33,8 @@ struct Whois: Command {
             (4...32).contains(subject.utf8.count) && subject.allSatisfy { $0.isASCII && $0.isHexDigit }
         guard isAddress || isFlow else {
             throw CommandError(
-                "\"\(subject)\" is neither an address nor the id of a flow",
-                fix: "give an address such as 10.198.3.4, or 4 to 32 hexadecimal digits", exitCode: 64)
+                "\"\(subject)\" is neither an address nor a flow ID",
+                fix: "specify an address such as 10.198.3.4, or 4 to 32 hexadecimal digits", exitCode: 64)
         }
         var found = isAddress ? addresses(instances) : flows(instances)
         if found.isEmpty, isFlow { found = endedFlows() }
@@ -47,7 +47,7 @@ struct Whois: Command {
                 "no sidecar that runs here knows \(subject)",
                 fix: isAddress
                     ? "see mesh status NAME for the addresses in use"
-                    : "no record here tells of it either; see mesh flows --ended")
+                    : "it is not in this host's records either; see mesh flows --ended")
         }
         return CommandOutput(text: found.map { $0.line + "\n" }.joined())
     }
@@ -135,8 +135,9 @@ struct Whois: Command {
                 let flow = JSON(parsing: Array(line)).map(Flow.init)
             else { return }
             let told =
-                "flow \(flow.id.prefix(16)) was \(flow.end("src")) -> \(flow.end("dst")), \(flow.verdict), "
-                + "\(flow.event) at \(flow.json["time"].text ?? "-"), on record of \(file.workload)"
+                "flow \(flow.id.prefix(16)) was \(flow.end("src")) -> \(flow.end("dst")), "
+                + "\(flow.verdict), \(flow.event) at \(flow.json["time"].text ?? "-"), recorded by "
+                + "\(file.workload)"
             last[file.instance + flow.id] = (
                 Table.visible(told),
                 flow.json.adding(["workload": .text(file.workload), "instance": .text(file.instance)])

@@ -9,16 +9,19 @@ import SystemIO
 
 struct AlertsCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "alerts", abstract: "Show the problems of all hosts, and the receivers of alerts.",
+        commandName: "alerts", abstract: "Show problems on all hosts, and test alert receivers.",
         discussion:
-            "mesh apply takes a file with \"mesh: 1\" and a list of alerts: web hooks, ntfy, Slack, Discord and mail.",
+            """
+            To set up alerts, run mesh apply on a file with \"mesh: 1\" and a list of alerts: webhooks, \
+            ntfy, Slack, Discord or email.
+            """,
         subcommands: [AlertsShow.self, AlertsTest.self], defaultSubcommand: AlertsShow.self)
 }
 
 struct AlertsShow: Command {
     static let configuration = CommandConfiguration(
-        commandName: "show", abstract: "Show the current problems, and the receivers of alerts.",
-        discussion: "Exit codes: 0 all is well; 1 there is a problem, or alerts can't be sent.")
+        commandName: "show", abstract: "Show current problems and alert receivers.",
+        discussion: "Exit codes: 0 no problems; 1 there is a problem, or alerts cannot be sent.")
 
     @OptionGroup var options: ReportOptions
 
@@ -48,14 +51,14 @@ struct AlertsShow: Command {
             return CommandOutput(text: "\(json)\n", exitCode: exitCode).failing(by: problem)
         }
         if let problem { return CommandOutput(text: "").failing(by: problem) }
-        var lines = troubles.isEmpty ? ["There is no trouble."] : troubles.map(\.line)
+        var lines = troubles.isEmpty ? ["No problems found."] : troubles.map(\.line)
         lines += Set(troubles.map(\.kind.runbook)).sorted().map { "Runbook: \($0)" }
         if StoredAlerts.isWithoutRight(hosts) {
-            lines.append("Only managers know the receivers of alerts (mesh hosts).")
+            lines.append("Alert receivers are visible only on managers (mesh hosts).")
         } else {
             lines.append(
                 waiting.isEmpty
-                    ? "No alerts are sent; mesh apply takes a file with alerts: in it."
+                    ? "No alerts are sent; run mesh apply on a file with an alerts: section."
                     : "alerts: \(alerts.summary)")
         }
         lines += waiting.filter { $0.1 > 0 }.map {
@@ -69,7 +72,8 @@ struct AlertsShow: Command {
 struct AlertsTest: Command {
     static let configuration = CommandConfiguration(
         commandName: "test", abstract: "Send a test message from this host to each receiver.",
-        discussion: "Exit codes: 0 all have taken it; 1 one hasn't, or there is none.")
+        discussion:
+            "Exit codes: 0 all receivers accepted the message; 1 delivery failed, or there are no receivers.")
 
     @OptionGroup var options: ReportOptions
 
@@ -79,7 +83,8 @@ struct AlertsTest: Command {
         let host = ImageHost.name(paths)
         guard !receivers.isEmpty else {
             throw CommandError(
-                "this host knows no receiver of alerts", fix: "mesh apply a file with alerts: on a manager")
+                "no alert receivers are configured on this host",
+                fix: "on a manager, run mesh apply on a file with an alerts: section")
         }
         let now = WallTime.current()
         let incident = Incident(

@@ -82,8 +82,8 @@ struct AppliedFiles {
             }
             guard workloads.count + composed.count + grouped.count + (alerts == nil ? 0 : 1) > before else {
                 throw CommandError(
-                    "the directory \(path) has no file that names a workload",
-                    fix: "name a file, or begin one with \"mesh: 1\"", exitCode: 2)
+                    "no file in the directory \(path) defines a workload",
+                    fix: "specify a file, or add \"mesh: 1\" at the top of a config file", exitCode: 2)
             }
         }
         for file in composed { try AlertsFile.refuse(inCompose: file) }
@@ -127,8 +127,9 @@ struct AppliedFiles {
             else {
                 let known: [String] = workloads.compactMap(\.compose).flatMap(\.services).map(\.service)
                 throw CommandError(
-                    "there is no service \(name), or its profile isn't chosen",
-                    fix: "name one of \(known.joined(separator: ", ")); a file follows -f", exitCode: 64)
+                    "there is no service \(name), or its profile is not enabled",
+                    fix: "use one of: \(known.joined(separator: ", ")); to specify a file, use -f",
+                    exitCode: 64)
             }
             rest.append(found.spec.workload)
         }
@@ -204,7 +205,8 @@ struct AppliedFiles {
     private mutating func add(alerts bytes: [UInt8], of source: String) throws {
         if let other = alerts?.source, other != source {
             throw CommandError(
-                "\(other) and \(source) both have alerts", fix: "put all receivers into one file", exitCode: 2
+                "\(other) and \(source) both define alerts", fix: "put all receivers into one file",
+                exitCode: 2
             )
         }
         alerts = AppliedAlerts(source: source, receivers: try AlertsFile.compile(bytes, file: source))
@@ -234,7 +236,7 @@ struct AppliedFiles {
                 file: path,
                 problems: [
                     ConfigurationProblem(
-                        line: 1, "the file has no command, which mesh apply is to start",
+                        line: 1, "the file has no command for mesh apply to start",
                         fix: "add \"command: [PROGRAM, ARGUMENT]\"")
                 ])
         }
@@ -267,8 +269,8 @@ struct AppliedFiles {
         guard let searchPath, ProgramSearch.find(program, directory: directory, searchPath: searchPath) == nil
         else { return }
         throw CommandError(
-            "\(workload.spec.source): the program \(program) isn't "
-                + (program.contains("/") ? "there" : "on the PATH, which is \(searchPath)"),
+            "\(workload.spec.source): the program \(program) was not found"
+                + (program.contains("/") ? "" : " in PATH (\(searchPath))"),
             fix: "install it, or correct its name", exitCode: 2)
     }
 
@@ -285,8 +287,8 @@ struct AppliedFiles {
             let name = workload.spec.workload
             if let other = sources.updateValue(workload.spec.source, forKey: name) {
                 throw CommandError(
-                    "\(other) and \(workload.spec.source) both name the workload \(name)",
-                    fix: "give one of them another name or namespace", exitCode: 2)
+                    "\(other) and \(workload.spec.source) both define the workload \(name)",
+                    fix: "change the name or namespace in one of the files", exitCode: 2)
             }
         }
     }
@@ -358,7 +360,7 @@ struct AppliedFiles {
     private static func realPath(_ path: String) throws(CommandError) -> String {
         guard let real = realpath(path, nil) else {
             throw CommandError(
-                "\(path) can't be read: \(errorText(errno))", fix: "check its name", exitCode: 2)
+                "cannot read \(path): \(errorText(errno))", fix: "check the path", exitCode: 2)
         }
         defer { free(real) }
         return String(cString: real)

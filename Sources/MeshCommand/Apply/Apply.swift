@@ -7,37 +7,36 @@ import SidecarProtocol
 
 struct Apply: ProjectCommand {
     static let configuration = CommandConfiguration(
-        commandName: "apply", abstract: "Run the workloads of files, and keep them running.",
+        commandName: "apply", abstract: "Deploy workloads from files and keep them running.",
         discussion: """
-            A program that ends is restarted, survives a logout, and returns after a reboot. Applying \
-            a file again applies its differences: access rules take effect while the program runs, \
-            and other changes restart it. A workload whose file is gone stays, until mesh rm.
+            Programs are restarted when they exit, survive a logout, and start again after a reboot. \
+            Applying a file again applies only the changes: access rules take effect while the program runs, \
+            and other changes restart it. Deleting a file does not remove its workloads; use mesh rm.
 
-            Exit codes: 0 all run; 1 one doesn't; 2 a file is wrong, and nothing was changed.
+            Exit codes: 0 all workloads are running; 1 a workload is not running; 2 invalid file, nothing \
+            was changed.
             """)
 
     @Argument(
         help: """
-            Compose files, Kubernetes manifests, config files that begin with "mesh: 1", Procfiles, systemd services, \
-            or directories of them; by default the compose file of this directory.
+            Compose files, Kubernetes manifests, config files that start with "mesh: 1", Procfiles, systemd \
+            services, or directories of these (default: the compose file in the current directory).
             """,
         completion: .file())
     var files: [String] = []
 
     @Flag(help: "Show the changes without making them.") var diff = false
 
-    @Option(name: .customLong("on"), help: "Run it on this host of the domain, and on no other.") var host:
-        String?
+    @Option(name: .customLong("on"), help: "Run the workloads only on this host.") var host: String?
 
     @Option(
         name: .customLong("invite"),
-        help:
-            "Also print a join token for this many further hosts (mesh join TOKEN)."
+        help: "Also print a join token for this many new hosts (mesh join TOKEN)."
     )
     var guests = 0
 
-    @Flag(help: "Pull images again, and rebuild those with build:.") var pull = false
-    @Flag(help: "Rebuild the images with build:, and pull no others.") var build = false
+    @Flag(help: "Pull images again, and rebuild services that have a build section.") var pull = false
+    @Flag(help: "Rebuild services that have a build section, without pulling other images.") var build = false
 
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var docker: DockerOptions
@@ -55,7 +54,7 @@ struct Apply: ProjectCommand {
     func validate() throws {
         guard (0...Limits.invitationHostsMaximum).contains(guests) else {
             throw ValidationError(
-                "--invite \(guests) is not possible; use 1 to \(Limits.invitationHostsMaximum)")
+                "--invite \(guests) is out of range; use 1 to \(Limits.invitationHostsMaximum)")
         }
         guard !docker.fromDocker || !(diff || pull) else {
             throw ValidationError("--from-docker can't be combined with --diff or --pull")

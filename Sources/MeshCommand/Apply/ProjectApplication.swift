@@ -72,7 +72,8 @@ final class ProjectApplication: ProjectSource {
 
     private func moveIn() throws -> CommandOutput {
         guard let compose = project.files.compose else {
-            throw CommandError("none of these is a compose file", fix: "name one", exitCode: 2)
+            throw CommandError(
+                "none of the files is a compose file", fix: "specify a compose file", exitCode: 2)
         }
         // A terminal that hangs up must not leave the project stopped on both sides. Children get the usual action.
         for number in [SIGHUP, SIGPIPE] { signal(number) { _ in } }
@@ -208,7 +209,7 @@ final class ProjectApplication: ProjectSource {
                 + AppliedImages.prepareUpdates(of: workloads, in: paths)
         case .awaitSites: try AppliedSites.report(workloads, paths, &outcomes)
         case .setAlerts: operationNotes += try applied.alerts?.carryOut(request.directories, &outcomes) ?? []
-        case .removeData, .runOnce: preconditionFailure("an apply has no such operation")
+        case .removeData, .runOnce: preconditionFailure("unexpected operation in an apply")
         }
     }
 
@@ -226,7 +227,7 @@ final class ProjectApplication: ProjectSource {
             workload.notes.map { "\($0.file ?? workload.spec.source):\($0.line): note: \($0.error)" }
         }
         lines += (applied.compose?.notes ?? []) + (applied.manifests?.notes ?? [])
-        lines += applied.skipped.map { "\($0): note: passed over, since it names no workload" }
+        lines += applied.skipped.map { "\($0): note: skipped, because it defines no workload" }
         lines += (plan?.notes ?? []) + [try SealChecks.note(of: names, paths)].compactMap { $0 }
         lines += (plan?.linked ?? []).map {
             "note: \($0) \(isPreview ? "would share" : "now shares") a network with this project"

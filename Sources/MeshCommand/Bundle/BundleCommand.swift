@@ -6,20 +6,21 @@ import SystemIO
 struct BundleCommand: Command {
     static let configuration = CommandConfiguration(
         commandName: "bundle",
-        abstract: "Write a support bundle: configs, status and logs in one archive, without secrets.",
+        abstract: "Create a support bundle: an archive of configs, status and logs, without secrets.",
         discussion: """
-            It holds each running workload's config, status, flows, metrics and the end of its logs, and the \
-            host's versions, mesh check, the node's status and log, the trust domain, and the last ended flows. Keys \
-            are never read. Values that look like secrets (a password in a command line, a \
-            token in a log) are removed, and MANIFEST says how many there were. Names and addresses stay: review \
-            it before you share it.
+            The bundle contains the config, status, flows, metrics and recent logs of each running workload. \
+            It also contains the host's versions, the output of mesh check, the node's status and log, the \
+            trust domain, and recently ended flows. Keys are never read. Values that look like secrets (a \
+            password in a command line, a token in a log) are redacted and counted in MANIFEST. Names and \
+            addresses are not redacted, so review the bundle before you share it.
 
-            Exit codes: 0 written; 1 it couldn't be.
+            Exit codes: 0 written; 1 failed.
             """)
 
     @Option(
         name: .shortAndLong,
-        help: "The archive; mesh-bundle-TIME.tar.gz in this directory by default.", completion: .file())
+        help: "Write to this file (default: mesh-bundle-TIME.tar.gz in the current directory).",
+        completion: .file())
     var output: String?
 
     @OptionGroup var options: ReportOptions
@@ -44,7 +45,7 @@ struct BundleCommand: Command {
         }
         return CommandOutput(
             text: "\(path): \(content.files.count + 1) files, \(Amount.bytes(bytes.count)), "
-                + "\(content.redacted) values taken out. Review it before you share it.\n")
+                + "\(content.redacted) values redacted. Review it before you share it.\n")
     }
 
     /// Never overwrites a file, nor writes through a link.
@@ -52,8 +53,8 @@ struct BundleCommand: Command {
         do { try FileBytes.create(path, with: bytes, isDurable: false) } catch {
             let reason: String = errorText(error.code)
             throw error.call == "open"
-                ? CommandError("\(path) can't be made: \(reason)", fix: "give another name by --output")
-                : CommandError("\(path) can't be written: \(reason)", fix: "free the disk")
+                ? CommandError("cannot create \(path): \(reason)", fix: "choose another file with --output")
+                : CommandError("cannot write \(path): \(reason)", fix: "free disk space")
         }
     }
 }

@@ -39,8 +39,8 @@ struct BundleContent {
     func manifest(at now: Int) -> String {
         var table = Table(["FILE", ">BYTES"])
         for file in files { table.add([file.name, "\(file.text.utf8.count)"]) }
-        return "mesh bundle of \(WallClock.rfc3339(now)), mesh \(Release.version)\n"
-            + "\(redacted) values that look like secrets were taken out; no key was read.\n\n" + table.text
+        return "mesh bundle of \(WallClock.rfc3339(now)), mesh \(Release.version)\n\(redacted) values "
+            + "that look like secrets were redacted; no key was read.\n\n" + table.text
     }
 
     // MARK: Parts

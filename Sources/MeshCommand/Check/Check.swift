@@ -11,15 +11,14 @@ import Volumes
 struct Check: Command {
     static let configuration = CommandConfiguration(
         commandName: "check",
-        abstract:
-            "Test this host and its domain, tell what each host's loss would cost, and print a fix for each problem.",
+        abstract: "Check this host and its domain, suggest fixes, and show the impact of losing each host.",
         discussion: """
-            A line begins with ok, note (a limitation) or bad. A terminal shows the problems first, and only counts the lines \
-            that are ok, except those about data.
-            Exit codes: 0 nothing is bad; 1 something is.
+            Each line starts with ok, note (a limitation) or bad. In a terminal, problems come first, and ok \
+            lines are only counted unless they are about data.
+            Exit codes: 0 no check is bad; 1 at least one check is bad.
             """)
 
-    @Flag(help: "Show every line at a terminal, too.") var all = false
+    @Flag(help: "Show all lines, even in a terminal.") var all = false
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
@@ -70,7 +69,7 @@ struct Check: Command {
         let costs: [Finding] = forecast.filter { $0.state == .ok && $0.line.group != nil }.map(\.finding)
         let shown: [Finding] =
             findings.filter { $0.state == .bad } + findings.filter { $0.state == .note } + costs
-        let rest = Finding.ok("the rest", "\(findings.count - shown.count) further lines: mesh check --all")
+        let rest = Finding.ok("the rest", "\(findings.count - shown.count) more lines: mesh check --all")
         return CommandOutput(text: Check.text(shown + [rest]), exitCode: exitCode)
     }
 

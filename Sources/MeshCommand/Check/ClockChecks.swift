@@ -27,7 +27,7 @@ enum ClockChecks {
             return [
                 .bad(
                     "clocks",
-                    "this host's clock is at least \(duration) behind: its certificate hasn't begun",
+                    "this host's clock is at least \(duration) behind: its certificate is not valid yet",
                     fix: fix)
             ]
         }
@@ -36,7 +36,7 @@ enum ClockChecks {
                 "the clock of \(host.name) is \(Amount.duration(seconds: Int(clamping: host.clockAhead.magnitude))) "
                 + "\(host.clockAhead < 0 ? "behind" : "ahead of") this host's"
             return host.clockAhead.magnitude * 1_000 > Limits.peerClockSkew.milliseconds
-                ? .bad("clocks", text + ", so the two may refuse each other's certificates", fix: fix)
+                ? .bad("clocks", text + ", so the hosts may refuse each other's certificates", fix: fix)
                 : .note("clocks", text + ", so merged logs are out of order", fix: fix)
         }
     }

@@ -26,22 +26,22 @@ enum DirectoryChecks {
             guard access(parent, W_OK | X_OK) == 0 else {
                 return .bad(
                     subject, "\(path) doesn't exist, and \(parent) isn't writable",
-                    fix: "make \(path) with mode 0700 and give it to this user")
+                    fix: "create \(path) with mode 0700, owned by this user")
             }
-            return .ok(subject, "\(path) doesn't exist yet, and can be made")
+            return .ok(subject, "\(path) doesn't exist yet, and can be created")
         }
         guard status.isDirectory else {
-            return .bad(subject, "\(path) is no directory", fix: "remove it")
+            return .bad(subject, "\(path) is not a directory", fix: "remove it")
         }
         guard status.owner == owner || owner == 0 else {
             return .bad(
                 subject, "\(path) belongs to the user \(status.owner), not to \(owner)",
-                fix: "remove it, or give it to this user")
+                fix: "remove it, or change its owner to this user")
         }
         guard status.permissions & 0o022 == 0 else {
             return .bad(
                 subject,
-                "\(path) has mode 0\(String(status.permissions, radix: 8)), so others may write there",
+                "\(path) has mode 0\(String(status.permissions, radix: 8)), so other users can write to it",
                 fix: "chmod 0700 \(path)")
         }
         guard access(path, W_OK | X_OK) == 0 else {
@@ -65,7 +65,8 @@ enum DirectoryChecks {
         let directory = FileStatus(path) == nil ? nearest(above: path) : path
         guard statvfs(directory, &file) == 0 else {
             return .note(
-                "disk", "the room under \(directory) isn't known: \(errorText(errno))", fix: "check the disk")
+                "disk", "cannot determine the free space in \(directory): \(errorText(errno))",
+                fix: "check the disk")
         }
         let free = Int(
             clamping: UInt64(file.f_bavail).multipliedReportingOverflow(by: UInt64(file.f_frsize))
@@ -85,8 +86,8 @@ enum DirectoryChecks {
         case ENOENT, ECONNREFUSED, ENOTDIR: return .ok("node", "idle; the next launch starts it")
         case let code:
             return .bad(
-                "node", "\(paths.topicsSocket) can't be reached: \(errorText(code))",
-                fix: "run this as the user whose mesh it is")
+                "node", "cannot connect to \(paths.topicsSocket): \(errorText(code))",
+                fix: "run this command as the user who runs mesh")
         }
     }
 
@@ -94,7 +95,7 @@ enum DirectoryChecks {
     private static func otherHosts(_ paths: MeshPaths) -> Finding {
         let file = paths.nodeConfigurationFile
         guard FileStatus(file) != nil else {
-            return .ok("other hosts", "none; \(file) would name them")
+            return .ok("other hosts", "none configured in \(file)")
         }
         do throws(ConfigurationFailure) {
             let configuration = try NodeConfigurationCompiler.compile(
@@ -117,9 +118,9 @@ enum DirectoryChecks {
     private static func trust(_ paths: MeshPaths) -> Finding {
         do throws(CommandError) {
             guard let files = try TrustFiles(paths) else {
-                return .ok("trust", "no trust domain yet; the first launch makes a local one")
+                return .ok("trust", "no trust domain yet; the first launch creates a local one")
             }
-            let kind = files.hasRootKey ? "local, its root's key is on this disk" : "its root is elsewhere"
+            let kind = files.hasRootKey ? "local, root key on this disk" : "root key stored elsewhere"
             let domain = "\(files.bundle.trustDomain) (\(kind))"
             let now = WallClock.now()
             let ends = (files.bundle.roots + (files.issuer.map { [$0] } ?? [])).map {
@@ -127,19 +128,22 @@ enum DirectoryChecks {
             }
             guard let end = ends.min(), end > now else {
                 return .bad(
-                    "trust", "a root or the issuer of \(domain) has ended",
+                    "trust", "a root or the issuer of \(domain) has expired",
                     fix: HostMembership.problem(paths)?.fix
-                        ?? "see mesh trust show, and have a new one signed")
+                        ?? "see mesh trust show, and request a new certificate")
             }
             if let issuer = files.issuer {
                 let life = CertificateLifetime(of: issuer)
                 guard !life.isAlarming(at: WallTime(seconds: Int64(now))) else {
                     let used = life.percentUsed(at: WallTime(seconds: Int64(now)))
                     return .bad(
-                        "trust", "the issuer of \(domain) is at \(used) % of its life and isn't renewed",
+                        "trust",
+                        "the issuer of \(domain) is at \(used) % of its lifetime and has not been "
+                            + "renewed",
                         fix: files.hasRootKey
-                            ? "mesh identity renew any workload, and see the node's log"
-                            : (try? DomainManagers(paths))?.wayOut ?? "mesh trust request, sign and install")
+                            ? "run mesh identity renew for any workload, and check the node's log"
+                            : (try? DomainManagers(paths))?.wayOut
+                                ?? "run mesh trust request, sign and install")
                 }
             }
             return .ok("trust", "\(domain), valid until \(WallClock.rfc3339(end))")

@@ -17,13 +17,14 @@ enum HostChecks {
         let settle: String = Directory.parent(of: ProgramSearch.ownDirectory) + "/lib/mesh/settle"
         return .note(
             "AppArmor",
-            "the profile \(SecurityModule.imageProfile) isn't loaded, so a program of an image gets the host's profile for its path",
+            "the profile \(SecurityModule.imageProfile) isn't loaded, so programs in images get the "
+                + "host's profile for the same path",
             fix: access(settle, X_OK) == 0 ? "as root: \(settle) install" : "install mesh as root")
     }
 
     private static func load() -> Finding? {
         HostLoad.remark.map {
-            .note("load", "\($0), so other hosts and programs may seem not to answer", fix: "see mesh top")
+            .note("load", "\($0), so other hosts and programs may appear unresponsive", fix: "see mesh top")
         }
     }
 
@@ -31,7 +32,9 @@ enum HostChecks {
     private static func seccomp() -> Finding {
         guard mesh_seccomp_is_supported() == 1 else {
             return .note(
-                "seccomp", "this kernel filters no system calls: no egress, and processes less confined",
+                "seccomp",
+                "this kernel cannot filter system calls: egress is unavailable, and processes are "
+                    + "less confined",
                 fix: "use a kernel with CONFIG_SECCOMP_FILTER")
         }
         return .ok("seccomp", "system calls can be filtered")
@@ -45,19 +48,18 @@ enum HostChecks {
         let most = limit.rlim_cur
         guard most >= 65_536 else {
             return .note(
-                "locked memory", "a process may lock \(most) bytes, so that keys may be swapped out",
-                fix: "raise the limit of memlock (ulimit -l) to 64 KiB or more")
+                "locked memory", "a process may lock only \(most) bytes, so keys may be swapped out",
+                fix: "raise the memlock limit (ulimit -l) to 64 KiB or more")
         }
         var raised = rlimit(rlim_cur: most, rlim_max: .max)
         if geteuid() == 0, setrlimit(__rlimit_resource_t(8), &raised) < 0 {
             return .note(
                 "locked memory",
                 "root's workloads may lock \(limit.rlim_max / 1024) KiB, since this root lacks CAP_SYS_RESOURCE",
-                fix:
-                    "for programs that lock more, raise the hard limit of memlock of this container or service"
+                fix: "if programs need more, raise the hard memlock limit of this container or service"
             )
         }
-        return .ok("locked memory", most == .max ? "without limit" : "a process may lock \(most / 1024) KiB")
+        return .ok("locked memory", most == .max ? "unlimited" : "a process may lock \(most / 1024) KiB")
     }
 
     private static var kernelRelease: String {
@@ -74,7 +76,7 @@ enum HostChecks {
         }
         guard (numbers[0], numbers[1]) >= (5, 12) else {
             return .note(
-                "kernel", "Linux \(release) runs programs of the host, but no images",
+                "kernel", "Linux \(release) can run host programs, but not images",
                 fix: "use Linux 5.12 or later")
         }
         return .ok("kernel", "Linux \(release)")
@@ -85,11 +87,11 @@ enum HostChecks {
         let text = WallClock.rfc3339(now)
         // 2025-01-01 and 2100-01-01.
         guard (1_735_689_600..<4_102_444_800).contains(now) else {
-            return .bad("clock", "it is \(text), which can't be", fix: "set the clock")
+            return .bad("clock", "the system time \(text) is implausible", fix: "set the clock")
         }
         guard mesh_clock_is_kept() != 0 else {
             return .note(
-                "clock", "\(text), not synchronized, which matters between hosts",
+                "clock", "\(text), not synchronized, which matters with multiple hosts",
                 fix: "run chrony or systemd-timesyncd")
         }
         return .ok("clock", "\(text), synchronized")
@@ -102,10 +104,11 @@ enum HostChecks {
         let most = limit.rlim_max
         guard most >= 32_768 else {
             return .note(
-                "descriptors", "a process may have \(most), so a sidecar holds about \(most / 3) flows",
-                fix: "raise the hard limit of nofile (ulimit -Hn) to 32768")
+                "descriptors",
+                "the limit is \(most) per process, so a sidecar can handle about \(most / 3) flows",
+                fix: "raise the hard nofile limit (ulimit -Hn) to 32768")
         }
-        return .ok("descriptors", "a process may have \(most)")
+        return .ok("descriptors", "the limit is \(most) per process")
     }
 
     /// The programs lie beside this one, or on the PATH.

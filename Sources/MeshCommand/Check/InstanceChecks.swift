@@ -10,7 +10,7 @@ enum InstanceChecks {
     static func findings(_ paths: MeshPaths) -> [Finding] {
         do throws(CommandError) {
             let instances = try Instance.all(in: paths)
-            if instances.isEmpty { return [.ok("workloads", "none runs")] }
+            if instances.isEmpty { return [.ok("workloads", "none running")] }
             return instances.flatMap {
                 [certificate($0), peers($0)] + state($0) + lossyLinks($0) + zombies($0) + callersAddresses($0)
             } + egress(instances)
@@ -41,7 +41,7 @@ enum InstanceChecks {
         let end = instance.report["certificate"]["not_after"].text ?? ""
         guard left > 0 else {
             return .bad(
-                subject, "its certificate ended at \(end)",
+                subject, "its certificate expired at \(end)",
                 fix: "check the issuer (mesh node status) and the clock")
         }
         let certificate = instance.report["certificate"]
@@ -49,7 +49,8 @@ enum InstanceChecks {
             let reason = certificate["renewal_problem"].text.map { ": \($0)" } ?? ""
             return .bad(
                 subject,
-                "its certificate ends in \(Amount.duration(seconds: left)) and should have been renewed\(reason)",
+                "its certificate expires in \(Amount.duration(seconds: left)) and should have been "
+                    + "renewed\(reason)",
                 fix: "check the issuer (mesh node status, and the node's log)")
         }
         guard instance.report["ready"].bool == true else {
@@ -77,8 +78,8 @@ enum InstanceChecks {
         }
         return (AddressBook(paths)?.clashes ?? []).map { instance, other in
             .bad(
-                "addresses", "\(instance) has the address of \(other), and is left out of lists",
-                fix: "apply the file of \(instance.workload) again, which restarts it with other addresses")
+                "addresses", "\(instance) has the same address as \(other), and is omitted from lists",
+                fix: "apply the file of \(instance.workload) again to restart it with new addresses")
         }
     }
 
@@ -90,9 +91,10 @@ enum InstanceChecks {
         return [
             .note(
                 "\(instance.workload) (\(instance.label)) address",
-                "on the datapath slirp, the programs that it calls don't see an address that leads back to it",
-                fix:
-                    "let it announce its own address, as Redis does by replica-announce-ip (docs/reference/datapaths.md)"
+                "with the slirp datapath, its callees cannot connect back to the source address that "
+                    + "they see",
+                fix: "configure the program to announce its own address, such as with replica-announce-ip "
+                    + "in Redis (docs/reference/datapaths.md)"
             )
         ]
     }
@@ -115,7 +117,7 @@ enum InstanceChecks {
         return [
             .note(
                 "\(instance.workload) (\(instance.label)) processes",
-                "its program hasn't reaped \(count) processes that have ended", fix: "try init: true")
+                "its program hasn't reaped \(count) zombie processes", fix: "try init: true")
         ]
     }
 
@@ -126,7 +128,8 @@ enum InstanceChecks {
         guard waiting.isEmpty else {
             let names = waiting.map { "\($0["identity"].text ?? "?") is \($0["state"].text ?? "?")" }
             return .note(
-                subject, names.joined(separator: ", "), fix: "check that they run (mesh status on their host)"
+                subject, names.joined(separator: ", "),
+                fix: "check that the peers are running (mesh status on their hosts)"
             )
         }
         return .ok(subject, peers.isEmpty ? "none" : "\(peers.count) connected")

@@ -5,17 +5,17 @@ import SidecarProtocol
 
 extension InternetSearchStatus {
     var words: String {
-        guard problem.isEmpty else { return "it can't look for others there: \(problem)" }
+        guard problem.isEmpty else { return "cannot search for other hosts: \(problem)" }
         guard searches > 0 else {
-            return "it looks for others there, and no DHT node has answered yet"
+            return "searching for other hosts, but no DHT node has responded yet"
         }
         let left =
             kept > 0
-            ? "\(kept) of them keep this host's address"
-            : "none keeps this host's address, since others can't connect to it or it listens nowhere"
+            ? "\(kept) of them store this host's address"
+            : "none stores this host's address, because this host is unreachable or not listening"
         return
-            "\(answered) nodes of BitTorrent's DHT answered last, and \(left); found there while a host was"
-            + " missing: \(found), of which hosts of this domain: \(met)"
+            "\(answered) nodes of BitTorrent's DHT responded to the last search, and \(left); found "
+            + "while a host was missing: \(found), of which hosts of this domain: \(met)"
     }
 
     /// Below a table.
@@ -26,7 +26,7 @@ extension InternetSearchStatus {
         guard problem.isEmpty else {
             return .note(
                 subject, words,
-                fix: "let this host send UDP out, or name other DHT nodes in bootstrap of node.yaml")
+                fix: "allow outbound UDP on this host, or list other DHT nodes under bootstrap in node.yaml")
         }
         return .ok(subject, words)
     }

@@ -20,27 +20,27 @@ enum NamespaceChecks {
     static func namespaces(_ probe: NamespaceProbe) -> Finding {
         let subject = "user namespaces"
         guard let code = probe.namespaces else {
-            return .bad(subject, "trying to make them failed", fix: "run mesh check again")
+            return .bad(subject, "the test failed to run", fix: "run mesh check again")
         }
         if code == 0, let refused = probe.maps, refused != 0 { return withoutMaps(refused) }
         guard code != 0 else {
             let most = sysctl("user.max_user_namespaces").map { ", \($0) at most" } ?? ""
-            return .ok(subject, "can be made\(most)")
+            return .ok(subject, "can be created\(most)")
         }
         if sysctl("kernel.unprivileged_userns_clone") == 0 {
             return .bad(
-                subject, "ordinary users may not make them (kernel.unprivileged_userns_clone is 0)",
+                subject, "disabled for unprivileged users (kernel.unprivileged_userns_clone is 0)",
                 fix: "as root: sysctl -w kernel.unprivileged_userns_clone=1")
         }
         for name in ["user", "net", "pid", "mnt"] where sysctl("user.max_\(name)_namespaces") == 0 {
             return .bad(
-                subject, "none may be made (user.max_\(name)_namespaces is 0)",
+                subject, "disabled (user.max_\(name)_namespaces is 0)",
                 fix: "as root: sysctl -w user.max_\(name)_namespaces=65536")
         }
         if sysctl(appArmor) == 1 { return restricted }
         let why = code == ENOSPC ? "too many exist" : errorText(code)
         return .bad(
-            subject, "can't be made: \(why)",
+            subject, "cannot be created: \(why)",
             fix: code == ENOSPC
                 ? "as root: raise user.max_user_namespaces (now \(sysctl("user.max_user_namespaces") ?? 0))"
                 : HostKind.current == .lxc
@@ -54,8 +54,8 @@ enum NamespaceChecks {
     static var restricted: Finding {
         .bad(
             "user namespaces", "AppArmor restricts them, as on Ubuntu 24.04 (\(appArmor) is 1)",
-            fix:
-                "as root: sysctl -w \(appArmor)=0, and the same line in /etc/sysctl.d/60-mesh.conf to keep it"
+            fix: "as root: sysctl -w \(appArmor)=0, and add the setting to /etc/sysctl.d/60-mesh.conf to "
+                + "make it persistent"
         )
     }
 
@@ -63,19 +63,20 @@ enum NamespaceChecks {
     static func withoutMaps(_ code: Int32, restriction: Int? = sysctl(appArmor)) -> Finding {
         if restriction == 1 { return restricted }
         return .bad(
-            "user namespaces", "can be made, but their users can't be mapped: \(errorText(code))",
-            fix: "allow that to this user where a security module or a container forbids it")
+            "user namespaces", "can be created, but user IDs can't be mapped: \(errorText(code))",
+            fix: "if a security module or container forbids ID mapping, allow it for this user")
     }
 
     static func proc(_ probe: NamespaceProbe) -> Finding {
         let subject = "process namespaces"
         switch probe.proc {
-        case 0: return .ok(subject, "can have a /proc of their own")
+        case 0: return .ok(subject, "can mount their own /proc")
         case nil:
-            return .note(subject, "not tried, since namespaces can't be made", fix: "see user namespaces")
+            return .note(
+                subject, "not tested, because namespaces cannot be created", fix: "see user namespaces")
         case let code?:
             return .bad(
-                subject, "can't have a /proc of their own: \(errorText(code))",
+                subject, "cannot mount their own /proc: \(errorText(code))",
                 fix: HostKind.current.adviceForProcesses)
         }
     }
@@ -83,16 +84,17 @@ enum NamespaceChecks {
     static func veth(_ probe: NamespaceProbe) -> Finding {
         let subject = "datapath veth"
         switch probe.veth {
-        case 0: return .ok(subject, "veth devices can be made")
+        case 0: return .ok(subject, "veth devices can be created")
         case nil:
-            return .note(subject, "not tried, since namespaces can't be made", fix: "see user namespaces")
+            return .note(
+                subject, "not tested, because namespaces cannot be created", fix: "see user namespaces")
         case EOPNOTSUPP?:
             return .note(
                 subject, "the kernel has no veth devices, so the datapath is slirp",
                 fix: HostKind.current.advice(forModule: "veth"))
         case let code?:
             return .note(
-                subject, "a veth device can't be made (\(errorText(code))), so the datapath is slirp",
+                subject, "cannot create a veth device (\(errorText(code))), so the datapath is slirp",
                 fix: HostKind.current.advice(forModule: "veth"))
         }
     }
@@ -108,17 +110,18 @@ enum NamespaceChecks {
         }
         guard status.isCharacterDevice else {
             return .note(
-                subject, "\(path) is no device, \(without)", fix: "as root: replace it by the device 10:200")
+                subject, "\(path) is not a device, \(without)",
+                fix: "as root: replace it with the character device 10:200")
         }
         let mode = "0" + String(status.permissions, radix: 8)
         guard access(path, R_OK | W_OK) == 0 else {
             return .note(
-                subject, "\(path) has mode \(mode) and isn't open to this user, \(without)",
+                subject, "\(path) has mode \(mode) and is not accessible to this user, \(without)",
                 fix: "as root: chmod 0666 \(path)")
         }
         if let code = probe.tap, code != 0 {
             return .note(
-                subject, "a TAP device can't be made (\(errorText(code))), \(without)",
+                subject, "cannot create a TAP device (\(errorText(code))), \(without)",
                 fix: HostKind.current.advice(forModule: "tun"))
         }
         guard dlopen(StackLaunch.library, RTLD_LAZY) != nil else {
@@ -128,9 +131,9 @@ enum NamespaceChecks {
         }
         guard status.permissions == 0o666 else {
             return .note(
-                subject, "\(path) has mode \(mode): it works for this user, not for every other",
+                subject, "\(path) has mode \(mode): accessible to this user, but not to all users",
                 fix: "as root: chmod 0666 \(path)")
         }
-        return .ok(subject, "TAP devices can be made")
+        return .ok(subject, "TAP devices can be created")
     }
 }

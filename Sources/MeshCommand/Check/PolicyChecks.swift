@@ -23,7 +23,7 @@ enum PolicyChecks {
     }
 
     private static func held(_ policy: SignedPolicy?) -> Finding {
-        guard let policy else { return .ok("policy", "none; each workload's own configuration decides") }
+        guard let policy else { return .ok("policy", "none; only each workload's own configuration applies") }
         let document = policy.document
         return .ok(
             "policy",
@@ -33,11 +33,12 @@ enum PolicyChecks {
 
     /// Hosts that hadn't heard of each other have signed them, or somebody has a key who shouldn't.
     private static func apart(_ held: [SignedPolicy]) -> Finding {
-        let signers = held.map { "\($0.head.epoch) by the key \($0.certificate.signingKey.keyID.hex)" }
+        let signers = held.map { "\($0.head.epoch) with key \($0.certificate.signingKey.keyID.hex)" }
         return .note(
-            "policies", "several hold together, which were signed apart: \(signers.joined(separator: ", "))",
-            fix:
-                "check whether the keys are right (mesh hosts --json); the next mesh policy lock, unlock or apply joins them"
+            "policies",
+            "several independently signed policies are in force: \(signers.joined(separator: ", "))",
+            fix: "verify the keys (mesh hosts --json); the next mesh policy lock, unlock or apply merges "
+                + "the policies"
         )
     }
 
@@ -51,7 +52,7 @@ enum PolicyChecks {
             let left = end - WallClock.now()
             let life = end - Int(key.certificate.notBefore.seconds)
             guard left * 3 > life else {
-                return [.note("policy key", text, fix: "certify it again: mesh trust policy-key")]
+                return [.note("policy key", text, fix: "renew its certificate: mesh trust policy-key")]
             }
             return [.ok("policy key", text)]
         } catch {
@@ -67,24 +68,26 @@ enum PolicyChecks {
         if report["conflict"].bool == true, !held.allSatisfy(\.document.hasLedger) || held.count < 2 {
             return .bad(
                 subject, "two policies of epoch \(instance.policyHead?.epoch ?? 0) conflict",
-                fix: "sign one that takes the place of both: mesh policy apply FILE")
+                fix: "replace both with a new policy: mesh policy apply FILE")
         }
         if report["revoked"].bool == true {
-            return .bad(subject, "its certificate is revoked", fix: "end it, or apply a policy without that")
+            return .bad(
+                subject, "its certificate is revoked",
+                fix: "stop the workload, or apply a policy without the revocation")
         }
         if report["behind"].bool == true {
             return .bad(
-                subject, "the policy that its certificate names is missing, and it lets nothing pass",
-                fix: "find it: a neighbour's node, or sign a newer one")
+                subject, "the policy that its certificate requires is missing, so all its traffic is blocked",
+                fix: "connect to a node that has the policy, or sign a newer policy")
         }
         if report["freshness"].bool == true, report["fresh_for_ms"].integer ?? 0 <= 0 {
             return .bad(
-                subject, "no fresh beacon, and it lets nothing pass",
-                fix: "run mesh policy beacon where its key is")
+                subject, "no fresh beacon, so all its traffic is blocked",
+                fix: "run mesh policy beacon on the host that has the beacon key")
         }
         guard let policy = held.first, let head = instance.policyHead, head != policy.head else { return nil }
         return .note(
-            subject, "it decides by \(head), this host's node holds \(policy.head)",
-            fix: "wait a moment; then see its sidecar.log")
+            subject, "the sidecar enforces \(head), but this host's node has \(policy.head)",
+            fix: "if this persists, see its sidecar.log")
     }
 }

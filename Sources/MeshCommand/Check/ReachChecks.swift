@@ -29,12 +29,12 @@ enum ReachChecks {
         let ways = status.relays.map(\.description).joined(separator: " and ")
         return .note(
             subject,
-            "this host and \(names) don't reach each other: "
+            "this host and \(names) cannot reach each other: "
                 + (ways.isEmpty
-                    ? "no host passes calls on between them"
-                    : "calls between them go through other hosts, such as \(ways)"),
-            fix:
-                "for the direct way, let 7400/tcp through between them, or give both an address of one family"
+                    ? "no host relays connections between them"
+                    : "connections are relayed through other hosts, such as \(ways)"),
+            fix: "for direct connections, allow 7400/tcp between them, or give both an address of the "
+                + "same IP version"
         )
     }
 
@@ -43,21 +43,21 @@ enum ReachChecks {
         let seen = status.seenAt.map { ", which is behind a router at \($0.address)" } ?? ""
         switch status.isReachable {
         case true? where !status.unlinked.isEmpty: return partition(status, subject)
-        case true?: return .ok(subject, "they connect to this one")
-        case nil: return .ok(subject, "no other host has tried to connect to this one yet")
+        case true?: return .ok(subject, "other hosts can connect to this host")
+        case nil: return .ok(subject, "no other host has tried to connect to this host yet")
         case false?: break
         }
-        let fix = "for the direct way, let the port of listen in (7400/tcp), here or at the router"
+        let fix = "for direct connections, open the listen port (7400/tcp) on this host or its router"
         guard !status.relays.isEmpty else {
             return .note(
                 subject,
-                "they can't connect to this one\(seen), and no host passes calls on: only hosts that this one can"
-                    + " connect to reach programs here",
-                fix: fix + "; or let a host join that all can connect to")
+                "other hosts can't connect to this host\(seen), and no relay is available: programs here "
+                    + "are reachable only from hosts that this host can connect to",
+                fix: fix + "; or add a host that all hosts can connect to")
         }
         return .note(
             subject,
-            "they can't connect to this one\(seen): programs here call back, or are called through "
+            "other hosts can't connect to this host\(seen): programs here call back, or are called through "
                 + status.relays.map(\.description).joined(separator: " and "), fix: fix)
     }
 }

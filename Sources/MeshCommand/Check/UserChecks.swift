@@ -9,7 +9,7 @@ enum UserChecks {
     private static func range() -> Finding {
         let subject = "user: root"
         let userID = geteuid()
-        guard userID != 0 else { return .ok(subject, "root maps every id itself") }
+        guard userID != 0 else { return .ok(subject, "root can map all IDs") }
         let name = getpwuid(userID).map { String(cString: $0.pointee.pw_name) } ?? "\(userID)"
         let tools = ["newuidmap", "newgidmap"].filter { tool in
             !["/usr/bin", "/bin", "/usr/local/bin"].contains { access("\($0)/\(tool)", X_OK) == 0 }
@@ -29,7 +29,7 @@ enum UserChecks {
                 "\(name) has no range of 65536 ids in \(files.joined(separator: " and ")), so only user: keep works",
                 fix: "as root: usermod --add-subuids 100000-165535 --add-subgids 100000-165535 \(name)")
         }
-        return .ok(subject, "newuidmap and a range of ids are there")
+        return .ok(subject, "newuidmap and a subordinate ID range are available")
     }
 
     /// The length of the longest range that a file in the form of subuid(5) gives to a user.

@@ -89,7 +89,7 @@ struct ComposeArguments {
             throw CommandError(
                 "unknown flag: \(typed)",
                 fix: isLeading
-                    ? "write it before the verb"
+                    ? "put it before the subcommand"
                     : "see mesh compose \(verb.map { $0.rawValue + " " } ?? "")--help",
                 exitCode: 64)
         }
@@ -101,13 +101,14 @@ struct ComposeArguments {
         throws(CommandError)
     {
         guard let value = given else {
-            throw CommandError("\(typed) needs a value", fix: "write one after it", exitCode: 64)
+            throw CommandError("\(typed) needs a value", fix: "add a value after the flag", exitCode: 64)
         }
         func isOn() throws(CommandError) -> Bool {
             if ["1", "t", "true"].contains(value.lowercased()) { return true }
             if ["0", "f", "false"].contains(value.lowercased()) { return false }
             throw CommandError(
-                "\(typed)=\(value) is neither true nor false", fix: "write \(typed) alone", exitCode: 64)
+                "\(typed)=\(value) is neither true nor false", fix: "use \(typed) without a value",
+                exitCode: 64)
         }
         switch option.effect {
         case .flag(let flag): options[flag] = try isOn() ? [] : nil

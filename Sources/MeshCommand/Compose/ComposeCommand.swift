@@ -12,17 +12,19 @@ import Workloads
 struct ComposeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "compose",
-        abstract: "Run a command with the grammar, defaults and exit codes of docker compose.",
+        abstract: "Run a command with the syntax, defaults and exit codes of docker compose.",
         discussion: """
-            mesh compose --help lists the verbs. mesh does the same if it is called by a link named docker-compose.
+            Run mesh compose --help to list the commands. mesh also behaves this way when invoked through a \
+            link named docker-compose.
 
-            Exit codes: 0 done; 1 a failure; for exec, run, wait and up --exit-code-from, the program's own.
+            Exit codes: 0 success; 1 failed; for exec, run, wait and up --exit-code-from, the program's exit \
+            code.
             """)
 
     /// The release of docker compose whose behaviour mesh follows.
     static let followedVersion: String = "5.5.0"
 
-    @Argument(parsing: .captureForPassthrough, help: "The options and the verb, as for docker compose.")
+    @Argument(parsing: .captureForPassthrough, help: "Options and command, as for docker compose.")
     var words: [String] = []
 
     /// The words for this command; nil if the process is to run another one.
@@ -62,8 +64,8 @@ struct ComposeTranslation {
         (self.verb, operands) = (verb, arguments.operands)
         guard ComposeTranslation.operandCounts(of: verb).contains(operands.count) else {
             throw CommandError(
-                "compose \(verb.rawValue) can't take \(operands.count) arguments",
-                fix: "write compose \(verb.rawValue) [OPTIONS] \(verb.usage.operands)")
+                "compose \(verb.rawValue) does not accept \(operands.count) arguments",
+                fix: "usage: compose \(verb.rawValue) [OPTIONS] \(verb.usage.operands)")
         }
         var request = ProjectRequest(
             verb: ComposeTranslation.requestVerb(of: verb), options: arguments.options)
@@ -149,7 +151,7 @@ struct ComposeTranslation {
                 "Remove the \(which) of \(names.isEmpty ? selection.outline.name : names.joined(separator: ", "))? [yN] "
             ))
         let isConfirmed: Bool = ["y", "yes"].contains(readLine()?.lowercased())
-        if !isConfirmed { Notices.send("\nNothing was removed; -f doesn't ask.\n") }
+        if !isConfirmed { Notices.send("\nNothing was removed; use -f to skip the confirmation.\n") }
         return isConfirmed
     }
 

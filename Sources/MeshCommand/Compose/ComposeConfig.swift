@@ -31,7 +31,7 @@ struct ComposeConfig {
         try compose.refuse(isForOtherHost: true)
         let format: String = request.value(.format) ?? "yaml"
         guard ["yaml", "json"].contains(format) else {
-            throw CommandError("--format \(format) isn't known", fix: "use yaml or json")
+            throw CommandError("unknown --format \(format)", fix: "use yaml or json")
         }
         let text: String = request.has(.quiet) ? "" : format == "json" ? "\(model.json)\n" : try model.yaml()
         guard let path = request.value(.output), !text.isEmpty else {

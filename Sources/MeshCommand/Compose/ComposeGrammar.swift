@@ -110,13 +110,13 @@ enum ComposeVerb: String, CaseIterable {
         case .kill: (services, "Kill services, or send them a signal.")
         case .scale: ("SERVICE=COUNT...", "Change the number of replicas.")
         case .wait: ("SERVICE...", "Wait until services have exited, and return their exit code.")
-        case .run: ("SERVICE [COMMAND...]", "Run a command once, beside a service.")
+        case .run: ("SERVICE [COMMAND...]", "Run a one-off command for a service.")
         case .exec: ("SERVICE COMMAND...", "Run a command in a running service.")
         case .cp:
-            ("SOURCE DESTINATION", "Copy files into or out of a service, which is written SERVICE:PATH.")
+            ("SOURCE DESTINATION", "Copy files between a service (SERVICE:PATH) and the local filesystem.")
         case .ps: (services, "List containers.")
         case .logs: (services, "Print the output of services.")
-        case .config: (services, "Check the project, and print it in its canonical form.")
+        case .config: (services, "Validate the project, and print it in canonical form.")
         case .pull: (services, "Pull the images of services.")
         case .build: (services, "Build the images of services.")
         case .port: ("SERVICE PORT", "Print the published address of a port.")
@@ -124,7 +124,7 @@ enum ComposeVerb: String, CaseIterable {
         case .images: (services, "List the images of containers.")
         case .volumes: (services, "List the project's volumes.")
         case .top: (services, "List the processes of services.")
-        case .version: ("", "Print the version of docker compose that mesh follows.")
+        case .version: ("", "Print the docker compose version that mesh is compatible with.")
         }
     }
 
@@ -145,19 +145,20 @@ enum ComposeVerb: String, CaseIterable {
         case .kill:
             [
                 .value(.signal, "s"),
-                .flag(.removeOrphans, help: "Include the services that the file no longer names."),
+                .flag(.removeOrphans, help: "Include services not defined in the compose file."),
             ]
         case .scale: [.flag(.noDeps)]
         case .wait: [.flag(.downProject)]
         case .run: ComposeVerb.programOptions + ComposeVerb.runOptions
         case .exec:
             ComposeVerb.programOptions + [
-                .flag(.detach, "d", help: "Leave the program running in the background."), .value(.index),
+                .flag(.detach, "d", help: "Run the command in the background."), .value(.index),
                 .refused("privileged", fix: "add the capability with cap_add in the file"),
             ]
         case .cp:
             [
-                .value(.index), .flag(.archive, "a", help: "Give copied files to the service's user."),
+                .value(.index),
+                .flag(.archive, "a", help: "Make the service's user the owner of copied files."),
                 .flag(.followLink, "L"), .ignored("all"),
             ]
         case .ps:
@@ -205,7 +206,7 @@ enum ComposeVerb: String, CaseIterable {
 
     private static let programOptions: [[ComposeOption]] = [
         .flag(.noTerminal, "T no-tty no-TTY"), .negation(.noInput, "i interactive"),
-        .negation(.noTerminal, "t tty", help: "With =false the program gets no terminal."),
+        .negation(.noTerminal, "t tty", help: "Allocate a pseudo-TTY; =false disables it."),
         .value(.env, "e"), .value(.user, "u"), .value(.workdir, "w"),
     ]
 
@@ -217,12 +218,12 @@ enum ComposeVerb: String, CaseIterable {
         .refused("d detach", fix: "end the command with &, or add a service and use up -d"),
         .refused(
             "p publish", "P service-ports", "use-aliases",
-            fix: "nothing can call a run; add a service, and use up"),
+            fix: "a one-off run cannot accept connections; add a service, and use up"),
         .refused("cap-add", fix: "add the capability with cap_add in the file"),
     ]
 
     private static let configOptions: [[ComposeOption]] = [
-        .flag(.quiet, "q", help: "Only check the project."), .value(.output, "o"),
+        .flag(.quiet, "q", help: "Only validate the project."), .value(.output, "o"),
         .value(.format, help: "yaml or json."),
         .flag(.services), .flag(.volumes, help: "Print the names of the volumes."), .flag(.networks),
         .flag(.profiles), .flag(.images),

@@ -127,7 +127,7 @@ struct RunningProject {
             guard !reports.isEmpty else {
                 Notices.send(view.warning)
                 throw CommandError(
-                    "\(host ?? "this host") can't be asked about its containers", fix: "see mesh hosts")
+                    "cannot list the containers on \(host ?? "this host")", fix: "see mesh hosts")
             }
             return reports.flatMap(\.report.list)
         }

@@ -30,7 +30,7 @@ struct ServiceControl {
             if outline.isChosenByName, !request.services.isEmpty,
                 let missing = chosen.first(where: { project.specs[$0.workload] == nil })
             {
-                throw CommandError("no such service: \(missing.name)", fix: "ps -a lists the services")
+                throw CommandError("no such service: \(missing.name)", fix: "run ps -a to list the services")
             }
             return try change(
                 .restart, request.has(.noDeps) ? chosen : outline.withFollowers(chosen), request.lifecycle)
@@ -73,7 +73,7 @@ struct ServiceControl {
             (1...64).contains(signal), signal != SIGSTOP
         else {
             throw CommandError(
-                "the signal \(text) can't be sent", fix: "use a name such as HUP, TERM or USR1, or a number")
+                "cannot send signal \(text)", fix: "use a name such as HUP, TERM or USR1, or a number")
         }
         let living: [ProjectOutline.Service] = try project.containers(of: services).filter(\.isAlive).map(
             \.service)
@@ -89,7 +89,7 @@ struct ServiceControl {
             _ = try project.ask(InstanceProcesses.query(about: names, signal: signal), about: names)
         }
         return CommandOutput(
-            text: names.map { "\(request.has(.diff) ? "dry run: " : "")\($0): signal \(signal) is sent\n" }
+            text: names.map { "\(request.has(.diff) ? "dry run: " : "")\($0): sent signal \(signal)\n" }
                 .joined())
     }
 
@@ -113,8 +113,9 @@ struct ServiceControl {
     private func down(_ services: [ProjectOutline.Service]) throws -> CommandOutput {
         guard outline.source != nil || !request.has(.volumes) else {
             throw CommandError(
-                "down -v needs the compose file of \(outline.name) to tell external volumes from others; nothing was changed",
-                fix: "name the file with -f, or use mesh volume remove")
+                "down -v needs the compose file of \(outline.name) to identify external volumes; nothing "
+                    + "was changed",
+                fix: "specify the file with -f, or use mesh volume remove")
         }
         if outline.isChosenByName, request.has(.volumes) { try refuseUnknownVolumes(of: services) }
         var data = ServiceData()
@@ -138,7 +139,7 @@ struct ServiceControl {
             guard let title = volumes.first(where: { !known.contains($0) }) else { continue }
             throw CommandError(
                 "down -v can't tell whether \(title) is external, since the file has no service \(service.name); nothing was changed",
-                fix: "name all of the project's files with -f, or use down and then mesh volume remove")
+                fix: "specify all of the project's files with -f, or use down and then mesh volume remove")
         }
     }
 

@@ -53,7 +53,7 @@ struct ServiceReport {
     private func filter(_ key: String) throws(CommandError) -> String? {
         guard let text = request.value(.filter) else { return nil }
         guard text.hasPrefix(key + "=") else {
-            throw CommandError("--filter \(text) isn't supported", fix: "write \(key)=VALUE")
+            throw CommandError("--filter \(text) isn't supported", fix: "use \(key)=VALUE")
         }
         return String(text.dropFirst(key.count + 1))
     }
@@ -103,7 +103,7 @@ struct ServiceReport {
             let known: String = ports.map { "\($0.target)/\($0.protocolName)" }.joined(separator: ", ")
             throw CommandError(
                 "no port \(parts.first ?? "")/\(kind) for container \(name(of: container))",
-                fix: known.isEmpty ? "it publishes none" : "it publishes \(known)")
+                fix: known.isEmpty ? "it publishes no ports" : "it publishes \(known)")
         }
         return found.hostAddress + "\n"
     }

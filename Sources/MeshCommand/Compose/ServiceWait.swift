@@ -88,7 +88,8 @@ struct ServiceWait {
     private static func exitCode(of container: ServiceContainer) throws(CommandError) -> Int32 {
         guard container.state != .dead, let code = container.instance?.exitCode else {
             throw CommandError(
-                "the exit code of \(container.slot) is unknown: it hasn't run, or its host doesn't answer or has an earlier release",
+                "the exit code of \(container.slot) is unknown: it hasn't run, or its host is not "
+                    + "responding or runs an earlier release",
                 fix: "see mesh ps")
         }
         return code

@@ -3,7 +3,7 @@ import ArgumentParser
 struct Config: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "config",
-        abstract: "Check and translate config files of workloads and nodes, and export applied ones.",
+        abstract: "Validate, convert and export config files.",
         subcommands: [
             ConfigCheck.self, ConfigCompile.self, ConfigCompileNode.self, ConfigExport.self, ConfigPrint.self,
         ])

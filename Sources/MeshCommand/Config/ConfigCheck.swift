@@ -9,18 +9,18 @@ import Workloads
 
 struct ConfigCheck: Command {
     static let configuration = CommandConfiguration(
-        commandName: "check", abstract: "Check a config file, and print each error with its fix.",
+        commandName: "check", abstract: "Validate a config file, and print each error with a fix.",
         discussion: """
-            The file is a workload's, a node's or a policy, as its keys show. A valid but \
-            suspicious line gets a note. Names in egress are looked up for that: where one leads to a private \
-            address, that has to be listed itself.
+            The file type (workload, node or policy) is detected from its keys. Valid but suspicious lines \
+            get a note. Names in egress are resolved for this check: if a name resolves to a private \
+            address, that address must be listed too.
 
-            Exit codes: 0 it can be used; 2 it can't.
+            Exit codes: 0 valid; 2 invalid.
             """)
 
     @OptionGroup var source: ConfigurationSource
 
-    @Flag(help: "Answer in JSON.") var json = false
+    @Flag(help: "Print the output as JSON.") var json = false
 
     func answer() throws -> CommandOutput {
         do throws(ConfigurationFailure) {
@@ -47,16 +47,16 @@ struct ConfigCheck: Command {
                     file: file, problems: [ConfigurationProblem(line: compiled.scheduleLine, trouble)])
             }
             let egress = try EgressNotes.check(compiled, file: file)
-            return ("\(compiled.configuration.workload) is fine", compiled.notes + egress)
+            return ("\(compiled.configuration.workload) is valid", compiled.notes + egress)
         case .node:
             _ = try NodeConfigurationCompiler.compile(bytes, file: file)
-            return ("the file is a node's, and fine", [])
+            return ("the file is a valid node config", [])
         case .alerts:
             _ = try AlertsFile.compile(bytes, file: file)
-            return ("the file has alerts, and is fine", [])
+            return ("the file is a valid alerts config", [])
         case .policy:
             _ = try PolicyFileArgument.compile(bytes, file, .current())
-            return ("the file is a policy, and fine", [])
+            return ("the file is a valid policy", [])
         }
     }
 

@@ -9,7 +9,7 @@ struct ConfigCompile: ParsableCommand {
         commandName: "compile", abstract: "Write a config file's canonical form to standard output.",
         discussion: """
             The canonical form is CBOR. mesh-launch adds its flags to it, and passes it to the sidecar.
-            Exit codes: 0 written; 2 the file is wrong.
+            Exit codes: 0 written; 2 invalid file.
             """)
 
     @OptionGroup var source: ConfigurationSource

@@ -8,13 +8,13 @@ struct ConfigCompileNode: ParsableCommand {
         commandName: "compile-node",
         abstract: "Write the canonical form of a node's config file to standard output.",
         discussion: """
-            The file is node.yaml in the directory of mesh's configuration: which other hosts' nodes this host's node \
-            meets. mesh-node runs this when it starts.
+            The file is node.yaml in mesh's config directory, which lists the nodes that this host connects \
+            to. mesh-node runs this command at startup.
 
-            Exit codes: 0 written; 2 the file is wrong.
+            Exit codes: 0 written; 2 invalid file.
             """)
 
-    @Argument(help: "The config file; or -, for standard input.")
+    @Argument(help: "Config file, or - for standard input.")
     var file: String
 
     func run() throws {

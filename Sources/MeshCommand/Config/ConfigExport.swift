@@ -5,16 +5,16 @@ import HostSupport
 
 struct ConfigExport: Command {
     static let configuration = CommandConfiguration(
-        commandName: "export", abstract: "Write the files of a project as they were applied, on any manager.",
+        commandName: "export", abstract: "Export a project's files as they were applied (on any manager).",
         discussion: """
-            It writes the compose files or manifests, .env and other files of variables, secrets, and the read-only files and \
-            directories that services mount. Data and build contexts are no part of it. In a domain, applying the result \
-            changes nothing.
+            Exports the compose files or manifests, .env and other environment files, secrets, and the \
+            read-only files and directories that services mount. Data and build contexts are not included. \
+            In a domain, applying the exported files changes nothing.
 
-            Exit codes: 0 written; 1 the files can't be had or written.
+            Exit codes: 0 exported; 1 the files cannot be fetched or written.
             """)
 
-    @Argument(help: "The project's name, which is the namespace of its workloads.") var project: String
+    @Argument(help: "Project name (the namespace of its workloads).") var project: String
     @Argument(help: "A new or empty directory.", completion: .directory) var directory: String
     @OptionGroup var options: ReportOptions
 

@@ -9,9 +9,9 @@ import Workloads
 struct ConfigPrint: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "print", abstract: "Print a configuration as YAML, with every key.",
-        discussion: "Exit codes: 0 printed; 2 the configuration is wrong.")
+        discussion: "Exit codes: 0 success; 2 invalid configuration.")
 
-    @Argument(help: "A config file; or -, for the canonical form on standard input.")
+    @Argument(help: "Config file, or - to read the canonical form from standard input.")
     var file: String = "-"
 
     @OptionGroup var domain: DomainOption
@@ -27,7 +27,7 @@ struct ConfigPrint: ParsableCommand {
             return try WorkloadConfiguration(canonical: bytes)
         } catch let error as CBORError {
             throw CommandError(
-                "standard input isn't a configuration's canonical form (\(error))",
+                "standard input is not a configuration in canonical form (\(error))",
                 fix: "pipe the output of \"mesh config compile FILE\" into it", exitCode: 2)
         }
     }

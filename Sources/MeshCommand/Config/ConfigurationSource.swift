@@ -9,7 +9,7 @@ import Workloads
 struct DomainOption: ParsableArguments {
     @Option(
         name: .customLong("trust-domain"),
-        help: "The trust domain, for names that spell it out; by default this host's.")
+        help: "Trust domain for fully qualified names (default: this host's).")
     var given: String?
 
     var trustDomain: String? { given ?? TrustFiles.ownDomain(.current()) }
@@ -17,7 +17,7 @@ struct DomainOption: ParsableArguments {
 
 /// The config file that a command is given.
 struct ConfigurationSource: ParsableArguments {
-    @Argument(help: "The config file; or -, for standard input.")
+    @Argument(help: "Config file, or - for standard input.")
     var file: String
 
     @OptionGroup var domain: DomainOption

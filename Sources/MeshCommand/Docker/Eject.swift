@@ -22,29 +22,31 @@ import Workloads
 
 struct Eject: Command {
     static let configuration = CommandConfiguration(
-        commandName: "eject", abstract: "Stop a compose project, and hand its volumes and images to docker.",
+        commandName: "eject", abstract: "Stop a compose project, and copy its volumes and images to Docker.",
         discussion: """
-            Afterwards docker compose up runs the same file with the same data. Volumes on other hosts move to this one first. \
-            mesh keeps its own volumes as they are, and mesh apply goes on from those. Repeating the command copies nothing \
-            twice. If a copy fails, the services go on in mesh.
+            Afterwards, docker compose up runs the same file with the same data. Volumes on other hosts are \
+            first moved to this host. mesh's own volumes are left unchanged, and a later mesh apply uses \
+            them. Repeating the command skips data that was already copied. If a copy fails, the services \
+            resume in mesh.
 
-            Exit codes: 0 docker compose can run it; 1 not so; 2 a file is wrong.
+            Exit codes: 0 the project is ready for docker compose; 1 failed; 2 invalid file.
             """)
 
-    @Argument(help: "Compose files of one project; by default that of this directory.", completion: .file())
+    @Argument(
+        help: "Compose files of one project (default: the file in the current directory).",
+        completion: .file())
     var files: [String] = []
 
-    @Flag(help: "Say what would be done, and change nothing.") var dryRun = false
+    @Flag(help: "Show what would be done, without changing anything.") var dryRun = false
 
     @Flag(
-        help:
-            "Where docker has another volume of the same name, keep that under a new name, and take its place."
+        help: "Replace Docker volumes of the same name, and keep the old ones under new names."
     )
     var replace = false
 
-    @Flag(help: "Copy the volumes of this host alone, and move none.") var local = false
+    @Flag(help: "Copy only this host's volumes, without moving any from other hosts.") var local = false
 
-    @Option(help: ArgumentHelp("How docker is run, such as 'sudo docker'.", valueName: "command"))
+    @Option(help: ArgumentHelp("Command that runs Docker, such as 'sudo docker'.", valueName: "command"))
     var docker = "docker"
 
     @OptionGroup var compose: ComposeOptions
@@ -56,7 +58,8 @@ struct Eject: Command {
         let applied = try AppliedFiles(
             files, trustDomain: domain.trustDomain, selection: compose.value, directories: paths)
         guard let file = applied.compose else {
-            throw CommandError("none of these is a compose file", fix: "name one", exitCode: 2)
+            throw CommandError(
+                "none of the files is a compose file", fix: "specify a compose file", exitCode: 2)
         }
         try file.refuseOutsiders(in: paths)
         let project = try EjectedProject(file, options.directories.value, isLocal: local)
@@ -145,8 +148,8 @@ private struct Ejection {
             }
             guard state == .missing || replaces else {
                 throw CommandError(
-                    "docker has a volume \(volume.name), which may hold other data than \(volume.title)",
-                    fix: "--replace keeps it under another name, and copies mesh's in its place")
+                    "docker already has a volume \(volume.name), whose data may differ from \(volume.title)",
+                    fix: "use --replace to keep it under another name and copy mesh's volume in its place")
             }
             try engine.refuseObstacles(to: volume, isReplaced: state == .other)
             open.append((volume, state == .other))
@@ -173,7 +176,7 @@ private struct Ejection {
         try KeyFiles.makeDirectory(directory)
         let file = Glibc.open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard flock(file, LOCK_EX | LOCK_NB) == 0 else {
-            throw CommandError("another mesh eject runs on this host", fix: "wait for its end")
+            throw CommandError("another mesh eject is running on this host", fix: "wait for it to finish")
         }
         return file
     }
@@ -203,8 +206,8 @@ private struct Ejection {
             return
         }
         throw CommandError(
-            "another program still writes to the project's volumes, such as one of mesh run",
-            fix: "end it first: mesh status shows it")
+            "another program, such as one started by mesh run, is still writing to the project's volumes",
+            fix: "find it with mesh status, and stop it first")
     }
 
     private mutating func gather() throws {
@@ -239,7 +242,7 @@ private struct Ejection {
         do {
             try engine.clean()
             for name in made { try engine.remove(name) }
-        } catch { facts.append("docker may have parts of the volumes") }
+        } catch { facts.append("docker may have incomplete volumes") }
         do {
             for (hosts, names) in project.running {
                 for name in names.flatMap({ [$0, $0.portRelay] }) {
@@ -249,8 +252,8 @@ private struct Ejection {
                     try hosts.send(.run(spec, isStopped: false, turn: turn))
                 }
             }
-            if !project.running.isEmpty { facts.append("the services go on in mesh") }
-        } catch { facts.append("mesh apply starts the services again") }
+            if !project.running.isEmpty { facts.append("the services are running in mesh again") }
+        } catch { facts.append("run mesh apply to start the services again") }
         return CommandError(([failure.what] + facts).joined(separator: "; "), fix: failure.fix)
     }
 }

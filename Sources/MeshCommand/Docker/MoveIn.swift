@@ -24,19 +24,21 @@ import Volumes
 import Workloads
 
 struct DockerOptions: ParsableArguments {
-    @Flag(help: "Stop docker's project of this name, and take its volumes and images.") var fromDocker = false
-    @Flag(help: "With --from-docker: where mesh has such volumes already, keep those aside.") var replace =
+    @Flag(help: "Stop the Docker project of the same name, and import its volumes and images.")
+    var fromDocker = false
+    @Flag(help: "With --from-docker: set existing mesh volumes aside and replace them.") var replace =
         false
-    @Flag(help: "Start without the data that docker's project of this name has.") var ignoreDocker = false
+    @Flag(help: "Start without the data of the Docker project of the same name.") var ignoreDocker = false
 
     @Option(
         name: .customLong("docker"),
-        help: ArgumentHelp("How docker is run, such as 'sudo docker'.", valueName: "command"))
+        help: ArgumentHelp("Command that runs Docker, such as 'sudo docker'.", valueName: "command"))
     var command = "docker"
 
     func validate() throws {
         guard fromDocker ? !ignoreDocker : !replace else {
-            throw ValidationError("--from-docker goes with --replace, and not with --ignore-docker")
+            throw ValidationError(
+                "--replace requires --from-docker, which can't be combined with --ignore-docker")
         }
     }
 
@@ -95,29 +97,31 @@ struct MoveIn {
         guard let move = try? MoveIn(compose, request) else {
             let name: String = compose.plan.project.dockerName
             return Notices.send(
-                "note: docker doesn't answer, so a project \(name) of its own can't be seen; --docker 'sudo docker' asks as root\n"
+                "note: docker is not responding, so mesh cannot check it for a project \(name); use "
+                    + "--docker 'sudo docker' to check as root\n"
             )
         }
         guard let reason = try move.danger() else { return }
         throw CommandError(
             "docker's project \(move.project.dockerName) \(reason); nothing was changed",
-            fix: "mesh apply --from-docker moves it here with its data, and --ignore-docker starts without")
+            fix: "run mesh apply --from-docker to import it with its data, or use --ignore-docker to "
+                + "start without the data")
     }
 
     private func danger() throws -> String? {
         if let writer = (containers + oneOffs).first(where: {
             $0.isRunning && $0.mounts.contains(where: \.holdsData)
         }) {
-            return "runs, and its service \(writer.service) has data"
+            return "is running, and its service \(writer.service) has data"
         }
-        if record.isUnfinished { return "was stopped for a move that broke off" }
+        if record.isUnfinished { return "was stopped for an import that was interrupted" }
         let known: Set<String> = try storedVolumes()
         let named: String? = project.namedVolumes.first {
             dockerVolumes.contains($0.dockerName) && !known.contains("\(namespace)/\($0.meshName)")
         }?.dockerName
         let isNew: Bool = !isCopied && !known.contains { $0.hasPrefix(namespace + "/") }
         let unnamed: String? = isNew ? containers.flatMap(\.mounts).first(where: \.isVolume)?.source : nil
-        return (named ?? unnamed).map { "has the volume \($0), which would begin empty here" }
+        return (named ?? unnamed).map { "has the volume \($0), which would start empty here" }
     }
 
     /// The titles of mesh's volumes, on any host.
@@ -136,15 +140,15 @@ struct MoveIn {
         else {
             throw CommandError(
                 "docker has no project \(project.dockerName)",
-                fix: "name it by -p as docker compose ls shows it, or leave --from-docker out")
+                fix: "use -p with a name from docker compose ls, or omit --from-docker")
         }
         guard !isCopied || replaces && !isRunningInMesh else {
-            return lines.append("note: docker's project was moved here before, and nothing is copied again")
+            return lines.append("note: docker's project was already imported, so nothing is copied again")
         }
         guard !isRunningInMesh else {
             throw CommandError(
-                "\(namespace) runs in mesh already, and nothing was changed",
-                fix: "mesh stop '\(namespace)/*', and add --replace")
+                "\(namespace) is already running in mesh; nothing was changed",
+                fix: "run mesh stop '\(namespace)/*', and add --replace")
         }
         let store = ImageStore(paths: paths)
         var taken: [String: StoredImage] = [:]
@@ -158,7 +162,7 @@ struct MoveIn {
                 let image: StoredImage = try known ?? engine.docker.saveImage(id, as: name, in: store)
                 taken["\(name.full) \(id)"] = image
                 try store.noteTaken(image, as: name, for: workload.spec.workload)
-                if known == nil { lines.append("\(name.familiar): is taken from docker") }
+                if known == nil { lines.append("\(name.familiar): is imported from docker") }
             }
         }
     }
@@ -218,7 +222,7 @@ struct MoveIn {
         let volumes: [String: String] = plan.volumes
         try engine.clean()
         for (title, name) in volumes.sorted(by: { $0.key < $1.key }) {
-            Notices.send("mesh: copies docker's volume \(name)\n")
+            Notices.send("mesh: copying docker's volume \(name)\n")
             try engine.copy(name, to: ManagedVolume(title, in: paths), paths)
             lines +=
                 ["\(title): is copied from docker's volume \(name)"]
@@ -255,7 +259,8 @@ struct MoveIn {
             return "docker's project runs as before"
         } catch {
             return
-                "docker's project stays stopped (\(CommandError(error).what)); docker compose up -d starts it"
+                "docker's project stays stopped (\(CommandError(error).what)); run docker compose up -d "
+                + "to start it"
         }
     }
 

@@ -7,35 +7,35 @@ import Workloads
 
 struct DrillCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "drill", abstract: "Measure the mesh's guarantees on canary flows.",
+        commandName: "drill", abstract: "Test the mesh's guarantees using canary flows.",
         subcommands: [DrillCut.self])
 }
 
 struct DrillCut: Command {
     static let configuration = CommandConfiguration(
         commandName: "cut",
-        abstract: "Measure how long a withdrawn permission takes to cut its flows, on a sidecar that works.",
+        abstract: "Measure how quickly a running sidecar cuts flows after their permission is withdrawn.",
         discussion: """
-            The workload's sidecar opens canary flows between two identities of their own, through \
-            real sessions, permits and TCP. Then it withdraws the canaries' permission, at \
-            the caller's and at the callee's side in turn. A sample is the time from a withdrawal until both \
-            ends of a flow were cut. Real flows aren't affected.
+            The workload's sidecar opens canary flows between two test identities, using real sessions, \
+            permits and TCP. It then withdraws their permission, alternating between the caller's and the \
+            callee's side. Each sample is the time from the withdrawal until both ends of the flow are cut. \
+            Real flows aren't affected.
 
-            Exit codes: 0 every canary flow was cut, and no byte moved after; 1 one wasn't, or a byte did, or \
-            the sidecar couldn't.
+            Exit codes: 0 all canary flows were cut, and no data passed afterwards; 1 a flow was not cut, \
+            data passed, or the drill failed.
             """)
 
-    @Argument(help: "NAME, NAMESPACE/NAME or an instance's id.", completion: .workloads)
+    @Argument(help: "NAME, NAMESPACE/NAME or an instance ID.", completion: .workloads)
     var workload: String
 
-    @Option(help: "Cuts to measure, on each instance.") var samples: Int = 100
+    @Option(help: "Number of cuts to measure per instance.") var samples: Int = 100
 
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
         guard (1...Limits.drillSamplesMaximum).contains(samples) else {
             throw ValidationError(
-                "--samples \(samples) is not possible; use 1 to \(Limits.drillSamplesMaximum)")
+                "--samples \(samples) is out of range; use 1 to \(Limits.drillSamplesMaximum)")
         }
     }
 

@@ -5,13 +5,13 @@ import Inspection
 struct Edges: Command {
     static let configuration = CommandConfiguration(
         commandName: "edges",
-        abstract: "Show the graph of connections: callers, callees, ports, flows, bytes, refusals.",
+        abstract: "Show the connection graph: callers, callees, ports, flows, bytes and refusals.",
         discussion: """
-            Reads all records files that you can read, and asks the running sidecars of all hosts. Expired records \
-            aren't counted. A flow that both ends report is counted once.
+            Reads all flow records that you have access to, and queries the running sidecars on all hosts. \
+            Expired records aren't counted. A flow that both ends report is counted once.
 
-            Exit codes: 0 shown, even if there is nothing; 1 some records can't be read or a host doesn't answer, and the rest is \
-            shown.
+            Exit codes: 0 success, even if the graph is empty; 1 incomplete output: some records are \
+            unreadable, or a host did not respond.
             """)
 
     enum Form: String, EnumerableFlag {
@@ -20,8 +20,8 @@ struct Edges: Command {
 
         static func help(for form: Form) -> ArgumentHelp? {
             switch form {
-            case .dot: "As a graph in the DOT language."
-            case .svg: "As an SVG that a browser shows: mesh edges --svg > edges.svg."
+            case .dot: "Print the graph in the DOT language."
+            case .svg: "Print the graph as SVG: mesh edges --svg > edges.svg."
             }
         }
     }
@@ -36,7 +36,7 @@ struct Edges: Command {
 
     func validate() throws {
         guard !options.json || form == nil else {
-            throw ValidationError("--json and --\(form?.rawValue ?? "") exclude each other")
+            throw ValidationError("--json can't be combined with --\(form?.rawValue ?? "")")
         }
     }
 

@@ -12,53 +12,54 @@ struct Exec: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "exec", abstract: "Run a command inside a running workload.",
         discussion: """
-            It is in the workload's network, sees the workload's files, and has its user and its variables. Signals to \
-            this command are forwarded to the program. mesh exec -it NAME bash is a shell there. A workload that doesn't run here is looked for on \
-            the other hosts of the domain.
+            The command uses the workload's network, files, user and environment, and signals are forwarded \
+            to it. To open a shell, run mesh exec -it NAME bash. If the workload is not running on this \
+            host, the other hosts of the domain are searched.
 
-            A file or a pipe on standard input is passed to the program, and stays unread if the program doesn't read it.
+            A file or pipe on standard input is passed to the program, and is consumed only if the program \
+            reads it.
 
-            Exit codes: the program's own, or it ends by the program's signal; 125 mesh failed; 126 the program can't be \
-            executed; 127 it isn't found.
+            Exit codes: the program's exit code or terminating signal; 125 mesh failed; 126 the program \
+            cannot be executed; 127 program not found.
             """)
 
-    @Flag(name: .shortAndLong, help: "Pass standard input to it, also from a terminal.")
+    @Flag(name: .shortAndLong, help: "Attach standard input, even if it is a terminal.")
     var interactive = false
 
-    @Flag(name: [.customShort("t"), .customLong("tty")], help: "Give it a terminal of its own.")
+    @Flag(name: [.customShort("t"), .customLong("tty")], help: "Allocate a pseudo-TTY.")
     var terminal = false
 
     @Flag(
         name: [.customShort("T"), .customLong("no-tty"), .customLong("no-TTY")],
-        help: "Give it no terminal, which is the default.")
+        help: "Don't allocate a pseudo-TTY (the default).")
     var noTerminal = false
 
     @Option(
         name: .shortAndLong,
         help: ArgumentHelp(
-            "Set a variable. A name alone passes yours on.", valueName: "VAR=VALUE"))
+            "Set an environment variable; a name alone passes its current value.", valueName: "VAR=VALUE"))
     var env: [String] = []
 
     @Option(
         name: .shortAndLong,
-        help: ArgumentHelp("The working directory; by default the workload's.", valueName: "dir"))
+        help: ArgumentHelp("Working directory (default: the workload's).", valueName: "dir"))
     var workdir: String?
 
     @Option(name: .shortAndLong, help: RequestOption.user.help) var user: String?
-    @Flag(name: .shortAndLong, help: "Leave it running in the background, without input or output.")
+    @Flag(name: .shortAndLong, help: "Run the command in the background, without input or output.")
     var detach: Bool = false
     @Option(help: RequestOption.index.help) var index: UInt32?
 
     @Option(
         name: [.customShort("c"), .customLong("program")],
-        help: "In a workload with several programs, use the files of this one.")
+        help: "In a workload with several programs, use this program's filesystem.")
     var program: String?
 
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var directories: DirectoryOptions
 
     @Argument(
-        help: "NAME or NAMESPACE/NAME for its first instance, NAME.2, or an instance's id.",
+        help: "NAME or NAMESPACE/NAME (the first instance), NAME.2, or an instance ID.",
         completion: .workloads)
     var workload: String
 
@@ -75,15 +76,15 @@ struct Exec: ParsableCommand {
     func validate() throws {
         guard !words.isEmpty else {
             throw ValidationError(
-                "mesh exec \(workload) names no program; write mesh exec \(workload) COMMAND")
+                "mesh exec \(workload) requires a command; use mesh exec \(workload) COMMAND")
         }
         if command.first == "--privileged", let refusal = ComposeVerb.exec.refusal(among: ["--privileged"]) {
             throw ValidationError(refusal.description)
         }
         if let wrong = env.first(where: { $0.isEmpty || $0.hasPrefix("=") }) {
-            throw ValidationError("-e \"\(wrong)\" names no variable; write -e VAR=VALUE")
+            throw ValidationError("-e \"\(wrong)\" has no variable name; use -e VAR=VALUE")
         }
-        if workdir?.isEmpty == true { throw ValidationError("--workdir names no directory") }
+        if workdir?.isEmpty == true { throw ValidationError("--workdir must not be empty") }
     }
 
     func run() throws {
@@ -117,7 +118,7 @@ struct Exec: ParsableCommand {
     private func run(_ order: ProgramOrder, in name: String) throws -> Never {
         let (offer, paths): (InputOffer?, MeshPaths) = (inputOffer(), directories.paths)
         if interactive, tty, isatty(STDIN_FILENO) == 0 {
-            throw CommandError("standard input is no terminal", fix: "leave -t out, and keep -i")
+            throw CommandError("standard input is not a terminal", fix: "use -i without -t")
         }
         if order.transfer?.action == .unpack { noteReplicas(of: name) }
         var target: ProgramTarget? = try ProgramTarget(toEnter: name, hosts, paths)
@@ -128,7 +129,7 @@ struct Exec: ParsableCommand {
         if let target {
             guard target.reportsReads || order.user == nil && !order.isDetached else {
                 throw CommandError(
-                    "\(name) runs on \(target.host), whose earlier release has neither -u nor -d",
+                    "\(name) runs on \(target.host), whose earlier release does not support -u or -d",
                     fix: "see mesh upgrade")
             }
             noteOtherProject(of: target.workload)
@@ -153,7 +154,7 @@ struct Exec: ParsableCommand {
         guard found.hasSuffix("/" + workload), !found.hasPrefix("default/"), !RemoteCommand.isReceived,
             let project = ProjectNames(directories.paths), !found.hasPrefix(project.namespace + "/")
         else { return }
-        Notices.send("note: \(project.namespace) has no service \(workload), so this is \(found)\n")
+        Notices.send("note: \(project.namespace) has no service \(workload); using \(found)\n")
     }
 
     /// The order that this host's agent has received from another host.

@@ -42,8 +42,8 @@ struct StoppedFiles {
         guard let host = hosts.first(where: { $0.hostStatus.host == name }), host.isAlive, host.reportsReads
         else {
             throw CommandError(
-                "the files of \(slot) are on \(name), which doesn't answer or has an earlier release",
-                fix: "start it first, or see mesh hosts")
+                "the files of \(slot) are on \(name), which is not responding or runs an earlier release",
+                fix: "start the instance first, or see mesh hosts")
         }
         return ProgramTarget(
             host: name, workload: slot.workload.description, instance: "\(slot.workload).\(slot.number + 1)",

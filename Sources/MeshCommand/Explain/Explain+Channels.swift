@@ -26,9 +26,9 @@ extension Explain {
         guard !ends.isEmpty else {
             throw CommandError(
                 subscriber == publisher
-                    ? "instances of one workload hear all of its channels"
-                    : "no other workload that runs here subscribes to others' channels",
-                fix: "name one: channel:\(channel)@NAME")
+                    ? "instances of the same workload receive all of its channels"
+                    : "no other workload running here subscribes to other workloads' channels",
+                fix: "specify a subscriber: channel:\(channel)@NAME")
         }
         let all = ends.sorted { $0.key < $1.key }.map { name, theirs in
             var explanation = Explanation(

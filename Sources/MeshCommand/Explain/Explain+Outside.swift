@@ -36,7 +36,7 @@ extension Explain {
             }
         }
         if explanation.findings.isEmpty {
-            explanation.add(notes: ["no port of this host leads to \(callee):\(port)"])
+            explanation.add(notes: ["no port of this host forwards to \(callee):\(port)"])
         }
         if explanation.verdict == .unknown, let policy {
             explanation.add(policy, from: clients, to: callee, port)

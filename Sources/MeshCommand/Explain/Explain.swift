@@ -11,27 +11,31 @@ import Workloads
 struct Explain: Command {
     static let configuration = CommandConfiguration(
         commandName: "explain",
-        abstract: "Say whether one workload may call another, by which rule, and at which end.",
+        abstract: "Show whether one workload may call another, and which rule decides.",
         discussion: """
-            Asks both running sidecars for their rules (calls and egress of FROM, serves and accepts of \
-            TO, certificates of both, and the signed policy that they state), and evaluates them with the sidecar's own code. \
-            Nothing is dialled. Ends on other hosts of the domain are asked there, and a caller that has ended is judged \
-            by the lines that it had last.
+            Fetches the rules from both running sidecars (calls and egress of FROM, serves and accepts of \
+            TO, both certificates, and the signed policy that they report), and evaluates them as a sidecar \
+            would. No connection is opened. Workloads on other hosts of the domain are queried there. For a \
+            caller that has exited, its last rules are used.
 
-            Exit codes: 0 allowed; 3 denied; 1 not known, since an end isn't running or can't be asked, and \
-            the other doesn't deny it.
+            Exit codes: 0 allowed; 3 denied; 1 unknown: one side is not running or cannot be queried, and \
+            the other side does not deny the call.
 
-            For a channel it lists the allowed subscribers: mesh explain shop channel:orders.new, or \
-            channel:orders.new@billing for one subscriber. Clients from outside the mesh are outside/clients: mesh \
-            explain outside/clients web:8080 asks the published ports that lead there.
+            To list a channel's allowed subscribers, run mesh explain shop channel:orders.new, or use \
+            channel:orders.new@billing to check one subscriber. Clients outside the mesh are named \
+            outside/clients: mesh explain outside/clients web:8080 checks the published ports that forward \
+            to web:8080.
             """)
 
-    @Argument(help: "The caller: NAME, NAMESPACE/NAME or an instance's id.", completion: .workloads)
+    @Argument(help: "The caller: NAME, NAMESPACE/NAME or an instance ID.", completion: .workloads)
     var from: String
 
     @Argument(
         help: ArgumentHelp(
-            "The callee and its port: web:8080, shop/web:53/udp, a host outside such as example.com:443, or channel:NAME.",
+            """
+            The callee and its port: web:8080, shop/web:53/udp, an external host such as example.com:443, or \
+            channel:NAME.
+            """,
             valueName: "to:port"))
     var to: String
 
@@ -87,7 +91,7 @@ struct Explain: Command {
         let names = Set(found).sorted()
         guard names.count <= 1 else {
             throw CommandError(
-                "\"\(text)\" means several workloads", fix: "use one of: \(names.joined(separator: ", "))")
+                "\"\(text)\" matches several workloads", fix: "use one of: \(names.joined(separator: ", "))")
         }
         return try WorkloadName(argument: names.first ?? text)
     }

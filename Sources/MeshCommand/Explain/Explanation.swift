@@ -89,7 +89,8 @@ struct Explanation {
         }
         if theirs == nil, unknown.isEmpty { unknown.append(callee.description) }
         notes.append(
-            "the site \(site.names[0])\(site.path) leads there\(site.isGuarded ? ", for the clients that its own guard lets in" : "")"
+            "the site \(site.names[0])\(site.path) forwards to this "
+                + "port\(site.isGuarded ? ", for clients that its access rules allow" : "")"
         )
     }
 
@@ -152,8 +153,8 @@ struct Explanation {
         let verdict = policy.verdict(question, at: PolicyTime(KeyFiles.now()))
         guard let rule = verdict.rule else { return }
         let word = verdict.isAllowed ? "allows it by" : "denies it:"
-        let audit = policy.document.mode == .audit ? " (audit: it denies nobody)" : ""
-        notes.append("the policy, by the names alone, \(word) \(rule)\(audit)")
+        let audit = policy.document.mode == .audit ? " (audit mode: not enforced)" : ""
+        notes.append("the policy, based on names only, \(word) \(rule)\(audit)")
     }
 
     /// An end denies where each of its instances does: a caller's flow goes to a callee that takes it.
@@ -209,20 +210,20 @@ struct Explanation {
             )
         }
         for name in unknown {
-            lines.append("  \(name) isn't running here, or isn't yours to ask: its end is not known")
+            lines.append("  \(name) isn't running here, or you may not query it: its rules are unknown")
         }
         lines += notes.map { "  \($0)" }
         if case .outside(let host, _) = destination, verdict == .denied,
             NetworkLiteral.isAddress(host)
         {
             lines.append(
-                "  (an address is also allowed while it is what a name listed in egress resolved to)")
+                "  (an address is also allowed while a name listed in egress resolves to it)")
         }
         return lines.map { Table.visible($0) + "\n" }.joined()
     }
 
     private func part(of side: String) -> String {
-        ["publisher": "may publish", "subscriber": "hear it"][side] ?? "may call"
+        ["publisher": "may publish", "subscriber": "receive it"][side] ?? "may call"
     }
 
     var json: JSON {

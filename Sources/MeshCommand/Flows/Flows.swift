@@ -7,21 +7,23 @@ import Inspection
 struct Flows: Command {
     static let configuration = CommandConfiguration(
         commandName: "flows",
-        abstract: "Show flows: those that are open, those that ended, or each as it happens.",
+        abstract: "List open or ended flows, or watch them live.",
         discussion: """
-            Both sidecars report a flow inside the mesh, under one flow id; --json has both reports. \
-            In a domain all hosts are asked.
+            A flow inside the mesh is reported by both sidecars under the same flow ID; --json includes both \
+            reports. In a domain, all hosts are queried.
 
-            Exit codes: 0 shown, even if there are none; 1 a host or an instance doesn't answer, or the records \
-            can't be read.
+            Exit codes: 0 success, even if there are no flows; 1 a host or instance did not respond, or the \
+            records cannot be read.
             """)
 
     @Flag(help: "Print each record as it is written, until interrupted.") var watch = false
-    @Flag(help: "Show ended flows from the records, the newest last.") var ended = false
+    @Flag(help: "Show ended flows from the records, newest last.") var ended = false
 
     @OptionGroup var subject: SubjectOptions
 
-    @Option(name: [.customShort("n", allowingJoined: true), .long], help: "With --ended: at most this many.")
+    @Option(
+        name: [.customShort("n", allowingJoined: true), .long],
+        help: "With --ended: maximum number of flows to show.")
     var last: Int = 100
 
     @OptionGroup var hosts: ViewOptions
@@ -30,9 +32,9 @@ struct Flows: Command {
     private var workload: String? { subject.workload }
 
     func validate() throws {
-        guard !(watch && ended) else { throw ValidationError("--watch and --ended exclude each other") }
+        guard !(watch && ended) else { throw ValidationError("--watch can't be combined with --ended") }
         guard (1...100_000).contains(last) else {
-            throw ValidationError("--last \(last) is not possible; use 1 to 100000")
+            throw ValidationError("--last \(last) is out of range; use 1 to 100000")
         }
     }
 
@@ -80,7 +82,8 @@ struct Flows: Command {
         let silent = reports.flatMap { host, report in
             report["silent"].list.compactMap(\.text).map { name in
                 Table.visible(
-                    "mesh: \(name)\(host.map { " on \($0)" } ?? "") doesn't answer; see mesh status") + "\n"
+                    "mesh: \(name)\(host.map { " on \($0)" } ?? "") is not responding; see mesh status")
+                    + "\n"
             }
         }
         return view.completing(
@@ -91,7 +94,7 @@ struct Flows: Command {
 
     private func text(_ records: [JSON]) -> String {
         if options.json { return "\(JSON.object(["flows": .list(records)]))\n" }
-        guard !records.isEmpty else { return ended ? "No ended flow is on record.\n" : "No flow is open.\n" }
+        guard !records.isEmpty else { return ended ? "No ended flows recorded.\n" : "No open flows.\n" }
         let flows = records.map(Flow.init)
         var table = FlowTable(ended: ended)
         // Show a flow that both ends report once: the caller's record, or else the first.

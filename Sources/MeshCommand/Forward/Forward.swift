@@ -10,23 +10,25 @@ struct Forward: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "forward", abstract: "Forward a local port to a workload, until interrupted.",
         discussion: """
-            mesh forward db:5432, and then psql -h 127.0.0.1. The connections come from a workload that has your own \
-            name (--as names another), and the callee's accepts decides on them as on all others.
+            For example, run mesh forward db:5432, then psql -h 127.0.0.1. Connections come from a workload \
+            named after your user (override with --as), and the callee's accepts rules apply as usual.
 
-            Exit codes: 1 a port can't be opened, the workload isn't there, or nothing listens on its port; 3 it \
-            refuses this caller; else it ends by the signal that interrupts it.
+            Exit codes: 1 a port cannot be opened, the workload was not found, or nothing listens on its \
+            port; 3 the workload refuses this caller; otherwise runs until terminated by a signal.
             """)
 
     @Argument(
         help: ArgumentHelp(
-            "db:5432, 15432:db:5432 or 127.0.0.1:15432:db:5432: this machine's port, the workload, its port. "
-                + "Without the first, a free port from the workload's own on.",
+            """
+            Local port, workload and its port: db:5432, 15432:db:5432 or 127.0.0.1:15432:db:5432. The \
+            default local port is the workload's port, or the next free one.
+            """,
             valueName: "port"))
     var ports: [String]
 
     @Option(
         name: .customLong("as"),
-        help: ArgumentHelp("Call as this workload: NAME or NAMESPACE/NAME.", valueName: "name"))
+        help: ArgumentHelp("Connect as this workload: NAME or NAMESPACE/NAME.", valueName: "name"))
     var identity: String?
 
     /// For each port the address and the port that ssh leads to it, with a space between them.
@@ -36,7 +38,9 @@ struct Forward: ParsableCommand {
 
     func run() throws {
         guard !MeshEnvironment.isInsideWorkload else {
-            throw CommandError("this is inside a workload", fix: "call the other by its name, as db.mesh")
+            throw CommandError(
+                "mesh forward cannot run inside a workload",
+                fix: "connect to the other workload by name, such as db.mesh")
         }
         let own =
             try identity.map { (name) throws(CommandError) in try WorkloadName(argument: name) }
@@ -45,7 +49,8 @@ struct Forward: ParsableCommand {
             try ForwardedPort(parsing: text, namespace: own.namespace)
         }
         guard !wanted.contains(where: { $0.callee == own }) else {
-            throw CommandError("\(own) can't call itself", fix: "call as another by --as NAME", exitCode: 64)
+            throw CommandError(
+                "\(own) can't call itself", fix: "choose another caller with --as NAME", exitCode: 64)
         }
         let opened = try wanted.map { (port) throws(CommandError) in try OpenedPort(port) }
         let paths = options.directories.paths
@@ -94,7 +99,8 @@ struct Forward: ParsableCommand {
         let label = Forward.label(name)
         guard let workload = try? WorkloadName(namespace: "default", name: label) else {
             throw CommandError(
-                "the user \(name) can't be a workload's name", fix: "choose one by --as NAME", exitCode: 64)
+                "the user name \(name) is not a valid workload name", fix: "choose a name with --as NAME",
+                exitCode: 64)
         }
         return workload
     }
@@ -154,7 +160,7 @@ struct Forward: ParsableCommand {
 
     private static func die(by signal: Int32?) -> Never {
         guard let signal else {
-            StandardError.write("mesh: mesh-launch has ended; start this again\n")
+            StandardError.write("mesh: mesh-launch exited; run this command again\n")
             Glibc.exit(1)
         }
         var taken = sigset_t()

@@ -21,7 +21,7 @@ struct ForwardStatus {
                 $0.report["launcher_pid"].integer == Int(launcher)
             })
         else {
-            throw CommandError("the sidecar of this command doesn't answer", fix: "see mesh check")
+            throw CommandError("this command's sidecar is not responding", fix: "see mesh check")
         }
         self.instance = instance
         self.own = own
@@ -54,7 +54,8 @@ struct ForwardStatus {
         guard told["session"] != .null else {
             guard told["announced_at"].list.isEmpty else {
                 return CommandError(
-                    "\(target) can't be reached: \(told["problem"].text ?? told["state"].text ?? "no answer")",
+                    "cannot connect to \(target): "
+                        + "\(told["problem"].text ?? told["state"].text ?? "no answer")",
                     fix: "see mesh ping \(port.callee) for the cause")
             }
             let known = KnownNames(paths, (try? Instance.all(in: paths)) ?? [])
@@ -75,7 +76,7 @@ struct ForwardStatus {
         let told = verdict["rule"].text ?? ""
         let rule = told.ranges(of: "callee: ").last.map { String(told[$0.upperBound...]) } ?? told
         return CommandError(
-            "\(own) is refused \(target): \(rule)",
+            "\(own) is denied access to \(target): \(rule)",
             fix: remedy(rule, port) ?? "see mesh explain \(own) \(port.callee):\(port.calleePort)",
             exitCode: 3)
     }

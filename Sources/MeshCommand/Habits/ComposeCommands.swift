@@ -6,19 +6,20 @@ struct Up: ProjectCommand {
     static let configuration = CommandConfiguration(
         commandName: "up", abstract: "Apply a compose project, and follow its output.",
         discussion: """
-            As in docker compose, Ctrl-C then stops the services. With -d it is mesh apply.
+            As in docker compose, Ctrl-C stops the services. With -d, this is the same as mesh apply.
 
-            Exit codes: 0 all run; 1 one doesn't; 2 a file is wrong; 130 stopped by Ctrl-C.
+            Exit codes: 0 all services are running; 1 a service is not running; 2 invalid file; 130 stopped \
+            by Ctrl-C.
             """)
 
-    @Argument(help: "Only these services, and those that they depend on.") var services: [String] = []
-    @Flag(name: .shortAndLong, help: "Return once the services run.") var detach = false
+    @Argument(help: "Only these services and their dependencies.") var services: [String] = []
+    @Flag(name: .shortAndLong, help: "Return once the services are running.") var detach = false
     @Flag(help: RequestOption.wait.help) var wait = false
     @Option(help: RequestOption.waitTimeout.help) var waitTimeout: String?
     @Flag(help: RequestOption.build.help) var build = false
     @Flag(help: RequestOption.noBuild.help) var noBuild: Bool = false
     @Option(help: RequestOption.policy.help) var pull = "missing"
-    @Flag(help: "Remove services that the file no longer names.") var removeOrphans = false
+    @Flag(help: "Remove services not defined in the compose file.") var removeOrphans = false
     @Option(help: RequestOption.scale.help) var scale: [String] = []
     @OptionGroup var stop: StopOptions
     @OptionGroup var replacement: ReplacementOptions
@@ -50,7 +51,10 @@ struct Down: ProjectCommand {
     static let configuration = CommandConfiguration(
         commandName: "down", abstract: "Stop and remove the services of a compose project.",
         discussion:
-            "Their volumes stay, unless --volumes is given. Exit codes: 0 they are gone; 1 not so; 2 a file is wrong."
+            """
+            Volumes are kept unless --volumes is given. Exit codes: 0 removed; 1 removal failed; 2 invalid \
+            file.
+            """
     )
 
     @Argument(help: "Only these services.") var services: [String] = []
@@ -58,7 +62,7 @@ struct Down: ProjectCommand {
     var volumes = false
     @Option(help: RequestOption.rmi.help) var rmi: String?
     @OptionGroup var stop: StopOptions
-    @Flag(help: "Also remove services that the file no longer names.") var removeOrphans = false
+    @Flag(help: "Remove services not defined in the compose file.") var removeOrphans = false
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var options: ReportOptions
 
@@ -73,7 +77,7 @@ struct Down: ProjectCommand {
     func validate() throws {
         try request.validate()
         guard !volumes || services.isEmpty else {
-            throw ValidationError("--volumes is for a whole project; use mesh volume remove")
+            throw ValidationError("--volumes applies only to a whole project; use mesh volume remove")
         }
     }
 }
@@ -82,10 +86,13 @@ struct Start: ProjectCommand {
     static let configuration = CommandConfiguration(
         commandName: "start", abstract: "Start the stopped and crashed services of a compose project.",
         discussion:
-            "Those that run go on. Exit codes: 0 they run; 1 one doesn't, or was never applied; 2 a file is wrong."
+            """
+            Running services are not affected. Exit codes: 0 all services are running; 1 a service is not \
+            running, or was never applied; 2 invalid file.
+            """
     )
 
-    @Argument(help: "Only these services, and those that they depend on.") var services: [String] = []
+    @Argument(help: "Only these services and their dependencies.") var services: [String] = []
     @Flag(help: RequestOption.wait.help) var wait: Bool = false
     @Option(help: RequestOption.waitTimeout.help) var waitTimeout: String?
     @OptionGroup var compose: ComposeOptions
@@ -104,13 +111,15 @@ struct Pull: ProjectCommand {
     static let configuration = CommandConfiguration(
         commandName: "pull", abstract: "Pull the images of a compose project.",
         discussion: """
-            The next mesh up runs them. Images with build: are left out. Exit codes: 0 all are here; 1 some aren't; 2 a file \
-            is wrong.
+            The next mesh up uses the images. Services with a build section are skipped. Exit codes: 0 all \
+            images are present; 1 a pull failed; 2 invalid file.
             """)
 
     @Argument(help: "Only these services.") var services: [String] = []
-    @Option(help: ArgumentHelp("missing: only the images that aren't here.", valueName: "when")) var policy:
-        String?
+    @Option(
+        help: ArgumentHelp(
+            "Pull policy; with missing, skip images that are already present.", valueName: "when"))
+    var policy: String?
     @Flag(help: RequestOption.includeDeps.help) var includeDeps: Bool = false
     @Flag(help: RequestOption.ignorePullFailures.help) var ignorePullFailures: Bool = false
     @OptionGroup var compose: ComposeOptions
@@ -133,11 +142,11 @@ struct Pull: ProjectCommand {
 struct Build: ProjectCommand {
     static let configuration = CommandConfiguration(
         commandName: "build", abstract: "Build the images of a compose project.",
-        discussion: "The next mesh up runs them. Exit codes: 0 all are built; 1 one isn't; 2 a file is wrong."
+        discussion: "The next mesh up uses the images. Exit codes: 0 built; 1 a build failed; 2 invalid file."
     )
 
     @Argument(help: "Only these services.") var services: [String] = []
-    @Flag(help: "Pull their base images again.") var pull = false
+    @Flag(help: "Pull the base images again.") var pull = false
     @Flag(help: RequestOption.noCache.help) var noCache: Bool = false
     @Option(help: RequestOption.buildArg.help) var buildArg: [String] = []
     @Option(help: RequestOption.ssh.help) var ssh: [String] = []

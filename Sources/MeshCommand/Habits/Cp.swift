@@ -5,21 +5,22 @@ import Identity
 
 struct Cp: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "cp", abstract: "Copy files into or out of a workload, whether it runs or not.",
+        commandName: "cp", abstract: "Copy files to or from a running or stopped workload.",
         discussion: """
-            mesh cp web:/etc/nginx ., or mesh cp dump.sql db:/tmp. The copy goes into a directory that exists, and otherwise gets \
-            the given name. DIRECTORY/. stands for the content, and - for a tar stream. Copied files belong to the workload's \
-            user. A target directory that exists keeps its mode. Copies out of a workload lose their set-id bits, and have no \
-            devices.
+            Examples: mesh cp web:/etc/nginx ., or mesh cp dump.sql db:/tmp. If the destination is an \
+            existing directory, the source is copied into it, and the directory keeps its mode. Otherwise \
+            the destination is the name of the copy. Use DIRECTORY/. for a directory's contents, and - for a \
+            tar stream. Copied files are owned by the workload's user. Copying out of a workload clears \
+            set-ID bits and skips devices.
 
-            Exit codes: 0 copied; 1 not all of it.
+            Exit codes: 0 copied; 1 the copy failed or is incomplete.
             """)
 
-    @Argument(help: "NAME:PATH, or a path here.", completion: .file()) var source: String
-    @Argument(help: "A path here, or NAME:PATH.", completion: .file()) var destination: String
+    @Argument(help: "NAME:PATH, or a local path.", completion: .file()) var source: String
+    @Argument(help: "A local path, or NAME:PATH.", completion: .file()) var destination: String
     @Option(help: RequestOption.index.help) var index: UInt32?
     @Flag(help: "Copy into all replicas of a compose service, instead of the first.") var all: Bool = false
-    @Flag(name: .shortAndLong, help: "Files keep their numeric owners in the workload.") var archive: Bool =
+    @Flag(name: .shortAndLong, help: "Preserve numeric file owners in the workload.") var archive: Bool =
         false
     @Flag(name: [.customShort("L"), .long], help: RequestOption.followLink.help) var followLink: Bool = false
     @OptionGroup var hosts: ViewOptions

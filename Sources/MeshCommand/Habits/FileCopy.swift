@@ -50,7 +50,7 @@ struct FileCopy {
         )
         guard (self.source.workload == nil) != (self.destination.workload == nil) else {
             throw CommandError(
-                "one of the two is NAME:PATH, and the other a path here", fix: "see mesh cp --help",
+                "one argument must be NAME:PATH, and the other a local path", fix: "see mesh cp --help",
                 exitCode: 64)
         }
     }
@@ -80,7 +80,7 @@ struct FileCopy {
         guard try !named.path.hasSuffix("/") || self.isDirectory(from.path, at: from) else {
             throw CommandError(
                 "\(title.source) isn't a readable directory",
-                fix: "check the name; a file's name has no final /")
+                fix: "check the path; omit the trailing / for a file")
         }
         guard !to.isStream else { return try copy(from, options, to: nil) }
         let isDirectory: Bool = try self.isDirectory(to.path, at: to)
@@ -88,7 +88,7 @@ struct FileCopy {
             try isDirectory || !to.path.hasSuffix("/") || from.name == nil
                 || self.isDirectory(from.path, at: from)
         else {
-            throw CommandError("there is no directory \(title.destination)", fix: "make it first")
+            throw CommandError("there is no directory \(title.destination)", fix: "create it first")
         }
         let directory: String = isDirectory ? to.path : to.parent
         let name: String? = isDirectory ? named.name : to.name
@@ -155,13 +155,13 @@ struct FileCopy {
         }
         if let refusal {
             throw CommandError(
-                Table.visible("\(title.source) wasn't copied whole: \(refusal.reason)"),
+                Table.visible("\(title.source) was not copied completely: \(refusal.reason)"),
                 fix: "check both paths; add /. to copy a directory's content; -L copies the target of a link")
         }
         try check(statuses + [isWritten && end != nil ? 0 : -1])
         if let device = filter.skipped.first {
             throw CommandError(
-                Table.visible("devices such as \(device) weren't copied"), fix: "all other files were")
+                Table.visible("devices such as \(device) weren't copied"), fix: "all other files were copied")
         }
     }
 
@@ -169,7 +169,7 @@ struct FileCopy {
         process: pid_t, pipe: Int32
     ) {
         guard let started = child.spawn(piping: stream) else {
-            throw CommandError("tar or mesh can't be started: \(errorText(errno))", fix: "install tar")
+            throw CommandError("cannot start tar or mesh: \(errorText(errno))", fix: "install tar")
         }
         return started
     }
@@ -200,10 +200,10 @@ struct FileCopy {
     private func check(_ statuses: [Int32]) throws(CommandError) {
         guard statuses.contains(where: { $0 != 0 }) else { return }
         guard statuses.map(SSHHost.exitCode).contains(127) else {
-            throw CommandError("\(title.source) wasn't copied whole", fix: "see the message above")
+            throw CommandError("\(title.source) was not copied completely", fix: "see the message above")
         }
         throw CommandError(
-            "the workload runs under an earlier release, which needs the program tar in it",
-            fix: "upgrade its host, and restart it")
+            "the workload runs under an earlier release, which requires tar inside the workload",
+            fix: "upgrade its host, and restart the workload")
     }
 }

@@ -19,7 +19,7 @@ final class ServiceChange: ProjectSource {
     init(_ project: RequestedProject) throws {
         guard let compose = project.files.compose else {
             throw CommandError(
-                "none of these is a compose file", fix: "use mesh apply, mesh rm and mesh restart",
+                "none of the files is a compose file", fix: "use mesh apply, mesh rm and mesh restart",
                 exitCode: 2)
         }
         try compose.refuseOutsiders(in: project.paths)
@@ -43,7 +43,8 @@ final class ServiceChange: ProjectSource {
         if request.has(.volumes), !left.isEmpty {
             answer.warning +=
                 Table.visible(
-                    "note: this has kept \(left.joined(separator: ", ")); mesh compose down -v removes such data too"
+                    "note: kept \(left.joined(separator: ", ")); use mesh compose down -v to remove such "
+                        + "data too"
                 ) + "\n"
         }
         return answer
@@ -121,7 +122,7 @@ final class ServiceChange: ProjectSource {
 
     func perform(_ operation: ProjectOperation, _ outcomes: inout ManagedOutcomes) throws {
         guard case .removeData(let volumes) = operation else {
-            preconditionFailure("mesh \(request.verb) has no such operation")
+            preconditionFailure("unexpected operation in mesh \(request.verb)")
         }
         removedVolumes = try VolumeRemoval(of: volumes, request.directories).answer(json: false)
     }

@@ -9,29 +9,29 @@ import Workloads
 struct History: Command {
     static let configuration = CommandConfiguration(
         commandName: "history",
-        abstract:
-            "Show the events of all hosts: starts, ends and their reasons, moves, changes, refusals.",
+        abstract: "Show events from all hosts: starts, exits and their causes, moves, changes and refusals.",
         discussion: """
-            The oldest comes first. Every host has the history of the whole domain, also that of a host that is lost. The \
-            last output of programs on other hosts is shown on managers alone.
+            Events are listed oldest first. Every host stores the history of the whole domain, including \
+            lost hosts. The last output of programs on other hosts is shown only on managers.
 
-            Exit codes: 0 shown; 1 nothing has had that name, or the history can't be read.
+            Exit codes: 0 success; 1 unknown name, or the history cannot be read.
             """)
 
     @Argument(
-        help: "Only these: NAME, NAMESPACE/NAME, a namespace or project, or a host.", completion: .workloads)
+        help: "Filter by NAME, NAMESPACE/NAME, namespace, project or host.", completion: .workloads)
     var names: [String] = []
 
-    @Option(help: "Only newer entries: 10m, 7d, 2026-03-01 or 2026-03-01T12:30:00Z.") var since: String?
+    @Option(help: "Show events since this time: 10m, 7d, 2026-03-01 or 2026-03-01T12:30:00Z.") var since:
+        String?
 
-    @Option(help: "Only this kind: start, end, health, move, change, refusal, host, trouble or alert.")
+    @Option(help: "Filter by kind: start, end, health, move, change, refusal, host, trouble or alert.")
     var kind: [String] = []
 
-    @Option(help: "Only entries of this host.") var host: String?
+    @Option(help: "Filter by host.") var host: String?
 
     @Option(
         name: [.customShort("n", allowingJoined: true), .long],
-        help: "At most this many, or all; 100 without --since.")
+        help: "Maximum number of events, or all (default: 100, unless --since is given).")
     var last: String?
 
     @OptionGroup var options: ReportOptions
@@ -40,10 +40,10 @@ struct History: Command {
         if let since { _ = try LogTime.prefix(since, now: .current()) }
         let kinds = HistoryEntry.Kind.allCases.map(\.rawValue)
         if let wrong = kind.first(where: { !kinds.contains($0) }) {
-            throw ValidationError("--kind \(wrong) isn't known; use one of: \(kinds.joined(separator: ", "))")
+            throw ValidationError("unknown --kind \(wrong); use one of: \(kinds.joined(separator: ", "))")
         }
         if let last, last != "all", Int(last) ?? 0 < 1 {
-            throw ValidationError("--last \(last) is not possible; use 1 or more, or all")
+            throw ValidationError("invalid --last \(last); use 1 or more, or all")
         }
     }
 

@@ -15,7 +15,7 @@ enum HostEndpoints {
         if isBare { text = text.contains(":") ? "[\(text)]:\(usual)" : "\(text):\(usual)" }
         do throws(ConfigurationError) {
             _ = try ConfigurationGrammar.seed(text)
-            let (host, port) = try ConfigurationGrammar.hostAndPort(text, fix: "write address:port")
+            let (host, port) = try ConfigurationGrammar.hostAndPort(text, fix: "use address:port")
             if let address = IPAddress(spelled: host) { return .endpoint(Endpoint(address, port)) }
             return .name(host.lowercased(), port: port)
         } catch {

@@ -30,7 +30,7 @@ struct HostRemoval {
         self.isForced = isForced
         _ = try NodeQuery.hosts(paths)
         guard let managers = try DomainManagers(paths) else {
-            throw CommandError("no host \(name) is known here", fix: "see mesh hosts")
+            throw CommandError("unknown host \(name)", fix: "see mesh hosts")
         }
         self.managers = managers
         // The node forgets a host once the policy revokes it, and its root may be left.
@@ -45,10 +45,10 @@ struct HostRemoval {
         else {
             let names = managers.hosts.filter { !$0.isOwn }.map(\.name).joined(separator: ", ")
             throw CommandError(
-                "no host \(name) is known here", fix: names.isEmpty ? "see mesh hosts" : "there are \(names)")
+                "unknown host \(name)", fix: names.isEmpty ? "see mesh hosts" : "use one of: \(names)")
         }
         guard !host.isOwn else {
-            throw CommandError("\(host.name) is this very host", fix: "do it on one that stays")
+            throw CommandError("\(host.name) is the local host", fix: "run this command on another host")
         }
         self.host = host
     }
@@ -86,13 +86,13 @@ struct HostRemoval {
         if isForced {
             guard managers.files.bundle.isLocal else {
                 throw CommandError(
-                    "the root of this domain is kept offline, and no host takes over from it",
-                    fix: "have a policy key signed for this host: mesh trust policy-key")
+                    "this domain's root is kept offline, so no host can take over",
+                    fix: "request a policy key for this host: mesh trust policy-key")
             }
             if let alive = waits.first(where: \.host.isHere)?.host ?? (host.isHere ? host : nil) {
                 throw CommandError(
-                    "\(alive.name) answers, so nothing is taken over",
-                    fix: "remove hosts on a manager; if it has only just died, repeat this in a minute")
+                    "cannot take over: \(alive.name) is still responding",
+                    fix: "run this command on a manager; if that host has just failed, try again in a minute")
             }
             return true
         }
@@ -100,10 +100,9 @@ struct HostRemoval {
             let last = waits.max(by: { $0.left < $1.left })
         else { return false }
         throw CommandError(
-            "\(last.host.name) has answered not long ago, and may only be restarting; nothing has changed",
-            fix:
-                "repeat this command in \(last.left.milliseconds / 1000 + 1) s, or confirm it on each host now:"
-                + " mesh hosts remove \(host.name) --take-over")
+            "\(last.host.name) responded recently, and may only be restarting; nothing has changed",
+            fix: "repeat this command in \(last.left.milliseconds / 1000 + 1) s, or take over now and "
+                + "confirm on each host: mesh hosts remove \(host.name) --take-over")
     }
 
     // MARK: What ends
@@ -175,24 +174,29 @@ struct HostRemoval {
         let roots = roots
         guard !roots.isEmpty else {
             guard isOfManager else { return [] }
-            return ["its root is still trusted, since this host is no manager: repeat this command on one"]
+            return [
+                "its root is still trusted, because this host is not a manager: repeat this command "
+                    + "on a manager"
+            ]
         }
         let isManager = roots.contains(where: managers.roster.isActive)
         let kept = isManager ? Array(stayingKeys) + revoked.dropFirst() : []
         guard kept.count <= Limits.managerKeptMaximum else {
             return [
-                "its root is still trusted: the hosts that stay have more than \(Limits.managerKeptMaximum) keys"
+                "its root is still trusted: the remaining hosts have more than "
+                    + "\(Limits.managerKeptMaximum) keys"
             ]
         }
         try IssuerLink.ask(.end(roots: roots, host: host.name, keeping: kept), paths)
         try DomainManagers.spread(paths)
         guard isManager, let after = try DomainManagers(paths) else { return [] }
         let names = after.roster.managers.map(\.host).joined(separator: ", ")
-        return ["its root has ended, and the managers are \(names)", HostRemoval.startAtBoot(host.name)]
+        return ["its root is revoked, and the managers are \(names)", HostRemoval.startAtBoot(host.name)]
     }
 
     static func startAtBoot(_ name: String) -> String {
-        "if \(name) still runs, it comes back by a new join token from here: mesh invite --managers, and there mesh join --leave"
+        "if \(name) is still running, it can rejoin with a new join token: run mesh invite --managers "
+            + "here, then mesh join --leave there"
     }
 
     /// For the other hosts, after a takeover.

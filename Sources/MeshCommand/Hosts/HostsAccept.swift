@@ -7,21 +7,21 @@ import SidecarProtocol
 
 struct HostsAccept: Command {
     static let configuration = CommandConfiguration(
-        commandName: "accept", abstract: "Confirm that another host has taken the domain over.",
+        commandName: "accept", abstract: "Confirm that another host has taken over the domain.",
         discussion: """
-            mesh hosts remove --take-over prints this command for each other host. Take the code from that screen alone: \
-            the host whose code you confirm can run anything here.
+            mesh hosts remove --take-over prints this command to run on each other host. Only use the code \
+            from that output: the host that you confirm can run anything on this host.
 
-            Exit codes: 0 it is a manager here; 1 failed.
+            Exit codes: 0 the host is accepted as a manager; 1 failed.
             """)
 
     @Argument(help: ArgumentHelp("The host that has taken over.", valueName: "host")) var name: String
-    @Argument(help: "The code that it printed.") var code: String
+    @Argument(help: "The confirmation code printed on that host.") var code: String
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
         guard [UInt8](hex: code.lowercased())?.count == 10 else {
-            throw ValidationError("the code has 20 hexadecimal digits, and \(code) isn't one")
+            throw ValidationError("invalid code \(code): expected 20 hexadecimal digits")
         }
     }
 
@@ -40,14 +40,14 @@ struct HostsAccept: Command {
         }
         guard let found else {
             throw CommandError(
-                "no takeover with the code \(code) has come from \(name)",
-                fix: "compare the code, and see in mesh hosts whether \(name) is connected")
+                "no takeover with the code \(code) was received from \(name)",
+                fix: "check the code, and run mesh hosts to see whether \(name) is connected")
         }
         try DomainManagers.spread(paths)
         guard !options.json else {
             return CommandOutput(
                 text: "\(JSON.object(["host": .text(found.host), "manager": .bool(true)]))\n")
         }
-        return CommandOutput(text: "\(found.host) is a manager for this host, too\n")
+        return CommandOutput(text: "this host now accepts \(found.host) as a manager\n")
     }
 }

@@ -18,31 +18,37 @@ import Workloads
 
 struct HostsAdd: Command {
     static let configuration = CommandConfiguration(
-        commandName: "add", abstract: "Install mesh on machines by ssh, and join them.",
+        commandName: "add", abstract: "Install mesh on machines over SSH, and add them to the domain.",
         discussion: """
-            Each needs Debian, and a login that is root or may use sudo. That user then runs mesh there. Typing it again \
-            continues, or changes nothing. The first five hosts become managers, as by mesh invite --managers.
+            Each machine needs Debian, and a user who is root or can use sudo. mesh runs as that user. The \
+            command is safe to repeat, and resumes where it stopped. The first five hosts become managers, \
+            as with mesh invite --managers.
 
-            Exit codes: 0 all are hosts of the domain; 1 one isn't.
+            Exit codes: 0 all machines have joined; 1 a machine has not joined.
             """)
 
     @Argument(
         help: ArgumentHelp(
-            "[USER@]MACHINE[:PORT], or a name of your ssh config; one or several.", valueName: "machine"))
+            "One or more machines: [USER@]MACHINE[:PORT], or a host from your SSH config.",
+            valueName: "machine"))
     var machines: [String]
 
-    @Option(help: "The machine's name in the domain; by default its hostname.") var name: String?
+    @Option(help: "The machine's name in the domain (default: its hostname).") var name: String?
     @Option(
-        help: ArgumentHelp("mesh's Debian package; by default this installation.", valueName: "file"),
+        help: ArgumentHelp(
+            "Debian package of mesh to install (default: the local installation).", valueName: "file"),
         completion: .file())
     var package: String?
-    @Option(help: "An address at which it reaches this host, as for mesh invite.") var address: [String] = []
+    @Option(help: "Address at which the machines can reach this host, as for mesh invite.") var address:
+        [String] = []
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
-        guard name == nil || machines.count == 1 else { throw ValidationError("--name is for one machine") }
+        guard name == nil || machines.count == 1 else {
+            throw ValidationError("--name requires a single machine")
+        }
         if let name, !WorkloadName.isLabel(name) {
-            throw ValidationError("--name \(name) isn't one label of a-z, 0-9 and -")
+            throw ValidationError("invalid --name \(name): use a single label of a-z, 0-9 and -")
         }
     }
 
@@ -74,7 +80,7 @@ struct HostsAdd: Command {
         Notices.send(invitation.warning)
         try machine.join(by: JSON(parsing: Array(invitation.text.utf8))?["code"].text ?? "", as: name)
         guard let joined = try machine.membership(options.directories.paths) else {
-            throw CommandError("\(machine.name) hasn't joined", fix: "type this again")
+            throw CommandError("\(machine.name) hasn't joined", fix: "run this command again")
         }
         return joined
     }
@@ -87,9 +93,9 @@ struct HostsAdd: Command {
         }
         guard !isHeard else { return }
         throw CommandError(
-            "\(name) has joined, and isn't heard",
-            fix:
-                "open port 7400/tcp on both, and see mesh check there; a removed host needs mesh join --leave"
+            "\(name) has joined, but no heartbeat was received from it",
+            fix: "open port 7400/tcp on both hosts, and run mesh check there; a removed host needs mesh "
+                + "join --leave"
         )
     }
 

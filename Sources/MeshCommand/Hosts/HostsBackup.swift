@@ -12,17 +12,17 @@ import Workloads
 
 struct HostsBackup: Command {
     static let configuration = CommandConfiguration(
-        commandName: "backup", abstract: "Write this host into one encrypted file.",
+        commandName: "backup", abstract: "Back up this host to an encrypted file.",
         discussion: """
-            Its keys, node.yaml, orders, policy, states, volumes and images; no logs and no records. mesh hosts restore \
-            makes the host again from it. Programs that write to volumes pause for less than a second, so that a database starts from \
-            the backup.
+            The backup contains the host's keys, node.yaml, deployment orders, policy, state stores, volumes \
+            and images, but no logs or flow records. Use mesh hosts restore to restore it. Programs that \
+            write to volumes are paused for less than a second, so that databases can start from the backup.
 
-            Exit codes: 0 written; 1 failed, and a file of that name is as it was.
+            Exit codes: 0 written; 1 failed, and any existing file is unchanged.
             """)
 
-    @Argument(help: "The file.", completion: .file()) var file: String
-    @Flag(help: "Leave images out; after a restore mesh apply fetches or builds them.") var withoutImages =
+    @Argument(help: "The backup file.", completion: .file()) var file: String
+    @Flag(help: "Exclude images; after a restore, mesh apply pulls or builds them.") var withoutImages =
         false
     @OptionGroup var passphrase: PassphraseOptions
     @OptionGroup var options: ReportOptions
@@ -49,10 +49,10 @@ struct HostsBackup: Command {
         let broken = ManagedVolume.all(in: paths).filter {
             FileStatus($0.directory) == nil && !$0.isUsersDirectory
         }.map {
-            Table.visible("mesh: the backup lacks \($0.title), which is a link that leads nowhere") + "\n"
+            Table.visible("mesh: the backup omits \($0.title), which is a broken link") + "\n"
         }
         if try pack(words(paths, besides: groups.flatMap { $0 }), into: sealed).contains("./volumes/") {
-            doubts.append("files of volumes changed meanwhile")
+            doubts.append("files in volumes changed during the backup")
         }
         // Each is a further archive behind the first.
         for volumes in groups {
@@ -70,12 +70,13 @@ struct HostsBackup: Command {
             "host": .text(label.host), "file": .text(file), "bytes": .number(size ?? 0),
         ])
         let text =
-            "host \(label.host) is in \(file), \(Amount.bytes(size)); keep it and its passphrase elsewhere"
+            "host \(label.host) is backed up to \(file), \(Amount.bytes(size)); store the file and its "
+            + "passphrase off this host"
         return CommandOutput(
             text: (options.json ? "\(facts)" : Table.visible(text)) + "\n",
             warning: broken.joined()
                 + doubts.map {
-                    Table.visible("mesh: \($0); stop the programs that write them first") + "\n"
+                    Table.visible("mesh: \($0); stop the programs that write to the volumes first") + "\n"
                 }.joined())
     }
 
@@ -108,8 +109,9 @@ struct HostsBackup: Command {
         // With 1, tar says that a file has changed meanwhile.
         guard run.hasSucceeded || run.status >> 8 == 1 else {
             throw CommandError(
-                "\(options.directories.paths.state) can't be read: \(ImageToolErrors.lastOutput(run.errorOutput))",
-                fix: "do it as the user of that directory")
+                "cannot read \(options.directories.paths.state): "
+                    + "\(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "run this command as the owner of that directory")
         }
         return run.errorOutput
     }
@@ -134,7 +136,9 @@ struct HostsBackup: Command {
         let isShared = paths.domain != paths.state
         guard let issuer = files.issuer, !isShared || geteuid() == 0,
             let key = DiscoveryKey(try KeyFiles.key(paths.discoveryKeyFile).withUnsafeBytes { Array($0) })
-        else { throw CommandError("this user can't read the keys of this host", fix: "do it as root") }
+        else {
+            throw CommandError("this user can't read the keys of this host", fix: "run this command as root")
+        }
         let own = (try? NodeQuery.hosts(paths))?.first(where: \.isOwn) ?? savedHost(issuer, paths)
         let file = paths.nodeConfigurationFile
         return BackupLabel(

@@ -14,7 +14,9 @@ struct HostsCommand: ParsableCommand {
         commandName: "hosts",
         abstract: "List, add, drain, label, back up and remove the hosts of the trust domain.",
         discussion:
-            "Without ssh, mesh invite and mesh join add a host. mesh upgrade brings all to a new release.",
+            """
+            To add a host without SSH, use mesh invite and mesh join. To upgrade all hosts, use mesh upgrade.
+            """,
         subcommands: [
             HostsList.self, HostsAdd.self, Drain.self, Cordon.self, Uncordon.self, Label.self,
             HostsPromote.self,
@@ -26,14 +28,15 @@ struct HostsCommand: ParsableCommand {
 struct HostsList: Command {
     static let configuration = CommandConfiguration(
         commandName: "list",
-        abstract: "List the domain's hosts: where they are, since when, and their versions.",
+        abstract: "List the domain's hosts, with their addresses and versions.",
         discussion: """
-            Lists the hosts that this one has seen, first at SINCE and last at SEEN. A host counts \
-            as seen now if it is connected, directly or through others. A manager can deploy, invite, remove hosts, change the \
-            policy and renew certificates. An operator can deploy, lock and remove hosts. A standby can take over once no \
-            manager answers. RUNS counts the instances that the domain has placed there.
+            SINCE and SEEN show when this host first and last saw each host. A host counts as seen now if it \
+            is connected, directly or through other hosts. A manager can deploy, invite and remove hosts, \
+            change the policy and renew certificates. An operator can deploy, lock and remove hosts. A \
+            standby can take over if no manager responds. RUNS is the number of instances that the domain \
+            has placed on the host.
 
-            Exit codes: 0 listed; 1 no node runs here, or it doesn't answer.
+            Exit codes: 0 success; 1 the local node is not running or did not respond.
             """)
 
     @OptionGroup var options: ReportOptions
@@ -55,37 +58,37 @@ struct HostsList: Command {
         guard !hosts.isEmpty else {
             return CommandOutput(
                 text: clocks.isEmpty
-                    ? "no host is known yet, this one included: another joins by mesh invite\n" : clocks)
+                    ? "no hosts are known yet, including this host; run mesh invite to add a host\n" : clocks)
         }
         let absences = HostMembership.absences(hosts, at: KeyFiles.now()).map { $0 + "\n" }.joined()
         return CommandOutput(
             text: report.table + clocks + internet + absences
-                + (report.managers?.wayOut.map { "no manager answers: \($0)\n" } ?? ""))
+                + (report.managers?.wayOut.map { "no manager is responding: \($0)\n" } ?? ""))
     }
 }
 
 struct HostsRemove: Command {
     static let configuration = CommandConfiguration(
-        commandName: "remove", abstract: "Take a host out of the trust domain permanently.",
+        commandName: "remove", abstract: "Permanently remove a host from the trust domain.",
         discussion: """
-            Revokes its issuer, its operator's and its policy key through the domain's signed policy. \
-            Sessions and flows with its programs end at once, and no host accepts its \
-            keys or copies of them again. Its current orders are signed again here, so \
-            workloads keep running. A manager's root is revoked too, and then certifies only the hosts that stay. To come \
-            back, the host joins again (mesh join --leave).
+            Revokes the host's issuer, operator key and policy key in the domain's signed policy. Sessions \
+            and flows with its programs are closed immediately, and no host accepts its keys, or copies of \
+            them, again. Its current deployment orders are signed again on this host, so workloads keep \
+            running. A manager's root is also revoked, and stays valid only for the remaining hosts. To \
+            return, the host must join again (mesh join --leave).
 
-            A standby that removes the last manager takes over. Without a policy key of its own it waits until no manager \
-            has answered for ten minutes.
+            A standby that removes the last manager takes over. If it has no policy key, it must wait until \
+            no manager has responded for ten minutes.
 
-            Exit codes: 0 removed; 1 failed, or a sidecar here doesn't enforce it yet.
+            Exit codes: 0 removed; 1 failed, or a local sidecar does not enforce the removal yet.
             """)
 
-    @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var name: String
+    @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var name: String
 
-    @Option(help: "A note that records and mesh policy show print.") var reason = ""
+    @Option(help: "Reason to show in flow records and in mesh policy show.") var reason = ""
 
     @Flag(
-        help: "Become a manager in the place of a lost one; each other host confirms it by mesh hosts accept."
+        help: "Replace a lost manager with this host; confirm on each other host with mesh hosts accept."
     )
     var takeOver = false
 
@@ -123,7 +126,7 @@ struct HostsRemove: Command {
             return answer
         }
         return CommandOutput(
-            text: "host \(host.name) is removed: its programs reach nobody, and nobody reaches them\n"
+            text: "host \(host.name) is removed: all traffic to and from its programs is blocked\n"
                 + answer.text + notes + work, exitCode: answer.exitCode, warning: answer.warning)
     }
 
@@ -132,12 +135,13 @@ struct HostsRemove: Command {
         var notes: [String] = []
         if !left.isEmpty {
             notes.append(
-                "\(left.joined(separator: ", ")) depended on its operator's key, and this host's key can't replace that: it runs"
-                    + " on until its host starts again; apply it again on a host that may operate the domain")
+                "\(left.joined(separator: ", ")) depended on the removed host's operator key, which this "
+                    + "host's key can't replace: the workload runs only until its host restarts; apply it "
+                    + "again on a host that may operate the domain")
         }
         notes += doubtful.map {
-            "the key \($0.hex) goes on signing, since it isn't clear which host has it; if it was the removed one's:"
-                + " mesh identity revoke issuer:\($0.hex)"
+            "the key \($0.hex) is still valid, because its host is unknown; if it belongs to the removed "
+                + "host, run mesh identity revoke issuer:\($0.hex)"
         }
         return notes.map { Table.visible("mesh: \($0)") + "\n" }.joined()
     }
@@ -145,16 +149,17 @@ struct HostsRemove: Command {
 
 struct HostsPromote: Command {
     static let configuration = CommandConfiguration(
-        commandName: "promote", abstract: "Make another host a manager, too.",
+        commandName: "promote", abstract: "Promote a host to manager.",
         discussion: """
-            Run it on a manager. The other host must have been invited to run everything ('*/*'). It makes a root, an \
-            operator's and a policy key of its own, and no private key travels. From then on it can deploy, invite, remove \
-            hosts, change the policy and renew certificates, also once this one is lost. A domain has seven managers at most.
+            Run this command on a manager. The other host must have been invited to run all workloads \
+            ('*/*'). It generates its own root, operator key and policy key, so no private key is \
+            transferred. It can then deploy, invite and remove hosts, change the policy and renew \
+            certificates, even if this host is lost. A domain can have up to seven managers.
 
-            Exit codes: 0 it is one, or will be once it connects; 1 failed.
+            Exit codes: 0 promoted, or will be promoted when it connects; 1 failed.
             """)
 
-    @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var name: String
+    @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var name: String
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
@@ -167,7 +172,7 @@ struct HostsPromote: Command {
         {
             throw CommandError(
                 "the host \(name) wasn't invited to run everything, and so can't be a manager",
-                fix: "invite another one, or that one again: mesh invite --managers")
+                fix: "invite it again, or invite another host: mesh invite --managers")
         }
         try IssuerLink.ask(.promote(host: name), paths)
         try DomainManagers.spread(paths)

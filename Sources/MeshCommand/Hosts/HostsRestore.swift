@@ -16,16 +16,18 @@ import Workloads
 
 struct HostsRestore: Command {
     static let configuration = CommandConfiguration(
-        commandName: "restore", abstract: "Restore a host on this machine from a file of mesh hosts backup.",
+        commandName: "restore",
+        abstract: "Restore a host on this machine from a file created by mesh hosts backup.",
         discussion: """
-            The machine may have another address. It gets the host's name, keys and data, and starts its workloads. The \
-            command refuses while the original answers at one of its addresses. An original that starts later ends its work \
-            as soon as it hears of this one.
+            This machine gets the host's name, keys and data, and starts its workloads. Its address may \
+            differ from the original's. The command fails if the original host responds at any of its \
+            addresses. If the original starts later, it stops its workloads as soon as it detects the \
+            restored host.
 
-            Exit codes: 0 restored; 1 failed, and nothing has changed here, or restored and not connected yet.
+            Exit codes: 0 restored; 1 failed and nothing was changed, or restored but not connected yet.
             """)
 
-    @Argument(help: "The file.", completion: .file()) var file: String
+    @Argument(help: "The backup file.", completion: .file()) var file: String
     @OptionGroup var passphrase: PassphraseOptions
     @OptionGroup var options: ReportOptions
 
@@ -36,7 +38,8 @@ struct HostsRestore: Command {
         }
         guard let first = sealed.next() else {
             throw CommandError(
-                "the passphrase doesn't open \(file)", fix: "try again; if it is right, the file is damaged")
+                "cannot decrypt \(file) with this passphrase",
+                fix: "try again; if the passphrase is correct, the file is damaged")
         }
         guard let label = try? BackupLabel(canonical: first) else {
             throw CommandError("\(file) was written by a later version", fix: "install that version of mesh")
@@ -47,7 +50,7 @@ struct HostsRestore: Command {
         try unpack(sealed, into: draft)
         let aside = try replace(from: draft, paths)
         try HostsRestore.noteRestoration(after: label, paths)
-        var notes = aside.map { ["the former data is in \($0)"] } ?? []
+        var notes = aside.map { ["the previous data is in \($0)"] } ?? []
         notes += try HostsRestore.writeNodeFile(label, paths)
 
         // A first runner moves this user's node, and so comes before it.
@@ -67,21 +70,22 @@ struct HostsRestore: Command {
         else {
             throw CommandError(
                 "mesh is in use here; nothing has changed",
-                fix:
-                    "restore it on a machine, or as a user, that runs neither workloads nor mesh-runner, and is in no domain with others"
+                fix: "restore on a machine, or as a user, with no running workloads, no mesh-runner, and "
+                    + "no other hosts in its domain"
             )
         }
         guard label.isShared == (paths.domain != paths.state), !label.isShared || geteuid() == 0 else {
             throw CommandError(
                 label.isShared
-                    ? "one node served all users of \(label.host)"
-                    : "\(label.host) had no node for all users, and this machine has one",
-                fix: "install mesh here in the same way, and restore it as the same user")
+                    ? "\(label.host) had a node shared by all users"
+                    : "\(label.host) had no node shared by all users, but this machine does",
+                fix: "install mesh here in the same way, and restore as the same user")
         }
         guard let place = try OriginalHost.place(of: label) else { return }
         throw CommandError(
-            "\(label.host) still runs, at \(place), and two hosts mustn't have the same keys; nothing has changed",
-            fix: "switch it off first, or add this machine as a further host: mesh invite")
+            "\(label.host) is still running at \(place), and two hosts must not share keys; nothing has "
+                + "changed",
+            fix: "shut it down first, or add this machine as a new host: mesh invite")
     }
 
     private func unpack(_ sealed: SealedFile, into draft: String) throws(CommandError) {
@@ -98,13 +102,13 @@ struct HostsRestore: Command {
                 guard !piece.isEmpty, FileBytes.write(piece, to: pipe) else { return }
             }
             throw CommandError(
-                "\(file) is damaged, or cut short; nothing has changed", fix: "use another copy of it")
+                "\(file) is damaged or truncated; nothing has changed", fix: "use another copy of the backup")
         }
         let run = try UserNamespaceRun.run(["--only", draft, "sh", "-c", script, "sh", draft], through: pipe)
         guard run.hasSucceeded else {
             throw CommandError(
-                "\(file) can't be unpacked: \(ImageToolErrors.lastOutput(run.errorOutput)); nothing has changed",
-                fix: "check whether the disk of \(options.directories.paths.state) has room")
+                "cannot unpack \(file): \(ImageToolErrors.lastOutput(run.errorOutput)); nothing has changed",
+                fix: "check the free disk space in \(options.directories.paths.state)")
         }
     }
 
@@ -158,7 +162,7 @@ struct HostsRestore: Command {
             let text = NodeFile.changed(String(decoding: label.nodeFile, as: UTF8.self), from: old, to: new)
             try NodeFile.write(Array(text.utf8), to: file)
         }
-        return old.advertise.isEmpty ? [] : ["check whether advertise in \(file) is right for this machine"]
+        return old.advertise.isEmpty ? [] : ["check that advertise in \(file) is correct for this machine"]
     }
 
     private func report(_ label: BackupLabel, _ notes: [String], isLinked: Bool) -> CommandOutput {
@@ -172,8 +176,8 @@ struct HostsRestore: Command {
             ["this machine is \(label.host) in \(domain), as of \(made)"]
             + notes
         let warning =
-            "mesh: no other host answers yet; if \(label.host) was removed meanwhile, or its certificate has ended, it comes"
-            + " back by a new join token, and mesh join --leave\n"
+            "mesh: no other host has responded yet; if \(label.host) was removed since the backup, or "
+            + "its certificate has expired, run mesh join --leave with a new join token\n"
         return CommandOutput(
             text: options.json ? "\(facts)\n" : lines.map { Table.visible($0) + "\n" }.joined(),
             exitCode: isLinked ? 0 : 1, warning: isLinked ? "" : warning)

@@ -28,7 +28,7 @@ struct Invitation {
         }
         guard life <= Limits.invitationLife else {
             throw CommandError(
-                "a join token is valid for ten minutes at most, not for \(ttl)", fix: "leave --ttl out")
+                "a join token is valid for ten minutes at most, not for \(ttl)", fix: "omit --ttl")
         }
         // A first runner moves this user's node, and so comes before that is asked.
         if !patterns.isEmpty { _ = try? RunnerClient.started(directories) }
@@ -49,8 +49,8 @@ struct Invitation {
         let places = named.isEmpty ? HostEndpoints.own(port: listening.port) : named
         guard !places.isEmpty else {
             throw CommandError(
-                "this host has no address that another one could reach",
-                fix: "connect it to a network, or name one by --address")
+                "this host has no address that other hosts can reach",
+                fix: "connect it to a network, or specify an address with --address")
         }
         let code = JoinToken(addresses: places, bundle: bundle, secret: secret)
         var answer = answer(code, bundle, patterns, life)
@@ -85,7 +85,8 @@ struct Invitation {
         guard managers, room > 0 else { return Invitation.mayOperate }
         let subject = hosts > room ? "Each of the first \(room)" : hosts == 1 ? "It" : "Each"
         return
-            "\n\(subject) becomes a manager: it can deploy, invite and remove hosts, also should this host be lost."
+            "\n\(subject) becomes a manager: it can deploy, invite and remove hosts, even if this host "
+            + "is lost."
     }
 
     private func answer(
@@ -104,15 +105,16 @@ struct Invitation {
         }
         let mayRun =
             patterns.isEmpty
-            ? "nothing: name workloads by --may-run '*', and make another token"
+            ? "nothing: create another token with --may-run '*' to allow workloads"
             : patterns.map(\.description).joined(separator: ", ")
         let (guests, each) = hosts == 1 ? ("One host", "It") : ("\(hosts) hosts", "Each")
         return CommandOutput(
             text: """
-                \(guests) may join \(bundle.trustDomain) by this token, until \(end).
+                \(guests) may join \(bundle.trustDomain) with this token until \(end).
                 \(each) may run \(mayRun).\(rights(bundle, patterns))
-                \(each) connects to \(code.addresses.map(\.description).joined(separator: " or ")), by TCP.
-                \(NodeUnit(directories.paths).enable().map { $0 + "\n" } ?? "")There, type mesh join and the token:
+                \(each) connects to \(code.addresses.map(\.description).joined(separator: " or ")) over TCP.
+                \(NodeUnit(directories.paths).enable().map { $0 + "\n" } ?? "")On the new host, run mesh \
+                join with this token:
 
                 \(code.text)
 
@@ -120,7 +122,7 @@ struct Invitation {
     }
 
     private static let mayOperate =
-        "\nAnd operate the domain: deploy, lock and remove hosts, also should this host be lost."
+        "\nIt may also operate the domain: deploy, lock and remove hosts, even if this host is lost."
 
     private static func secret() throws(CommandError) -> InvitationSecret {
         let bytes = try KeyFiles.random().withUnsafeBytes { Array($0.prefix(InvitationSecret.byteCount)) }

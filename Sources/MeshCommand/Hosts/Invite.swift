@@ -11,46 +11,52 @@ import Workloads
 struct Invite: Command {
     static let configuration = CommandConfiguration(
         commandName: "invite",
-        abstract: "Let another host join this one's trust domain: print a token for mesh join.",
+        abstract: "Create a token that lets another host join this trust domain.",
         discussion: """
-            The join token, the last line, admits one host, or as many as --hosts says, within ten \
-            minutes, even if this host's node restarts. Anyone who has it can join: show it to nobody else, and \
-            use --cancel if it has leaked. It may be typed in capitals, with blanks and line breaks.
+            The join token is printed on the last line; pass it to mesh join. It admits one host (see \
+            --hosts) within ten minutes, even if this host's node restarts. Anyone who has the token can \
+            join, so keep it secret, and use --cancel if it leaks. Case, spaces and line breaks in the token \
+            are ignored.
 
-            The other host may run only the workloads that --may-run names. Other hosts connect to one port of this one, \
-            7400/tcp, which a firewall has to let in; it is written into the node's config file.
+            The new host may run only the workloads given by --may-run. Other hosts connect to this host on \
+            a single port, 7400/tcp, which must be open in the firewall. The port is saved in the node's \
+            config file.
 
-            Exit codes: 0 printed, or taken back; 1 failed, and nobody can join.
+            Exit codes: 0 token created, or tokens cancelled; 1 failed, and no host can join.
             """)
 
     @Option(
         name: .customLong("may-run"),
         help: """
-            Workloads that the host may run: NAME or NAMESPACE/NAME, with * for a part ('*' is every name of the \
-            namespace default, '*/*' everything, and then it may operate the domain, too). May be repeated.
+            Workloads that the host may run: NAME or NAMESPACE/NAME, with * as a wildcard. '*' matches the \
+            default namespace; '*/*' matches everything, and also lets the host operate the domain. May be \
+            repeated.
             """)
     var names: [String] = []
 
     @Option(
         name: .customLong("address"),
         help: """
-            Where the other host finds this one, such as 192.0.2.7 or a.example.org:7400; by default \
-            its own addresses. May be repeated.
+            Address at which the new host can reach this host, such as 192.0.2.7 or a.example.org:7400 \
+            (default: this host's addresses). May be repeated.
             """)
     var addresses: [String] = []
 
     @Option(
-        help: "The port to listen at, where the node's config file names none; 7400, or the next free one.")
+        help: """
+            Port to listen on for other hosts, unless set in the node's config file (default: 7400, or the \
+            next free port).
+            """)
     var port: UInt16?
 
-    @Option(help: "How many hosts may join by the token.") var hosts = 1
+    @Option(help: "Number of hosts that may join with the token.") var hosts = 1
 
-    @Flag(help: "The hosts may run everything, and become managers until the domain has five.") var managers =
-        false
+    @Flag(help: "Let the hosts run all workloads, and make them managers until the domain has five.")
+    var managers = false
 
-    @Option(help: "How long the token is valid: 90s, 10m at most.") var ttl = "10m"
+    @Option(help: "Token lifetime, such as 90s; at most 10m.") var ttl = "10m"
 
-    @Flag(help: "Cancel all join tokens that were made before, and make no new one.") var cancel = false
+    @Flag(help: "Cancel all existing join tokens instead of creating one.") var cancel = false
 
     @OptionGroup var options: ReportOptions
 
@@ -58,10 +64,10 @@ struct Invite: Command {
         guard port != 0 else { throw ValidationError("--port must be 1 to 65535") }
         guard (1...Limits.invitationHostsMaximum).contains(hosts) else {
             throw ValidationError(
-                "--hosts \(hosts) is not possible; use 1 to \(Limits.invitationHostsMaximum)")
+                "--hosts \(hosts) is out of range; use 1 to \(Limits.invitationHostsMaximum)")
         }
         guard !managers || names.isEmpty || names.contains("*/*") else {
-            throw ValidationError("a manager may run everything; leave --may-run or --managers out")
+            throw ValidationError("a manager may run everything; omit --may-run or --managers")
         }
         guard names.count <= Limits.certificateListMaximum else {
             throw ValidationError("--may-run may be given \(Limits.certificateListMaximum) times at most")

@@ -9,41 +9,46 @@ import Workloads
 
 struct Join: Command {
     static let configuration = CommandConfiguration(
-        commandName: "join", abstract: "Join another host's trust domain, by the token of mesh invite.",
+        commandName: "join", abstract: "Join a trust domain using a token from mesh invite.",
         discussion: """
-            Returns once this host has joined, and names resolve across the hosts. Without a token on the \
-            command line, where other users can see it for that moment, it is read from standard input.
+            Returns once this host has joined and names resolve across hosts. If no token is given, it is \
+            read from standard input. A token on the command line is briefly visible to other users.
 
-            Managed workloads stop first, and restart afterwards unless the domain has their \
-            names; stop other workloads yourself. Their configs, names and data at state.mesh move \
-            into the new trust domain. A local domain that was here is moved aside.
+            Managed workloads are stopped first, and restarted afterwards unless the domain already has \
+            workloads with the same names. Stop other workloads yourself. Configs, names and state.mesh data \
+            are carried over to the new trust domain. An existing local domain is moved aside.
 
-            A host whose certificate has expired is renewed instead. It keeps its name, its data and its workloads.
+            If this host's certificate has expired, it is renewed instead. The host keeps its name, data and \
+            workloads.
 
-            Exit codes: 0 joined; 1 failed, and nothing has changed here, or joined and not connected yet.
+            Exit codes: 0 joined; 1 failed and nothing was changed, or joined but not connected yet.
             """)
 
     @Argument(
         help: ArgumentHelp(
-            "The join token that mesh invite printed; blanks don't matter.", valueName: "token"))
+            "Join token from mesh invite; spaces are ignored.", valueName: "token"))
     var words: [String] = []
 
-    @Option(help: "This host's name in the domain: one label; by default its hostname.") var host: String?
+    @Option(help: "This host's name in the domain, as a single DNS label (default: its hostname).") var host:
+        String?
 
     @Option(
         help:
-            "The port at which other hosts connect, where the node's config file names none; 7400, or the next free one."
+            """
+            Port to listen on for other hosts, unless set in the node's config file (default: 7400, or the \
+            next free port).
+            """
     )
     var port: UInt16?
 
-    @Flag(help: "Leave a domain of several hosts that this one is in, or was removed from.") var leave = false
+    @Flag(help: "Leave the multi-host domain that this host is in, or was removed from.") var leave = false
 
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
         guard port != 0 else { throw ValidationError("--port must be 1 to 65535") }
         if let host, !WorkloadName.isLabel(host) {
-            throw ValidationError("--host \(host) isn't one label of a-z, 0-9 and -")
+            throw ValidationError("invalid --host \(host): use a single label of a-z, 0-9 and -")
         }
     }
 
@@ -114,7 +119,7 @@ struct Join: Command {
         guard host == nil || host == name else {
             throw CommandError(
                 "this host is \(name) in \(bundle.trustDomain), and is renewed under that name",
-                fix: "leave --host away, or join as a new host: mesh join --leave")
+                fix: "omit --host, or join as a new host: mesh join --leave")
         }
         let listening = try ListeningPort(paths, desired: port)
         let secret = try KeyFiles.key(paths.issuerKeyFile)
@@ -126,7 +131,7 @@ struct Join: Command {
         guard grant.bundle.id == bundle.id, grant.issuer.subject == former.subject else {
             throw CommandError(
                 "\(inviter) hasn't renewed \(name) of \(bundle.trustDomain); nothing has changed here",
-                fix: "upgrade mesh there and make a new token, or join as a new host: mesh join --leave")
+                fix: "upgrade mesh there and create a new token, or join as a new host: mesh join --leave")
         }
         try DomainChange.write(grant, secret, paths)
         try listening.write(seeds: [call.address.description])
@@ -152,15 +157,15 @@ struct Join: Command {
         guard leave || !code.names(current.bundle) else {
             throw CommandError(
                 "this host is in \(domain) already, as \(current.issuer?.identity?.description ?? "?")",
-                fix:
-                    "there is nothing to do, unless it was removed there (then: mesh join --leave); the token is"
-                    + " still good for another host")
+                fix: "if this host was removed, run mesh join --leave, otherwise there is nothing to do; "
+                    + "the token is still valid for another host")
         }
         let hasPendingInvites = FileStatus(paths.hostsFile).map { $0.size > 3 } ?? false
         guard leave || (current.hasRootKey && !hasPendingInvites) else {
             throw CommandError(
-                "this host is in \(domain) with other hosts, and the token is of another domain or older than its managers",
-                fix: "stay in it, or leave it: mesh join --leave")
+                "this host is in \(domain) with other hosts, and the token is for another domain or "
+                    + "predates the current managers",
+                fix: "to leave the current domain, run mesh join --leave")
         }
         let running = try Instance.all(in: paths).map(\.workload).filter {
             !managed.map(\.description).contains($0)
@@ -169,9 +174,8 @@ struct Join: Command {
             throw CommandError(
                 "\(running.joined(separator: ", ")) \(running.count == 1 ? "runs" : "run") here, under"
                     + " identities of \(domain)",
-                fix:
-                    "end \(running.count == 1 ? "it" : "them") first (mesh stop, or mesh shutdown), and start"
-                    + " again after joining: names and configs stay as they are")
+                fix: "stop \(running.count == 1 ? "it" : "them") first (mesh stop or mesh shutdown), and "
+                    + "restart after joining: names and configs don't change")
         }
     }
 
@@ -219,33 +223,34 @@ private struct JoinReport {
         if isRenewal { lines.append("its certificate is renewed, and it keeps its data and workloads") }
         lines.append(
             names.isEmpty
-                ? "it may run nothing: have the next token made with --may-run"
+                ? "it may run nothing: create the next token with --may-run"
                 : "it may run \(names.joined(separator: ", "))")
         if manages {
             lines.append(
-                "it is a manager: it may operate the domain, invite and remove hosts, also should \(inviter) be lost"
+                "it is a manager: it may operate the domain, invite and remove hosts, even if \(inviter) "
+                    + "is lost"
             )
         } else if operates {
             lines.append(
-                "it may operate the domain: mesh apply, restart, stop, lock, drain and hosts remove work here for all"
-                    + " hosts, also should \(inviter) be lost")
+                "it may operate the domain: mesh apply, restart, stop, lock, drain and hosts remove work "
+                    + "here for all hosts, even if \(inviter) is lost")
         }
         if let former {
             lines.append(
-                "identities here were spiffe://\(former.trustDomain)/…, and are spiffe://\(domain)/… from now on;"
-                    + " names and configs stay")
+                "identities here changed from spiffe://\(former.trustDomain)/… to spiffe://\(domain)/…; "
+                    + "names and configs are unchanged")
         }
-        if let aside { lines.append("the former domain's files are in \(aside)") }
+        if let aside { lines.append("the previous domain's files are in \(aside)") }
         lines += states.notes
         switch isReachable {
         case true?: break
         case false?:
             lines.append(
-                "\(inviter) can't connect to this host: programs here are called by detours, which mesh ping names;"
-                    + " for the direct way let port \(port)/tcp in on this host")
+                "\(inviter) can't connect to this host: programs here are reached indirectly (see mesh "
+                    + "ping); for direct connections, open port \(port)/tcp on this host")
         case nil:
             lines.append(
-                "other hosts connect to port \(port)/tcp of this one: let it in where there is a firewall")
+                "other hosts connect to port \(port)/tcp of this host: open it in any firewall")
         }
         if let advice = unit.enable() { lines.append(advice) }
         let warning =

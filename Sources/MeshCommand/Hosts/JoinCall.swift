@@ -87,12 +87,12 @@ struct JoinCall {
         case .admitted(let grant, let inviter, let manages):
             guard code.names(grant.bundle) else {
                 throw CommandError(
-                    "the host at \(address) hands out another trust domain than the token names",
-                    fix: "don't trust it; make a new join token on the host that you mean")
+                    "the trust domain of the host at \(address) does not match the token",
+                    fix: "don't trust that host; create a new join token on the intended host")
             }
             if let objection = grant.objection(to: key, at: KeyFiles.now()) {
                 throw CommandError(
-                    "what \(inviter) has signed can't be used: \(objection)", fix: "make a new join token")
+                    "the grant signed by \(inviter) is invalid: \(objection)", fix: "create a new join token")
             }
             return (grant, inviter, manages)
         }
@@ -157,7 +157,7 @@ struct JoinCall {
             return (.silent, attempt)
         }
         guard let (outcome, attempt) = outcomes.max(by: { $0.0 < $1.0 }) else {
-            return CommandError("the token names no address", fix: "make a new one: mesh invite")
+            return CommandError("the token contains no address", fix: "create a new token with mesh invite")
         }
         let addresses = code.addresses.map(\.description).joined(separator: ", ")
         let port = attempt.address.port
@@ -165,26 +165,23 @@ struct JoinCall {
         case .strange:
             return CommandError(
                 "the host at \(attempt.address) doesn't know this token",
-                fix:
-                    "it was used, or is too old, or another host has that address now: make a new join token there by"
-                    + " mesh invite")
+                fix: "the token was already used or has expired, or another host now has that address: "
+                    + "create a new join token with mesh invite")
         case .refused:
             return CommandError(
                 "nothing listens at \(attempt.address)",
-                fix:
-                    "see mesh node status on the inviting host: once its node runs again, the token is good for"
-                    + " the rest of its time; or a firewall refuses port \(port)/tcp on the way there")
+                fix: "run mesh node status on the inviting host (an unexpired token works again once its "
+                    + "node is running), or check whether a firewall rejects port \(port)/tcp")
         case .silent, .unreachable:
             return CommandError(
-                "the inviting host doesn't answer at \(addresses)",
-                fix:
-                    "a firewall may be between: let port \(port)/tcp in on that host, and out on this one; or"
-                    + " name an address that can be reached from here: mesh invite --address")
+                "the inviting host is not responding at \(addresses)",
+                fix: "check that firewalls allow port \(port)/tcp into that host and out of this host, or "
+                    + "specify a reachable address: mesh invite --address")
         case .unknownName:
             return CommandError(
-                "nobody knows the name \(attempt.address)",
-                fix: "see this host's /etc/resolv.conf, or have the"
-                    + " token made with an address: mesh invite --address")
+                "cannot resolve \(attempt.address)",
+                fix: "check this host's /etc/resolv.conf, or create the token with an IP address: mesh "
+                    + "invite --address")
         }
     }
 }

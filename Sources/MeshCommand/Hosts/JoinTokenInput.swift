@@ -15,7 +15,7 @@ enum JoinTokenInput {
         }
         var text = words.joined(separator: " ")
         if text.isEmpty, isatty(STDIN_FILENO) == 1 {
-            StandardError.write("The token that mesh invite printed on the other host:\n")
+            StandardError.write("Enter the token that mesh invite printed on the other host:\n")
         }
         while true {
             do throws(InvitationTextError) { return try JoinToken(typed: text) } catch {
@@ -45,23 +45,27 @@ enum JoinTokenInput {
         switch error {
         case .empty:
             CommandError(
-                "no join token was given", fix: "type mesh join and the token that mesh invite printed")
+                "no join token was given", fix: "run mesh join with the token that mesh invite printed")
         case .foreign(let character):
             CommandError(
-                "the token has \"\(character)\", which no token has", fix: "copy the last line of mesh invite"
+                "the token contains the invalid character \"\(character)\"",
+                fix: "copy the last line that mesh invite printed"
             )
         case .incomplete(let missing?):
-            CommandError("\(missing) letters are missing at the token's end", fix: "copy all of it")
-        case .incomplete(nil): CommandError("this is only the token's beginning", fix: "copy all of it")
+            CommandError(
+                "\(missing) characters are missing at the end of the token", fix: "copy the whole token")
+        case .incomplete(nil): CommandError("the token is incomplete", fix: "copy the whole token")
         case .tooLong(let count):
-            CommandError("the token is \(count) letters too long", fix: "copy it once, and nothing behind it")
+            CommandError(
+                "the token is \(count) characters too long", fix: "paste it only once, with nothing after it")
         case .mistyped(let group, let text):
-            CommandError("the token is mistyped in its group \(group), \"\(text)\"", fix: "compare that one")
-        case .wrong: CommandError("the token is mistyped in several places", fix: "compare it, or copy it")
+            CommandError("the token is mistyped in group \(group), \"\(text)\"", fix: "check that group")
+        case .wrong:
+            CommandError("the token is mistyped in several places", fix: "check it, or copy and paste it")
         case .laterVersion:
             CommandError(
-                "this isn't a token of mesh invite, or is one of a later version",
-                fix: "copy the last line that it prints")
+                "this is not a join token, or it is from a later version of mesh",
+                fix: "copy the last line that mesh invite printed")
         }
     }
 }

@@ -31,7 +31,7 @@ struct JoiningWork {
         guard !names.isEmpty else { return }
         let list = names.map(\.description).joined(separator: ", ")
         StandardError.write(
-            "mesh: ending \(list) for the change of identities; mesh restart starts any that stay stopped\n"
+            "mesh: stopping \(list) to change identities; use mesh restart for any that stay stopped\n"
         )
         stopped = names
         let own = DomainHosts(own: try RunnerClient.started(directories.value))
@@ -64,7 +64,7 @@ struct JoiningWork {
             let notes = domain.map { OwnWork.share(with: $0, directories.value) } ?? []
             return answer.text + answer.warning + notes.map { Table.visible($0) + "\n" }.joined()
         } catch {
-            return Table.visible("mesh: this host's work stays stopped: \(error)") + "\n"
+            return Table.visible("mesh: this host's workloads stay stopped: \(error)") + "\n"
         }
     }
 
@@ -74,7 +74,7 @@ struct JoiningWork {
         if taken?.contains(name) == true {
             return (
                 "the domain has a workload of that name",
-                "mesh rm \(name) forgets this host's; its volumes stay"
+                "run mesh rm \(name) to remove the local workload; its volumes are kept"
             )
         }
         if let permitted = try TrustFiles(directories.paths)?.issuer?.contents.names,
@@ -82,15 +82,15 @@ struct JoiningWork {
         {
             return (
                 "this host wasn't invited to run it",
-                "join again by a join token that permits it: mesh invite --may-run"
+                "join again with a token that permits it: mesh invite --may-run"
             )
         }
         guard taken == nil, let spec = try own.order(of: name)?.spec, spec.needsHome else {
             return nil
         }
         return (
-            "it must never run twice, and the domain isn't heard yet",
-            "look at mesh ps --wide, and then mesh restart \(name)"
+            "it must never run twice, and the other hosts have not responded yet",
+            "check mesh ps --wide, then run mesh restart \(name)"
         )
     }
 }

@@ -46,11 +46,12 @@ struct ListeningPort {
             if code == EADDRINUSE || code == EACCES { break }
         }
         let fix =
-            port == JoinToken.Address.usualPort ? "name another by --port 7401" : "name another by --port"
+            port == JoinToken.Address.usualPort
+            ? "choose another port, such as --port 7401" : "choose another port with --port"
         throw CommandError(
             code == EADDRINUSE
-                ? "port \(port)/tcp of this host is taken by another program"
-                : "port \(port)/tcp of this host can't be listened at: \(errorText(code))", fix: fix)
+                ? "port \(port)/tcp of this host is in use by another program"
+                : "cannot listen on port \(port)/tcp of this host: \(errorText(code))", fix: fix)
     }
 
     private static func bindable(_ endpoint: Endpoint) -> Int32 {

@@ -66,7 +66,7 @@ struct NewMachine {
         let isOfSSH: Bool = SSHHost.exitCode(of: status) == SSHHost.failureCode
         return CommandError(
             "\(name): \(isOfSSH ? "ssh has failed during " : "")\(step)\(isOfSSH ? "" : " has failed")",
-            fix: "mend what is said above, and type this again, which continues")
+            fix: "fix the error above, and run this command again to resume")
     }
 
     // MARK: Installing
@@ -76,12 +76,12 @@ struct NewMachine {
         guard facts["system"] == "Linux" else {
             throw CommandError("\(name) runs \(facts["system"] ?? "?")", fix: "mesh needs Linux")
         }
-        report("is reached, and has the processor \(facts["processor"] ?? "?")")
+        report("connected, architecture \(facts["processor"] ?? "?")")
         guard !release.isInstalled(facts) else { return report("has this release") }
         try release.refuse(facts, of: name)
         guard facts["user"] == "0" || facts["sudo"] != nil else {
             throw CommandError(
-                "\(name): this user is not root, and there is no sudo",
+                "\(name): this user is not root, and sudo is not installed",
                 fix: "log in as root, or install mesh there first")
         }
         let file: HeldFile = try HeldFile(try release.file())
@@ -95,7 +95,7 @@ struct NewMachine {
             "the transfer",
             "cat >\"$2\" && echo \"$1  $2\" | sha256sum -c --quiet >&2 || { rm -f \"$2\"; exit 1; }",
             [file.digest, parcel], input: upload)
-        report("installs mesh, and the packages that it needs")
+        report("installing mesh and its dependencies")
         // sudo may ask for a password, on a terminal. An ordinary user's services outlast the login only with lingering.
         let asks: Bool = facts["user"] != "0" && isatty(STDIN_FILENO) == 1
         let script = """
@@ -118,7 +118,7 @@ struct NewMachine {
     func membership(_ paths: MeshPaths) throws -> String? {
         guard let domain = try TrustFiles(paths)?.bundle.id else { return nil }
         return try run(
-            "the look at its domain", "flock lock true; cd; mesh \(HostsAdd.memberSubcommand) \"$1\"",
+            "the domain membership check", "flock lock true; cd; mesh \(HostsAdd.memberSubcommand) \"$1\"",
             ["\(domain)"])["host"]
     }
 

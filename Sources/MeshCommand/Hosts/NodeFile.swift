@@ -23,7 +23,7 @@ enum NodeFile {
             let problem = error.problems.first
             throw CommandError(
                 "\(file):\(problem?.line ?? 1): \(problem?.error.what ?? "it can't be read")",
-                fix: problem?.error.fix ?? "correct it", exitCode: 2)
+                fix: problem?.error.fix ?? "correct the file", exitCode: 2)
         }
     }
 
@@ -41,8 +41,8 @@ enum NodeFile {
         // A file with an unusual layout is left for its owner to change.
         guard (try? read(Array(text.utf8), file)) == new else {
             throw CommandError(
-                "\(file) is written in a way that this command can't change",
-                fix: "put these lines into it, and try again: "
+                "cannot edit \(file) automatically because of its formatting",
+                fix: "add these lines to it, and try again: "
                     + lists(new).map { line($0.name, $0.entries) }.joined(separator: "; "), exitCode: 2)
         }
         try write(Array(text.utf8), to: file)

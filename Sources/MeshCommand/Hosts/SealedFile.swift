@@ -9,7 +9,8 @@ import SystemIO
 
 struct PassphraseOptions: ParsableArguments {
     @Option(
-        help: "A file whose first line is the passphrase; without it, it is asked for.", completion: .file())
+        help: "Read the passphrase from the first line of this file instead of prompting.",
+        completion: .file())
     var passphraseFile: String?
 
     static let lengthMinimum = 12
@@ -23,17 +24,17 @@ struct PassphraseOptions: ParsableArguments {
         } else {
             guard isatty(STDIN_FILENO) == 1 else {
                 throw CommandError(
-                    "there is no terminal to ask for the passphrase", fix: "add --passphrase-file FILE",
+                    "cannot prompt for the passphrase without a terminal", fix: "add --passphrase-file FILE",
                     exitCode: 64)
             }
             passphrase = PassphraseOptions.ask("Passphrase: ")
-            guard !isNew || passphrase == PassphraseOptions.ask("The same again: ") else {
-                throw CommandError("the two passphrases differ", fix: "try again")
+            guard !isNew || passphrase == PassphraseOptions.ask("Repeat passphrase: ") else {
+                throw CommandError("the passphrases do not match", fix: "try again")
             }
         }
         guard passphrase.count >= (isNew ? PassphraseOptions.lengthMinimum : 1) else {
             throw CommandError(
-                "the passphrase has \(passphrase.count) bytes, and protects all keys of the host",
+                "the passphrase is too short to protect the host's keys: \(passphrase.count) bytes",
                 fix: "use \(PassphraseOptions.lengthMinimum) or more", exitCode: 64)
         }
         return passphrase
@@ -61,12 +62,13 @@ final class SealedFile {
     init(reading path: String, passphrase: () throws(CommandError) -> [UInt8]) throws(CommandError) {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else {
-            throw CommandError("\(path) can't be read: \(errorText(errno))", fix: "check its name")
+            throw CommandError("cannot read \(path): \(errorText(errno))", fix: "check the path")
         }
         do {
             let header = FileBytes.read(descriptor, upTo: PassphraseSeal.headerByteCount) ?? []
             guard PassphraseSeal.isHeader(header) else {
-                throw CommandError("\(path) is no backup of a host", fix: "name a file of mesh hosts backup")
+                throw CommandError(
+                    "\(path) is not a host backup", fix: "specify a file created by mesh hosts backup")
             }
             seal = try SealedFile.seal(header, try passphrase())
         } catch {
@@ -82,7 +84,7 @@ final class SealedFile {
     private static func seal(_ header: [UInt8], _ passphrase: [UInt8]) throws(CommandError) -> PassphraseSeal
     {
         guard let seal = PassphraseSeal(header: header, passphrase: passphrase) else {
-            throw CommandError("no key can be made of the passphrase", fix: "free 64 MiB of memory")
+            throw CommandError("cannot derive a key from the passphrase", fix: "free 64 MiB of memory")
         }
         return seal
     }
@@ -91,7 +93,7 @@ final class SealedFile {
     func write(_ piece: [UInt8]) throws(CommandError) {
         guard FileBytes.write(seal.seal(piece), to: descriptor), !piece.isEmpty || fsync(descriptor) == 0
         else {
-            throw CommandError("\(path) can't be written: \(errorText(errno))", fix: "make room on that disk")
+            throw CommandError("cannot write \(path): \(errorText(errno))", fix: "free disk space")
         }
     }
 

@@ -64,7 +64,7 @@ struct StateMigration {
             do {
                 let words = [state.workload.description, state.file, "--adopt"] + directories.arguments
                 _ = try (StateImportCommand.parse(words)).answer()
-                notes.append("the state of \(state.workload) has come along; as it was, it is in \(aside)")
+                notes.append("the state of \(state.workload) was migrated; the original is in \(aside)")
             } catch {
                 _ = Durable.rename(aside, to: old)
                 tell(state.workload, "can't be imported: \(error)")
@@ -74,8 +74,8 @@ struct StateMigration {
 
     private mutating func tell(_ workload: WorkloadName, _ why: String) {
         notes.append(
-            "the state of \(workload) \(why). Bring it along by hand: mesh state export"
-                + " \(paths.stateDataDirectory(workload))/slot-0 FILE, move that directory away, and mesh state import"
-                + " \(workload) FILE --adopt")
+            "the state of \(workload) \(why). To migrate it manually, run mesh state export "
+                + "\(paths.stateDataDirectory(workload))/slot-0 FILE, move that directory away, and run "
+                + "mesh state import \(workload) FILE --adopt")
     }
 }

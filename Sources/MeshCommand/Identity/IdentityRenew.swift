@@ -7,13 +7,13 @@ struct IdentityRenew: Command {
     static let configuration = CommandConfiguration(
         commandName: "renew", abstract: "Renew a workload's certificate now, with new keys.",
         discussion: """
-            Flows go on. It comes with the domain's newest trust bundle. The replaced key stays \
-            usable until its certificate expires.
+            Open flows are not interrupted. The workload also receives the domain's latest trust bundle. The \
+            old key stays valid until its certificate expires.
 
             Exit codes: 0 renewed; 1 failed, or no such workload.
             """)
 
-    @Argument(help: "NAME, NAMESPACE/NAME or an instance's id.", completion: .workloads)
+    @Argument(help: "NAME, NAMESPACE/NAME or an instance ID.", completion: .workloads)
     var workload: String
 
     @OptionGroup var options: ReportOptions
@@ -29,7 +29,8 @@ struct IdentityRenew: Command {
                     instance, "renewed, valid until \(end)",
                     ["serial": report["serial"], "valid_until": .text(end), "bundle": report["bundle"]])
             case .failure(let failure):
-                outcomes.fail(instance, failure.text, fix: "the old certificate stays; see mesh check")
+                outcomes.fail(
+                    instance, failure.text, fix: "the old certificate is still in use; see mesh check")
             }
         }
         return outcomes.answer

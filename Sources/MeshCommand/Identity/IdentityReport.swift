@@ -25,7 +25,7 @@ struct IdentityReport {
         case .failure(let failure): return .failure(IdentityFailure(text: failure.description))
         case .success(let answer):
             guard answer.isOK else { return .failure(IdentityFailure(text: "answered: \(answer.text)")) }
-            guard let json = answer.json else { return .failure(IdentityFailure(text: "sent no JSON")) }
+            guard let json = answer.json else { return .failure(IdentityFailure(text: "sent invalid JSON")) }
             return .success(json)
         }
     }
@@ -65,6 +65,6 @@ enum RenewalOrder {
         if now["serial"] != before["serial"] { return report }
         guard now["renewal_failures"] != before["renewal_failures"] else { return nil }
         return .failure(
-            IdentityFailure(text: "isn't renewed: \(now["renewal_problem"].text ?? "the issuer refused")"))
+            IdentityFailure(text: "was not renewed: \(now["renewal_problem"].text ?? "the issuer refused")"))
     }
 }

@@ -11,30 +11,30 @@ struct IdentityRevoke: Command {
         commandName: "revoke",
         abstract: "Revoke an identity, instance or certificate permanently, and cut its flows.",
         discussion: """
-            Adds the revocations to the policy, and signs it (needs this host's policy key). Their \
-            sessions and flows end at once, and issuers refuse them certificates. To \
-            undo one, edit the output of mesh policy show and apply it with --replace.
+            Adds the revocations to the policy and signs it, which requires a policy key on this host. \
+            Affected sessions and flows are closed immediately, and issuers refuse new certificates. To undo \
+            a revocation, edit the output of mesh policy show and apply it with --replace.
 
-            A name that nothing here has had is refused without --even-if-unknown: it may be misspelt, and \
-            a revocation is permanent.
+            Because revocations are permanent, a name that is unknown on this host is treated as a typo \
+            unless --even-if-unknown is given.
 
-            Exit codes: 0 in force here; 1 not signed, not taken, or a sidecar here doesn't enforce it yet; \
-            64 an argument is wrong.
+            Exit codes: 0 enforced on this host; 1 signing failed, the policy was rejected, or a local \
+            sidecar does not enforce it yet; 64 invalid argument.
             """)
 
     @Argument(
         help: ArgumentHelp(
             """
-            NAME or NAMESPACE/NAME; an instance's id, or its first digits where it runs here; serial:NUMBER of \
-            one certificate; issuer:KEY-ID of all that an issuer has signed.
+            NAME or NAMESPACE/NAME; an instance ID (or a prefix, for a local instance); serial:NUMBER for \
+            one certificate; issuer:KEY-ID for all certificates from an issuer.
             """, valueName: "what"), completion: .workloads)
     var subjects: [String]
 
-    @Option(help: "A note that records and mesh policy show print.") var reason = ""
+    @Option(help: "Reason to show in flow records and in mesh policy show.") var reason = ""
 
     @Flag(
         name: [.long, .customLong("unknown")],
-        help: "Also a name that nothing here has had, such as one on another host.")
+        help: "Allow a name that is unknown on this host, such as a workload on another host.")
     var evenIfUnknown = false
 
     @OptionGroup var options: ReportOptions
@@ -69,9 +69,9 @@ struct IdentityRevoke: Command {
         for (text, subject) in zip(subjects, revoked) {
             guard case .identity(let name) = subject, !known.has(name) else { continue }
             throw CommandError(
-                "nothing here has had the name \(name), so nothing is revoked",
-                fix: (known.suggestion(for: text) ?? "where it runs on another host,")
-                    + " add --even-if-unknown to revoke it all the same", exitCode: 64)
+                "the name \(name) is unknown on this host, so nothing is revoked",
+                fix: (known.suggestion(for: text) ?? "if it runs on another host,")
+                    + " add --even-if-unknown to revoke it anyway", exitCode: 64)
         }
     }
 
@@ -90,7 +90,7 @@ struct IdentityRevoke: Command {
         if !text.contains("/"), !running.contains(where: { $0.workload == name }), text.count >= 4 {
             let found = running.filter { $0.id.hasPrefix(text.lowercased()) }
             guard found.count <= 1 else {
-                throw CommandError("\"\(text)\" begins several instances' ids", fix: "write more digits")
+                throw CommandError("\"\(text)\" matches several instance IDs", fix: "specify more digits")
             }
             if let id = found.first.flatMap({ [UInt8](hex: $0.id) }).flatMap(InstanceID.init) {
                 return .instance(id)

@@ -6,16 +6,17 @@ import Workloads
 struct IdentityShow: Command {
     static let configuration = CommandConfiguration(
         commandName: "show",
-        abstract: "Show the certificates of the workloads that run: chain, keys, life, executable.",
+        abstract: "Show the certificates of running workloads: chain, keys, lifetime and executable.",
         discussion: """
-            Prints a line for each workload, or one workload in full. USED is how much of the leaf's life is over; it is \
-            renewed at half, and overdue from 66 % on. A digest is attested by the issuer if root's \
-            launcher started the program for another user, and by the workload's own side (self) otherwise.
+            Prints one line per workload, or the details of one workload. USED is the elapsed share of the \
+            leaf certificate's lifetime; renewal is due at 50 %, and overdue at 66 %. The executable's \
+            digest is attested by the issuer if root's launcher started the program for another user, and is \
+            otherwise self-reported (self).
 
-            Exit codes: 0 shown; 1 no such workload, or its sidecar doesn't answer.
+            Exit codes: 0 success; 1 no such workload, or its sidecar did not respond.
             """)
 
-    @Argument(help: "NAME, NAMESPACE/NAME or an instance's id; all by default.", completion: .workloads)
+    @Argument(help: "NAME, NAMESPACE/NAME or an instance ID (default: all).", completion: .workloads)
     var workload: String?
 
     @OptionGroup var options: ReportOptions
@@ -46,7 +47,7 @@ struct IdentityShow: Command {
     }
 
     private static func table(_ known: [(Instance, JSON)]) -> String {
-        guard !known.isEmpty else { return "No workload runs.\n" }
+        guard !known.isEmpty else { return "No workloads are running.\n" }
         var table = Table(["WORKLOAD", "INSTANCE", ">USED", "RENEWAL", "VALID UNTIL", "ATTESTED"])
         for (instance, report) in known {
             let leaf = report["chain"].list.first ?? .null
@@ -82,9 +83,9 @@ struct IdentityShow: Command {
             add("", certificate["static_key"].text.map { "static key \($0)" })
         }
         add("next renewal", report["next_renewal"].text)
-        add("", report["renewal_problem"].text.map { "the last one failed: \($0)" })
+        add("", report["renewal_problem"].text.map { "the last renewal failed: \($0)" })
         for old in report["replaced_keys"].list {
-            add("answers also", "\(old["static_key"].text ?? "?") until \(old["not_after"].text ?? "?")")
+            add("previous key", "\(old["static_key"].text ?? "?") until \(old["not_after"].text ?? "?")")
         }
         let executable = report["executable"]
         add(

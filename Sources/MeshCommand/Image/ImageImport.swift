@@ -8,12 +8,13 @@ struct ImageImport: Command {
     static let configuration = CommandConfiguration(
         commandName: "import", abstract: "Import images from a file or directory.",
         discussion: """
-            Takes the output of docker save, podman save or skopeo copy, an OCI layout, or a tar file of a whole file tree. \
-            Exit codes: 0 taken; 1 it holds no image, or none that can run here.
+            Accepts the output of docker save, podman save or skopeo copy, an OCI layout, or a tar archive \
+            of a root filesystem. Exit codes: 0 imported; 1 the input contains no image that can run on this \
+            host.
             """)
 
-    @Argument(help: "The file or directory; - is standard input.", completion: .file()) var path: String
-    @Argument(help: "A name in place of the image's own.") var name: String?
+    @Argument(help: "File or directory, or - for standard input.", completion: .file()) var path: String
+    @Argument(help: "Import the image under this name.") var name: String?
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
@@ -23,8 +24,8 @@ struct ImageImport: Command {
         defer { saved.close() }
         guard wanted == nil || saved.images.count == 1 else {
             throw CommandError(
-                "\(path) holds \(saved.images.count) images, and one name is given",
-                fix: "leave the name out",
+                "\(path) contains \(saved.images.count) images, but only one name was given",
+                fix: "omit the name",
                 exitCode: 64)
         }
         var outcomes = ImageOutcomes()
@@ -32,7 +33,7 @@ struct ImageImport: Command {
             do throws(CommandError) {
                 guard let name = wanted ?? saved.name else {
                     throw CommandError(
-                        "\(path) doesn't say what its image is called", fix: "add a name behind it")
+                        "the image in \(path) has no name", fix: "add a name after the path")
                 }
                 let image = try store.bring(saved.source, as: name)
                 outcomes.add(image, "is here, \(Amount.bytes(Int(clamping: image.bytes)))")

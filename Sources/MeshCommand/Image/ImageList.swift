@@ -5,9 +5,9 @@ import Workloads
 
 struct ImageList: Command {
     static let configuration = CommandConfiguration(
-        commandName: "list", abstract: "Show the images that are here.",
+        commandName: "list", abstract: "List local images.",
         discussion:
-            "SIZE is the download size; shared layers count for each image. Exit codes: 0 shown.")
+            "SIZE is the download size; shared layers are counted for each image. Exit codes: 0 success.")
 
     @OptionGroup var options: ReportOptions
 
@@ -17,7 +17,7 @@ struct ImageList: Command {
             return CommandOutput(text: "\(JSON.object(["images": .list(images.map(\.json))]))\n")
         }
         guard !images.isEmpty else {
-            return CommandOutput(text: "No image is here; mesh image pull NAME brings one.\n")
+            return CommandOutput(text: "No images found; run mesh image pull NAME to pull one.\n")
         }
         var table = Table(["IMAGE", "DIGEST", ">SIZE", ">AGE"])
         for image in images {

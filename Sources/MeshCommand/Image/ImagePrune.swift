@@ -6,13 +6,13 @@ import Workloads
 
 struct ImagePrune: Command {
     static let configuration = CommandConfiguration(
-        commandName: "prune", abstract: "Remove the images that no workload needs.",
+        commandName: "prune", abstract: "Remove unused images.",
         discussion: """
-            These stay: images that run, those of managed workloads, stopped ones too, and those of the version \
-            before, for mesh rollback. Exit codes: 0 done; 1 one can't be removed.
+            Keeps images that are in use, images of managed workloads (even if stopped), and images of their \
+            previous versions, for mesh rollback. Exit codes: 0 success; 1 an image cannot be removed.
             """)
 
-    @Flag(help: "Say which would be removed, and remove none.") var dryRun = false
+    @Flag(help: "List the images that would be removed, without removing them.") var dryRun = false
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
@@ -32,6 +32,6 @@ struct ImagePrune: Command {
         }
         if !dryRun { try store.clean() }
         guard unused.isEmpty, !options.json else { return outcomes.answer(json: options.json) }
-        return CommandOutput(text: "No image is unused.\n")
+        return CommandOutput(text: "No unused images.\n")
     }
 }

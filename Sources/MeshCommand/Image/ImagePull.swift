@@ -8,16 +8,17 @@ struct ImagePull: Command {
     static let configuration = CommandConfiguration(
         commandName: "pull", abstract: "Pull images from their registries.",
         discussion: """
-            Names are docker's: nginx, ghcr.io/a/b:1, localhost:5000/web. Logins of docker, podman and skopeo work here, \
-            too. Layers that are here aren't downloaded again. Exit codes: 0 all are here; 1 some aren't.
+            Images are named as in Docker: nginx, ghcr.io/a/b:1, localhost:5000/web. Existing docker, podman \
+            and skopeo logins are used. Layers that are already present are not downloaded again. Exit \
+            codes: 0 pulled; 1 a pull failed.
             """)
 
-    @Argument(help: "NAME, NAME:TAG or NAME@DIGEST; one or several.") var names: [String]
+    @Argument(help: "One or more images: NAME, NAME:TAG or NAME@DIGEST.") var names: [String]
     @Option(help: "Log in as this user, with the password from the terminal or standard input.") var login:
         String?
     @Option(
         name: .customLong("patience"),
-        help: ArgumentHelp("The timeout for a registry that sends nothing.", valueName: "seconds"))
+        help: ArgumentHelp("Timeout for an unresponsive registry.", valueName: "seconds"))
     var timeout = 60
     @OptionGroup var options: ReportOptions
 

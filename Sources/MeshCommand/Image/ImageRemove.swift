@@ -6,9 +6,9 @@ import Workloads
 struct ImageRemove: Command {
     static let configuration = CommandConfiguration(
         commandName: "remove", abstract: "Remove images, and the layers that no other image needs.",
-        discussion: "Exit codes: 0 they are gone; 1 one isn't here, or a workload runs it.", aliases: ["rm"])
+        discussion: "Exit codes: 0 removed; 1 an image was not found, or is in use.", aliases: ["rm"])
 
-    @Argument(help: "NAME, NAME:TAG, or the beginning of a digest as mesh image list has it; one or several.")
+    @Argument(help: "One or more images: NAME, NAME:TAG, or a digest prefix from mesh image list.")
     var names: [String]
     @OptionGroup var options: ReportOptions
 

@@ -18,21 +18,22 @@ import Workloads
 
 struct ImageUpdate: Command {
     static let configuration = CommandConfiguration(
-        commandName: "update", abstract: "Move workloads to the newest images of their tags now.",
+        commandName: "update", abstract: "Update workloads to the latest images for their tags now.",
         discussion: """
-            For workloads with update: in their files, which otherwise do so at those times. A new image has to prove itself \
-            as after mesh apply, or the former one comes back.
+            Applies to workloads with an update: schedule in their files. A new image must pass the same \
+            checks as after mesh apply, or the workload is rolled back.
 
-            Exit codes: 0 all run their newest images; 1 failed.
+            Exit codes: 0 all workloads run their latest images; 1 failed.
             """)
 
     @OptionGroup var subjects: ManagedNames
-    @Flag(name: .customLong("once"), help: "Pass over images that were tried here before.") var isOnce = false
+    @Flag(name: .customLong("once"), help: "Skip images that were already tried on this host.") var isOnce =
+        false
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
         guard let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) else {
-            throw CommandError("no workload is managed here", fix: "mesh apply FILE keeps a program running")
+            throw CommandError("no workload is managed here", fix: "deploy a workload with mesh apply FILE")
         }
         var scopes: [WorkloadName: DomainHosts] = [:]
         var sources: [WorkloadName: String] = [:]
@@ -45,7 +46,8 @@ struct ImageUpdate: Command {
         }
         guard !sources.isEmpty else {
             throw CommandError(
-                "no workload follows a tag", fix: "add update: {at: \"0 4 * * *\"} to its file")
+                "no workload has an update schedule",
+                fix: "add update: {at: \"0 4 * * *\"} to the workload's file")
         }
         let names = try ManagedNames.workloads(subjects.names, among: sources)
         var outcomes = ManagedOutcomes()
@@ -89,7 +91,7 @@ private struct UpdateRound {
                 unlink(paths.updateFailureFile(name))
             } catch {
                 try? KeyFiles.replace(paths.updateFailureFile(name), Array(error.what.utf8))
-                outcomes.fail(name, "isn't updated: \(error.what)", fix: error.fix)
+                outcomes.fail(name, "was not updated: \(error.what)", fix: error.fix)
             }
         }
         // Read after the fetching, which may have taken minutes.
@@ -103,7 +105,7 @@ private struct UpdateRound {
             if !spec.images.differs(from: old.images) {
                 outcomes.add(name, "has the newest image")
             } else if isOnce, tried(name) == Array(spec.images.text.utf8) {
-                outcomes.add(name, "stays as it is, since the newest image was tried before")
+                outcomes.add(name, "is unchanged, because the newest image was tried before")
             } else {
                 specs.append(spec)
             }
@@ -118,7 +120,7 @@ private struct UpdateRound {
     private mutating func fetch(for name: WorkloadName) throws(CommandError) {
         guard hosts.mayOperate(name) else {
             throw CommandError(
-                "this host has no operator's key for it",
+                "this host has no operator key for the workload",
                 fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
         }
         let store = ImageStore(paths: paths)

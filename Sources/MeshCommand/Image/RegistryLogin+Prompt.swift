@@ -11,7 +11,7 @@ extension RegistryLogin {
             )
             return
         }
-        StandardError.write("Password of \(user): ")
+        StandardError.write("Password for \(user): ")
         var mode = termios()
         tcgetattr(STDIN_FILENO, &mode)
         var silent = mode
@@ -30,7 +30,7 @@ extension RegistryLogin {
         let line = bytes.prefix { $0 != UInt8(ascii: "\n") && $0 != UInt8(ascii: "\r") }
         guard !line.isEmpty else {
             throw CommandError(
-                "there is no password", fix: "type it, or give it on standard input", exitCode: 64)
+                "no password was given", fix: "type it, or pass it on standard input", exitCode: 64)
         }
         return String(decoding: line, as: UTF8.self)
     }

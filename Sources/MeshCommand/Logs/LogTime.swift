@@ -23,7 +23,8 @@ enum LogTime {
             time = WallTime(seconds: Int64(seconds - (offset ?? 0)))
         } else {
             throw ValidationError(
-                "\(text) is no time for --since or --until; write 90s, 10m, 2h or 7d, 2026-03-01 or 2026-03-01T12:30:00Z"
+                "\(text) is not a valid time for --since or --until; use 90s, 10m, 2h, 7d, 2026-03-01 or "
+                    + "2026-03-01T12:30:00Z"
             )
         }
         return String(WallTime(milliseconds: max(0, time.milliseconds)).rfc3339.dropLast())

@@ -12,42 +12,47 @@ import Workloads
 
 struct Logs: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "logs", abstract: "Print the output of workloads, and how they ended.",
+        commandName: "logs", abstract: "Show the output of workloads, and how they exited.",
         discussion: """
-            Covers workloads that keep a log (log: 10mb in the config file, or --log 10mb), whether they run or have \
-            ended. Both of the program's streams are printed unchanged; notes on losses and its end \
-            go to standard error. In a domain all hosts are asked, and their lines are merged by time. With several workloads each \
-            line begins with the name and the host.
+            Works for running and exited workloads that keep a log (log: 10mb in the config file, or --log \
+            10mb). The program's stdout and stderr are printed unchanged; notes about lost output and exits \
+            go to standard error. In a domain, logs from all hosts are merged by time. With several \
+            workloads, each line is prefixed with the name and host.
 
-            Exit codes: 0 printed; 1 there is no such log, or a host doesn't answer.
+            Exit codes: 0 success; 1 no such log, or a host did not respond.
             """)
 
     @Argument(
         help: ArgumentHelp(
-            "NAME or NAMESPACE/NAME as mesh ps shows it, a project, a pattern such as 'shop/w*', or a file that was applied. "
-                + "Without any: the compose project of this directory, or all.", valueName: "workload"),
+            """
+            NAME or NAMESPACE/NAME as listed by mesh ps, a project, a pattern such as 'shop/w*', or an \
+            applied file (default: the compose project in the current directory, or all workloads).
+            """, valueName: "workload"),
         completion: .workloads)
     var workloads: [String] = []
 
-    @Flag(name: .shortAndLong, help: "Follow the output until the workload ends.") var follow = false
+    @Flag(name: .shortAndLong, help: "Follow the output until the workload exits.") var follow = false
 
     @Option(
         name: [.customShort("n", allowingJoined: true), .customLong("tail"), .customLong("lines")],
-        help: ArgumentHelp("Only the last lines of each workload, or all.", valueName: "lines"))
+        help: ArgumentHelp("Number of lines to show from the end of each log, or all.", valueName: "lines"))
     var tail: String?
 
     private var last: Int? { tail.flatMap { Int($0) } }
 
-    @Option(help: ArgumentHelp("Only from then on: 10m ago, or 2026-03-01T12:30:00Z.", valueName: "time"))
+    @Option(
+        help: ArgumentHelp(
+            "Show logs since this time: relative (10m) or absolute (2026-03-01T12:30:00Z).", valueName: "time"
+        ))
     var since: String?
 
     @Option(help: RequestOption.until.help) var until: String?
     @Option(help: RequestOption.index.help) var index: UInt32?
 
-    @Flag(name: .shortAndLong, help: "Begin each line with its time.") var timestamps = false
+    @Flag(name: .shortAndLong, help: "Show timestamps.") var timestamps = false
 
     @Option(
-        help: "Only one stream: stdout or stderr.", completion: .list(["stdout", "stderr"]))
+        help: "Show only one stream: stdout or stderr.", completion: .list(["stdout", "stderr"]))
     var only: Stream?
 
     enum Stream: String, ExpressibleByArgument {
@@ -55,17 +60,18 @@ struct Logs: ParsableCommand {
         case stderr
     }
 
-    @Option(help: "Only this one of a workload's programs.") var program: String?
+    @Option(help: "Show only the output of this program in the workload.") var program: String?
 
-    @Option(help: ArgumentHelp("Only lines that match, as for grep -E.", valueName: "pattern")) var grep:
-        String?
+    @Option(
+        help: ArgumentHelp("Show only lines that match this pattern, as in grep -E.", valueName: "pattern"))
+    var grep: String?
 
     @Flag(name: .shortAndLong, help: "With --grep: ignore case.") var ignoreCase =
         false
 
     @Flag(
         inversion: .prefixedNo,
-        help: "Begin each line with name and host; the default for several workloads.")
+        help: "Prefix each line with the name and host (the default for several workloads).")
     var prefix: Bool?
 
     /// Returns the options that select docker compose's prefixes, and only the output of the current containers.
@@ -86,7 +92,7 @@ struct Logs: ParsableCommand {
 
     func validate() throws {
         if let tail, tail != "all", last ?? -1 < 0 {
-            throw ValidationError("-n \(tail) is not possible; use 0 or more")
+            throw ValidationError("-n \(tail) is out of range; use 0 or more")
         }
         for case let text? in [since, until] { _ = try LogTime.prefix(text, now: .current()) }
     }

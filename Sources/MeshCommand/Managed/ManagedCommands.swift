@@ -6,9 +6,8 @@ import Planning
 
 struct Stop: Command {
     static let configuration = CommandConfiguration(
-        commandName: "stop", abstract: "Stop a managed workload, until mesh restart or mesh apply.",
-        discussion:
-            "It stays stopped over a reboot. Exit codes: 0 it has ended; 1 there is none of that name."
+        commandName: "stop", abstract: "Stop a managed workload until the next mesh restart or mesh apply.",
+        discussion: "The workload stays stopped after a reboot. Exit codes: 0 stopped; 1 no such workload."
     )
 
     @Argument(help: ManagedNames.optionalHelp) var names: [String] = []
@@ -24,7 +23,10 @@ struct Restart: Command {
     static let configuration = CommandConfiguration(
         commandName: "restart", abstract: "Restart a managed workload.",
         discussion:
-            "Several instances go one after the other; NAME.2 is the second alone. Exit codes: 0 it runs again; 1 it doesn't, or there is none of that name."
+            """
+            Instances are restarted one at a time; NAME.2 restarts only the second. Exit codes: 0 restarted; \
+            1 failed, or no such workload.
+            """
     )
 
     @Argument(help: ManagedNames.optionalHelp) var names: [String] = []
@@ -40,10 +42,10 @@ struct Restart: Command {
 
 struct Rm: Command, ServiceCommand {
     static let configuration = CommandConfiguration(
-        commandName: "rm", abstract: "Stop a managed workload, and remove it.",
+        commandName: "rm", abstract: "Stop and remove a managed workload.",
         discussion: """
-            The file that it was applied from stays, and so do its output (mesh logs), its \
-            volumes (mesh volume list) and its data at state.mesh. Exit codes: 0 it is gone; 1 there is none of that name.
+            Keeps the workload's source file, logs (mesh logs), volumes (mesh volume list) and state.mesh \
+            data. Exit codes: 0 removed; 1 no such workload.
             """)
 
     @OptionGroup var subjects: ManagedNames
@@ -68,8 +70,9 @@ struct Rollback: Command {
     static let configuration = CommandConfiguration(
         commandName: "rollback", abstract: "Undo the last mesh apply that changed these workloads.",
         discussion: """
-            Instances change one after the other, each once the one before is ready. A second rollback restores the change. \
-            Exit codes: 0 all run; 1 one doesn't, or there is none of that name.
+            Instances are replaced one at a time, each after the previous one is ready. A second rollback \
+            restores the change. Exit codes: 0 all instances are running; 1 an instance is not running, or \
+            no such workload.
             """)
 
     @OptionGroup var subjects: ManagedNames

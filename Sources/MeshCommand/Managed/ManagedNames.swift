@@ -11,19 +11,19 @@ import Workloads
 /// The workloads that an order is for.
 struct ManagedNames: ParsableArguments {
     private static let forms: String =
-        "NAME or NAMESPACE/NAME, as mesh ps shows them, NAMESPACE/* for all of one, or the file that they were applied from"
+        "NAME or NAMESPACE/NAME as listed by mesh ps, NAMESPACE/* for a whole namespace, or an applied file"
     static var optionalHelp: ArgumentHelp {
-        ArgumentHelp(forms + "; by default the compose project of this directory.")
+        ArgumentHelp(forms + " (default: the compose project in the current directory).")
     }
 
-    @Argument(help: ArgumentHelp(forms + "; one or several.")) var names: [String]
+    @Argument(help: ArgumentHelp(forms + ". May be repeated.")) var names: [String]
 
     /// The pattern for all workloads of the compose project in this directory.
     static func wholeProject() throws(CommandError) -> String {
         guard let project = ProjectNames(.current()) else {
             throw CommandError(
-                "no workload is named, and neither this directory nor one above it has a compose.yaml",
-                fix: "name a workload as mesh ps shows it", exitCode: 64)
+                "no workload was specified, and there is no compose.yaml in this directory or its parents",
+                fix: "specify a workload as listed by mesh ps", exitCode: 64)
         }
         return project.namespace + "/*"
     }
@@ -37,7 +37,7 @@ struct ManagedNames: ParsableArguments {
     {
         let names: [String] = given.isEmpty ? [try wholeProject()] : given
         guard let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) else {
-            throw CommandError("no workload is managed here", fix: "mesh apply FILE keeps a program running")
+            throw CommandError("no workload is managed here", fix: "deploy a workload with mesh apply FILE")
         }
         let domain: DomainHosts? = try DomainHosts(runner)
         var sources: [WorkloadName: String] = [:]
@@ -82,7 +82,7 @@ struct ManagedNames: ParsableArguments {
             let workloads = called(name, among: all)
             guard workloads.count <= 1 else {
                 throw CommandError(
-                    "\"\(name)\" means several workloads",
+                    "\"\(name)\" matches several workloads",
                     fix: "use one of: \(workloads.map(\.description).joined(separator: ", "))")
             }
             let meant = workloads.isEmpty ? group(name, among: sources) : workloads
@@ -90,7 +90,7 @@ struct ManagedNames: ParsableArguments {
                 let near = Spelling.nearest(to: name, among: all.map(\.name))
                 throw CommandError(
                     "no workload \"\(name)\" is managed here",
-                    fix: near.map { "did you mean \($0)?" } ?? "mesh ps shows those that are")
+                    fix: near.map { "did you mean \($0)?" } ?? "run mesh ps to list managed workloads")
             }
             found += meant.filter { !found.contains($0) }
         }

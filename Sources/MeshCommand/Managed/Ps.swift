@@ -11,17 +11,19 @@ import Workloads
 
 struct Ps: Command, ServiceCommand {
     static let configuration = CommandConfiguration(
-        commandName: "ps", abstract: "Show the managed workloads, and how each last run ended.",
+        commandName: "ps", abstract: "List managed workloads, and how each last exited.",
         discussion: """
-            In a domain it lists the instances of all hosts, from the state that they share; in JSON those of other hosts \
-            have a member host. The output of a program on another host is in mesh logs and mesh history.
+            In a domain, lists the instances on all hosts from their shared state; in JSON, instances on \
+            other hosts have a host field. For the output of a program on another host, use mesh logs or \
+            mesh history.
 
-            With a service, or with -q, --services, --status, --filter or --format, it is mesh compose ps.
+            With a service name, -q, --services, --status, --filter or --format, this is the same as mesh \
+            compose ps.
 
-            Exit codes: 0 all run that should; 1 one doesn't.
+            Exit codes: 0 all workloads that should run are running; 1 a workload is not running.
             """)
 
-    @Flag(help: "The hosts of the domain, with their room and labels, and which one has what.") var wide =
+    @Flag(help: "Show the domain's hosts, with their capacity, labels and instances.") var wide =
         false
 
     @Argument(help: "Only these services of the compose project in this directory.") var names: [String] = []
@@ -29,7 +31,7 @@ struct Ps: Command, ServiceCommand {
     @Flag(name: .shortAndLong, help: RequestOption.quiet.help) var quiet: Bool = false
     @Flag(help: RequestOption.services.help) var services: Bool = false
     @Option(help: RequestOption.status.help) var status: [String] = []
-    @Option(help: ArgumentHelp("The same as status=STATE.", valueName: "filter")) var filter: String?
+    @Option(help: ArgumentHelp("Filter by state: status=STATE.", valueName: "filter")) var filter: String?
     @Option(help: RequestOption.format.help) var format: String?
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
@@ -50,7 +52,7 @@ struct Ps: Command, ServiceCommand {
         guard let request = serviceRequest else { return }
         guard !wide, !options.json, !hosts.local, hosts.host == nil else {
             throw ValidationError(
-                "--wide, --json, --local and --host are for the list of all workloads; use --format json")
+                "--wide, --json, --local and --host apply only when listing all workloads; use --format json")
         }
         try request.validate()
     }

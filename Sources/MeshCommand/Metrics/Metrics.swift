@@ -6,16 +6,16 @@ import Workloads
 
 struct Metrics: Command {
     static let configuration = CommandConfiguration(
-        commandName: "metrics", abstract: "Merge the metrics of all instances, for Prometheus.",
+        commandName: "metrics", abstract: "Export the metrics of all instances in Prometheus format.",
         discussion: """
-            Without --listen, prints them once. Each sample says its workload and instance; \
-            mesh_instance_up says which instances answer. Prometheus sets a label instance of its own: ask for \
-            mesh_instance, which it leaves alone.
+            Without --listen, prints the metrics once. Each sample is labelled with its workload and \
+            instance; mesh_instance_up shows which instances respond. Prometheus sets its own instance \
+            label, so use mesh_instance in queries.
 
-            Exit codes: 0 printed; 1 an instance doesn't answer, or the address can't be listened on.
+            Exit codes: 0 success; 1 an instance did not respond, or listening on the address failed.
             """)
 
-    @Option(help: "Answer scrapers at this address and port, such as 127.0.0.1:9464, until interrupted.")
+    @Option(help: "Serve metrics on this address and port, such as 127.0.0.1:9464, until interrupted.")
     var listen: String?
 
     @OptionGroup var options: ReportOptions

@@ -8,17 +8,18 @@ struct SocketCommand: Command {
     static let configuration = CommandConfiguration(
         commandName: "socket", abstract: "Print the path of a running workload's admin socket.",
         discussion: """
-            Each sidecar answers HTTP on a unix socket, for example:
+            Each sidecar serves HTTP on a unix socket, for example:
               curl --unix-socket "$(mesh socket web)" http://localhost/metrics
 
-            The path changes when the workload restarts. If the workload has several instances on this host, name one, \
-            or list all by --json. docs/reference/admin-socket.md describes the routes.
+            The path changes when the workload restarts. If the workload has several instances on this host, \
+            specify one, or list all with --json. docs/reference/admin-socket.md describes the routes.
 
-            Exit codes: 0 printed; 1 no instance or several have that name, or the path is too long for a unix socket.
+            Exit codes: 0 success; 1 the name does not match exactly one instance, or the path is too long \
+            for a unix socket.
             """)
 
     @Argument(
-        help: "NAME, NAMESPACE/NAME, an instance such as NAME.2, or an instance's id.", completion: .workloads
+        help: "NAME, NAMESPACE/NAME, an instance such as NAME.2, or an instance ID.", completion: .workloads
     )
     var workload: String
 
@@ -45,7 +46,7 @@ struct SocketCommand: Command {
             let names: [String] = titles.count == instances.count ? Array(titles) : instances.map(\.label)
             throw CommandError(
                 "\"\(workload)\" has \(instances.count) instances on this host, each with its own socket",
-                fix: "use one of: \(names.sorted().joined(separator: ", ")); or list all by --json")
+                fix: "use one of: \(names.sorted().joined(separator: ", ")); or list all with --json")
         }
         return CommandOutput(text: try SocketCommand.usablePath(of: instances[0]) + "\n")
     }
@@ -60,7 +61,8 @@ struct SocketCommand: Command {
         }
         let runtime: String = FilePath.directory(of: FilePath.directory(of: instance.directory))
         throw CommandError(
-            "the path \(path) has \(path.utf8.count) bytes, and a client of a unix socket can use at most \(pathBytesMaximum)",
+            "the path \(path) has \(path.utf8.count) bytes, but a unix socket path can have at most "
+                + "\(pathBytesMaximum)",
             fix: "run this command in \(runtime) to get a relative path, or set a shorter MESH_RUNTIME_DIR")
     }
 

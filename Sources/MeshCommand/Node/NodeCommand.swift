@@ -2,6 +2,6 @@ import ArgumentParser
 
 struct NodeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "node", abstract: "See, change and end mesh-node, which runs on demand.",
+        commandName: "node", abstract: "Inspect, reload and stop mesh-node, which starts on demand.",
         subcommands: [NodeStatusCommand.self, NodeReload.self, NodeStop.self])
 }

@@ -8,31 +8,32 @@ struct NodeReload: Command {
     static let configuration = CommandConfiguration(
         commandName: "reload", abstract: "Apply a changed config file to the running node.",
         discussion: """
-            Seeds and addresses to listen at that the file no longer names are closed, new ones opened; \
-            other connections stay open.
-            Exit codes: 0 applied, or no node runs (the next one reads the file); 1 refused, and the old \
-            configuration stays.
+            Seeds and listen addresses that were removed from the file are closed, and new ones are opened. \
+            Other connections stay open.
+            Exit codes: 0 applied, or no node is running (the file is read at its next start); 1 rejected, \
+            and the old configuration stays in effect.
             """)
 
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
         guard let client = try NodeQuery(options.directories.paths) else {
-            return said("no node runs", false)
+            return said("no node is running", false)
         }
         client.send(.reload)
         while true {
             switch client.receive(within: 20) {
-            case .message(.status): return said("the node has taken its config file over", true)
+            case .message(.status): return said("the node reloaded its config file", true)
             case .message(.refused(let reason)):
                 let lines = reason.split(separator: "\n").joined(separator: "; ")
                 throw CommandError(
-                    "the node refuses: \(lines)", fix: "correct the errors; the old configuration stays")
+                    "the node rejected the configuration: \(lines)",
+                    fix: "correct the errors; the old configuration stays in effect")
             // Skip unrelated messages from the node.
             case .message: continue
             case .end, .silence, .malformed:
                 throw CommandError(
-                    "the node at \(options.directories.paths.topicsSocket) doesn't answer",
+                    "the node at \(options.directories.paths.topicsSocket) is not responding",
                     fix: "see mesh node status")
             }
         }

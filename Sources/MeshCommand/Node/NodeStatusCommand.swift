@@ -8,7 +8,7 @@ import Workloads
 struct NodeStatusCommand: Command {
     static let configuration = CommandConfiguration(
         commandName: "status", abstract: "Show the status of mesh-node.",
-        discussion: "Exit codes: 0 it runs; 1 it doesn't (the next launch starts it), or doesn't answer.")
+        discussion: "Exit codes: 0 running; 1 not running (the next launch starts it), or not responding.")
 
     @OptionGroup var options: ReportOptions
 
@@ -17,13 +17,13 @@ struct NodeStatusCommand: Command {
             return CommandOutput(
                 text: options.json
                     ? "\(JSON.object(["running": .bool(false)]))\n"
-                    : "No node runs here; the next launch starts one.\n", exitCode: 1)
+                    : "No node is running here; the next launch starts one.\n", exitCode: 1)
         }
         client.send(.status)
         guard case .message(.status(let status)) = client.receive(within: 2) else {
             throw CommandError(
-                "the node at \(options.directories.paths.topicsSocket) doesn't answer",
-                fix: "end it with mesh node stop")
+                "the node at \(options.directories.paths.topicsSocket) is not responding",
+                fix: "stop it with mesh node stop")
         }
         return CommandOutput(
             text: options.json ? "\(NodeStatusCommand.json(status))\n" : NodeStatusCommand.text(status))
@@ -44,7 +44,7 @@ struct NodeStatusCommand: Command {
         let problem = status.configurationProblem
         let internet = status.internet?.line ?? ""
         return table.text + internet
-            + (problem.isEmpty ? "" : "The node's config file isn't in force:\n\(problem)\n")
+            + (problem.isEmpty ? "" : "The node's config file was not applied:\n\(problem)\n")
     }
 
     private static func json(_ status: NodeStatus) -> JSON {

@@ -6,28 +6,33 @@ import Workloads
 
 struct NodeStop: Command {
     static let configuration = CommandConfiguration(
-        commandName: "stop", abstract: "End mesh-node, and wait until it has ended.",
+        commandName: "stop", abstract: "Stop mesh-node, and wait for it to exit.",
         discussion: """
-            Running workloads keep the peers that they know; the next launch starts a node again.
-            Exit codes: 0 no node runs any more; 1 it refuses, or still runs after ten seconds.
+            Running workloads keep their known peers; the next launch starts the node again.
+            Exit codes: 0 stopped, or was not running; 1 the node refused, or is still running after ten \
+            seconds.
             """)
 
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
-        guard let client = try NodeQuery(options.directories.paths) else { return said("no node ran") }
+        guard let client = try NodeQuery(options.directories.paths) else {
+            return said("no node was running")
+        }
         client.send(.stop)
         while true {
             switch client.receive(within: 10) {
-            case .end: return said("the node has ended")
+            case .end: return said("the node has stopped")
             case .message(.refused(let reason)):
-                throw CommandError("the node refuses to end: \(reason)", fix: "ask as its user, or as root")
+                throw CommandError(
+                    "the node refused to stop: \(reason)",
+                    fix: "run this command as the node's user or as root")
             // Skip unrelated messages from the node.
             case .message: continue
             case .silence, .malformed:
                 throw CommandError(
-                    "the node at \(options.directories.paths.topicsSocket) doesn't end",
-                    fix: "see mesh node status for its process, and end that")
+                    "the node at \(options.directories.paths.topicsSocket) did not stop",
+                    fix: "find its process with mesh node status, and kill it")
             }
         }
     }

@@ -11,13 +11,14 @@ struct Page: ParsableCommand {
         commandName: "page",
         abstract: "Show hosts, services, connections, refusals, history and logs in a browser.",
         discussion: """
-            Prints an address on this host's loopback, which lets one browser in, and then the next such address. The page \
-            changes nothing, and ends with Ctrl-C. From another machine: MESH_HOST=ssh://USER@MACHINE mesh page.
+            Prints a single-use URL on this host's loopback address, and a new URL each time one is used. \
+            The page is read-only. Press Ctrl-C to stop. From another machine, run \
+            MESH_HOST=ssh://USER@MACHINE mesh page.
 
-            Exit codes: 1 the port can't be listened on.
+            Exit codes: 1 cannot listen on the port.
             """)
 
-    @Option(help: "The port on 127.0.0.1; a free one by default.") var port: UInt16?
+    @Option(help: "Port on 127.0.0.1 (default: a free port).") var port: UInt16?
 
     @OptionGroup var options: ReportOptions
 
@@ -26,11 +27,13 @@ struct Page: ParsableCommand {
         let isJSON = options.json
         let access = try PageAccess { word, isFirst in
             let address = "http://127.0.0.1:\(port)/\(word)"
-            if !isFirst { StandardError.write("mesh: a browser has opened the page; for another one:\n") }
+            if !isFirst {
+                StandardError.write("mesh: a browser has opened the page; URL for another browser:\n")
+            }
             let line = isJSON ? "\(JSON.object(["address": .text(address)]))\n" : address + "\n"
             try? StandardOutput.write(Array(line.utf8))
         }
-        StandardError.write("mesh: this address opens the page once; Ctrl-C ends it\n")
+        StandardError.write("mesh: this URL works only once; press Ctrl-C to stop\n")
         if getenv("SSH_CONNECTION") != nil {
             StandardError.write(
                 "mesh: first, on your own machine: ssh -N -L \(port):127.0.0.1:\(port) THIS-HOST\n")
@@ -44,8 +47,8 @@ struct Page: ParsableCommand {
     private func listen() throws(CommandError) -> (listener: Int32, port: UInt16) {
         guard let (listener, boundPort) = Socket.listening(onPort: port ?? 0, isLoopback: true) else {
             throw CommandError(
-                "127.0.0.1:\(port ?? 0) can't be listened on: \(errorText(errno))",
-                fix: "choose another --port, or leave it out")
+                "cannot listen on 127.0.0.1:\(port ?? 0): \(errorText(errno))",
+                fix: "choose another --port, or omit it")
         }
         return (listener, boundPort)
     }

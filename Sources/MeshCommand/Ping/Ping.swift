@@ -6,29 +6,32 @@ import Identity
 struct Ping: Command {
     static let configuration = CommandConfiguration(
         commandName: "ping",
-        abstract: "Test how this host's workloads reach another one: path, session, round trip, verdicts.",
+        abstract: "Test connectivity to a workload: path, session, round-trip time and permissions.",
         discussion: """
-            Each running workload that names it in its calls, or that it calls, is asked; its sidecar opens a \
-            session where there is none, and measures the round trip inside it. No flow is opened.
+            Tests from each workload running on this host that lists the target in its calls, or is called \
+            by it. Its sidecar opens a session if needed, and measures the round-trip time over that \
+            session. No flow is opened.
 
-            Exit codes: 0 reached, and a port is permitted; 3 reached, and every port is denied; 1 not reached, \
-            or no workload here is its peer.
+            Exit codes: 0 reachable, and a port is allowed; 3 reachable, but all ports are denied; 1 \
+            unreachable, or no local workload is a peer of the target.
             """)
 
-    @Argument(help: "NAME or NAMESPACE/NAME; without a namespace, that of the workload that asks.")
+    @Argument(help: "NAME or NAMESPACE/NAME; the namespace defaults to that of the source workload.")
     var target: String
 
-    @Option(help: "Ask only this workload: NAME, NAMESPACE/NAME or an instance's id.", completion: .workloads)
+    @Option(
+        help: "Test only from this workload: NAME, NAMESPACE/NAME or an instance ID.", completion: .workloads)
     var from: String?
 
-    @Option(name: [.customShort("c", allowingJoined: true), .long], help: "Round trips to measure.")
+    @Option(
+        name: [.customShort("c", allowingJoined: true), .long], help: "Number of round trips to measure.")
     var count: Int = 3
 
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
         guard (1...100).contains(count) else {
-            throw ValidationError("--count \(count) is not possible; use 1 to 100")
+            throw ValidationError("--count \(count) is out of range; use 1 to 100")
         }
     }
 

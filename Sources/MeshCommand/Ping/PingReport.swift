@@ -66,11 +66,11 @@ struct PingReport {
         facts.add(["session", sessionText(session)])
         if let keys = session["key_agreement"].text {
             facts.add([
-                "keys", keys == "X25519" ? "X25519 alone; ML-KEM-768 needs OpenSSL 3.5 at both ends" : keys,
+                "keys", keys == "X25519" ? "X25519 only; ML-KEM-768 needs OpenSSL 3.5 at both ends" : keys,
             ])
         }
         if told["unsealed"].bool == true {
-            facts.add(["bytes", "of TCP stay inside this host's kernel, and aren't encrypted there"])
+            facts.add(["bytes", "sent over TCP stay inside this host's kernel, and aren't encrypted there"])
         }
         facts.add([
             "peer",
@@ -120,18 +120,19 @@ struct PingReport {
 
     private var unreached: String {
         guard !losesLargePackets else {
-            return "small packets arrive, and large ones don't: an MTU black hole on the way to "
-                + "\(told["endpoint"].text ?? "?"); as root on both hosts: sysctl -w net.ipv4.tcp_mtu_probing=1, "
-                + "or lower their devices' MTU"
+            return "small packets arrive, but large ones don't: an MTU black hole on the path to "
+                + "\(told["endpoint"].text ?? "?"); as root on both hosts: sysctl -w "
+                + "net.ipv4.tcp_mtu_probing=1, or lower the MTU of their interfaces"
         }
         guard told["session"] == .null else {
-            return "no answer in the session; \(told["state"].text ?? "?")"
+            return "no response over the session; \(told["state"].text ?? "?")"
         }
         let places = told["announced_at"].list.compactMap(\.text)
         guard !places.isEmpty else {
-            return "no session, \(told["state"].text ?? "?"); it doesn't announce itself: is it running?"
+            return "no session, \(told["state"].text ?? "?"); the workload has not announced itself: is "
+                + "it running?"
         }
-        let problem = told["problem"].text.map { "; the last try: \($0)" } ?? ""
+        let problem = told["problem"].text.map { "; last attempt: \($0)" } ?? ""
         return "no session, \(told["state"].text ?? "?"); announced at \(places.joined(separator: ", "))"
             + problem + "; is that port open from here?"
     }
@@ -146,7 +147,7 @@ struct PingReport {
         let mean = roundTrips.reduce(0, +) / max(1, roundTrips.count)
         let all = [roundTrips.min() ?? 0, mean, roundTrips.max() ?? 0]
         return all.map(Amount.milliseconds(microseconds:)).joined(separator: " / ")
-            + " ms (shortest, mean and longest of \(roundTrips.count))"
+            + " ms (min/avg/max of \(roundTrips.count))"
     }
 
     var json: JSON {

@@ -58,7 +58,8 @@ enum DomainPart {
             ImageHost.begin(runner)
         } catch {
             return StandardError.write(
-                "warning: this host takes no work of its domain until the next mesh apply here: \(error)\n")
+                "warning: this host accepts no workloads from its domain until the next mesh apply here: "
+                    + "\(error)\n")
         }
         if let advice = StartAtBoot().enable() { StandardError.write("note: \(advice)\n") }
     }

@@ -14,37 +14,41 @@ struct Drain: Command {
         commandName: "drain",
         abstract: "Move a host's workloads to other hosts, so that it can be shut down.",
         discussion: """
-            Each instance stops there once its replacement is ready elsewhere. A workload with no other eligible host keeps \
-            running, and is listed with the reasons. An exclusive workload stops there first, and doesn't move while the host doesn't \
-            answer, unless --off says that it is off.
+            Each instance is stopped once its replacement is ready on another host. A workload with no other \
+            eligible host keeps running, and is listed with the reasons. An exclusive workload is stopped \
+            before its replacement starts, and is not moved from an unresponsive host unless --off is given.
 
-            Services with volumes move with their data. With --off they start with their newest copies, whose ages are \
-            printed. One without such a copy waits until you name it: --accept-age 30m shop/db with an older copy, \
-            --empty shop/db with none. Its old host keeps its data.
+            Services with volumes move with their data. With --off, they start from their latest copies, \
+            whose ages are printed. A service without a recent copy waits until you choose: --accept-age 30m \
+            shop/db uses an older copy, and --empty shop/db starts without data. The old host keeps its data.
 
-            Exit codes: 0 nothing runs there any more, and no service has its data there; 1 something stays, and \
-            goes on running there.
+            Exit codes: 0 the host has no workloads or service data left; 1 some remain, and keep running \
+            there.
             """)
 
-    @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
-    @Flag(help: "The host is off, and stays off: exclusive workloads may start elsewhere.") var off = false
+    @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var host: String
+    @Flag(help: "Declare that the host is off and will stay off, so exclusive workloads may start elsewhere.")
+    var off = false
     @Flag(
         help:
-            "With --off: start from copies though most hosts don't answer, and this one may be the one that is cut off."
+            """
+            With --off: start from copies even if most hosts are unreachable, which may mean that this host \
+            is the isolated one.
+            """
     )
     var yes = false
 
     @Option(
         name: .customLong("empty"),
         help: ArgumentHelp(
-            "With --off: begin this one without its data, with an empty volume. May be repeated.",
+            "With --off: start this workload with an empty volume. May be repeated.",
             valueName: "workload"))
     var empties: [String] = []
 
     @Option(
         name: .customLong("accept-age"), parsing: .upToNextOption,
         help: ArgumentHelp(
-            "With --off: an age and a workload, which begins with the newest copy that isn't older.",
+            "With --off: start the workload from its latest copy, if no older than the given age.",
             valueName: "age workload"))
     var accepted: [String] = []
 
@@ -52,10 +56,10 @@ struct Drain: Command {
 
     func validate() throws {
         guard off || empties.isEmpty && accepted.isEmpty else {
-            throw ValidationError("--empty and --accept-age are for a host that is --off")
+            throw ValidationError("--empty and --accept-age require --off")
         }
         guard accepted.count % 2 == 0 else {
-            throw ValidationError("--accept-age takes an age and a workload: --accept-age 30m shop/db")
+            throw ValidationError("--accept-age requires an age and a workload: --accept-age 30m shop/db")
         }
     }
 
@@ -65,8 +69,9 @@ struct Drain: Command {
         let before = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
         for (_, files) in OwnFiles.all(on: host, options.directories.paths) {
             let line: String =
-                "warning: \(files.workload) can't take its own files in \(files.directory) along; if it leaves, they are set aside on \(host) "
-                + "(mesh volume list); to keep them with the service, add to its volumes: - NAME:\(files.directory)"
+                "warning: \(files.workload) cannot move its own files in \(files.directory); if it "
+                + "moves, they are set aside on \(host) (mesh volume list); to keep them with the "
+                + "service, add to its volumes: - NAME:\(files.directory)"
             Notices.send(Table.visible(line) + "\n")
         }
         var answer = try HostDuty.set(host, .drained, options)
@@ -76,7 +81,7 @@ struct Drain: Command {
         answer.warning = (warnings + failures).map { Table.visible($0) + "\n" }.joined()
         guard !failures.isEmpty else { return answer }
         let facts = JSON.object(["host": .text(host), "duty": .text("drained"), "done": .bool(false)])
-        let text = "\(host): isn't empty, and takes no new work until mesh hosts uncordon \(host)"
+        let text = "\(host): isn't empty, and accepts no new workloads until mesh hosts uncordon \(host)"
         return CommandOutput(
             text: (options.json ? "\(facts)" : text) + "\n", exitCode: 1, warning: answer.warning)
     }
@@ -110,7 +115,8 @@ struct Drain: Command {
             let reasons = stuck.map { name in
                 guard !once.contains(name) else {
                     return
-                        "\(name) stays on \(host) until its run is over; mesh restart \(name) begins it again on another host"
+                        "\(name) stays on \(host) until it finishes; run mesh restart \(name) to start "
+                        + "it again on another host"
                 }
                 let says =
                     waits(name).map(\.wording)
@@ -126,7 +132,7 @@ struct Drain: Command {
     /// No other host takes the workloads that this one runs by orders of its own.
     private func ownWork(_ hosts: DomainHosts) throws -> [String] {
         let own = try hosts.all().first { $0.hostStatus.host == host && $0.isAlive }?.hostStatus.details.own
-        return (own ?? []).sorted().map { "\($0) stays on \(host), which keeps it for itself alone" }
+        return (own ?? []).sorted().map { "\($0) stays on \(host), which manages it locally" }
     }
 
     /// The volumes that still have their home there, whether or not their services run.
@@ -148,7 +154,7 @@ struct Drain: Command {
             (spec.typed.map { UnnamedMount.all(of: $0, spec, paths) } ?? []).map { mount in
                 let rest = if case .bind = mount { "" } else { ", and is set aside there (mesh volume list)" }
                 return
-                    "warning: \(spec.workload) has left without \(mount.wording), which stays on \(host)\(rest)"
+                    "warning: \(spec.workload) moved without \(mount.wording), which stays on \(host)\(rest)"
             }
         }
         let unseen = specs.filter { $0.imageNames.contains { ImageStore(paths: paths).image($0) == nil } }
@@ -186,7 +192,8 @@ struct Drain: Command {
             return CommandOutput(text: "\(facts)\n", exitCode: exitCode, warning: failures)
         }
         return CommandOutput(
-            text: Table.visible("\(host): off; once it is back, mesh hosts uncordon has it take work again")
+            text: Table.visible(
+                "\(host): off; once it is back, run mesh hosts uncordon to place workloads on it again")
                 + "\n"
                 + begun.map { Table.visible($0) + "\n" }.joined() + waiting.map(\.text).joined(),
             exitCode: exitCode, warning: failures)

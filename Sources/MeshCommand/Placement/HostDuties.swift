@@ -11,9 +11,9 @@ import Workloads
 struct Cordon: Command {
     static let configuration = CommandConfiguration(
         commandName: "cordon", abstract: "Stop placing new workloads on a host.",
-        discussion: "Exit codes: 0 done; 1 there is no such host, or this one has no right to change it.")
+        discussion: "Exit codes: 0 success; 1 no such host, or this host is not authorized to change it.")
 
-    @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
+    @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput { try HostDuty.set(host, .cordoned, options) }
@@ -22,10 +22,10 @@ struct Cordon: Command {
 struct Uncordon: Command {
     static let configuration = CommandConfiguration(
         commandName: "uncordon",
-        abstract: "Place workloads on a host again, after mesh hosts cordon or mesh hosts drain.",
-        discussion: "Exit codes: 0 done; 1 there is no such host, or this one has no right to change it.")
+        abstract: "Resume placing workloads on a cordoned or drained host.",
+        discussion: "Exit codes: 0 success; 1 no such host, or this host is not authorized to change it.")
 
-    @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
+    @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput { try HostDuty.set(host, .open, options) }
@@ -33,16 +33,17 @@ struct Uncordon: Command {
 
 struct Label: Command {
     static let configuration = CommandConfiguration(
-        commandName: "label", abstract: "Set a host's labels, such as disk=ssd, for the config key hosts.",
+        commandName: "label", abstract: "Set host labels, such as disk=ssd, for use in the hosts config key.",
         discussion: """
-            zone=eu-west-1a, or topology.kubernetes.io/zone=…, also says where it stands: callers prefer instances of \
-            their own zone.
+            The label zone=eu-west-1a, or topology.kubernetes.io/zone=…, also sets the host's zone: callers \
+            prefer instances in their own zone.
 
-            Exit codes: 0 done; 1 there is no such host, or this one has no right to change it.
+            Exit codes: 0 success; 1 no such host, or this host is not authorized to change it.
             """)
 
-    @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
-    @Argument(help: ArgumentHelp("NAME=VALUE; NAME= takes it away.", valueName: "label")) var labels: [String]
+    @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var host: String
+    @Argument(help: ArgumentHelp("NAME=VALUE to set a label, or NAME= to remove it.", valueName: "label"))
+    var labels: [String]
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
@@ -55,7 +56,9 @@ struct Label: Command {
             guard parts.count == 2, parts[0] != "host", (1...63).contains(parts[0].utf8.count),
                 parts[1].utf8.count <= 63
             else {
-                throw CommandError("\"\(label)\" is no label", fix: "write disk=ssd, up to 63 letters each")
+                throw CommandError(
+                    "\"\(label)\" is not a valid label",
+                    fix: "use NAME=VALUE, such as disk=ssd, with up to 63 characters each")
             }
             if Zone.labels.contains(parts[0]), !parts[1].isEmpty {
                 do throws(ConfigurationError) { _ = try Zone(parsing: parts[1]) } catch {
@@ -88,7 +91,7 @@ extension HostDuty {
         let isDone = try hosts.runner.wait(deadline: monotonicMilliseconds() + 5_000) {
             try hosts.all().contains { $0.hostStatus.host == name && $0.hostStatus.duty == duty }
         }
-        let text = isDone ? duty.rawValue : "doesn't answer, and hears of it once it does"
+        let text = isDone ? duty.rawValue : "is not responding; the change applies when it reconnects"
         return options.json
             ? CommandOutput(
                 text:

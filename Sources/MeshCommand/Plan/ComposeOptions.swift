@@ -6,23 +6,24 @@ import Deployments
 struct ComposeOptions: ParsableArguments {
     @Option(
         name: .shortAndLong,
-        help: ArgumentHelp("A compose file; a later one overrides those before it.", valueName: "file"),
+        help: ArgumentHelp("Compose file; later files override earlier ones.", valueName: "file"),
         completion: .file())
     var file: [String] = []
 
-    @Option(help: ArgumentHelp("Run services of this profile of a compose file, too.", valueName: "name"))
+    @Option(help: ArgumentHelp("Enable this compose profile.", valueName: "name"))
     var profile: [String] = []
 
     @Option(
         help: ArgumentHelp(
-            "Variables for a compose file, in place of the .env beside it.", valueName: "file"),
+            "Environment file to use instead of the project's .env.", valueName: "file"),
         completion: .file())
     var envFile: [String] = []
 
     @Option(
         name: .shortAndLong,
         help: ArgumentHelp(
-            "The namespace of a compose file's services; otherwise its directory's name.", valueName: "name"))
+            "Project name, used as the services' namespace (default: the directory name).", valueName: "name")
+    )
     var projectName: String?
 
     @Option(help: RequestOption.projectDirectory.help, completion: .directory) var projectDirectory: String?

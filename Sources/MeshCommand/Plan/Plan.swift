@@ -17,16 +17,20 @@ struct Plan: ProjectCommand {
         commandName: "plan",
         abstract: "Show how each line of a compose file or manifest is handled, without running it.",
         discussion: """
-            Each line works as written, works differently, has no effect, or is refused with an alternative. \
-            The workloads follow, with their callees. The default is the compose file of this directory. For other \
-            kinds of files it lists the lines that can't run as written.
+            Each line works as written, works differently, has no effect, or is refused with a suggested \
+            alternative. The resulting workloads are then listed with their callees. The default is the \
+            compose file in the current directory. For other file types, only lines that can't run as \
+            written are listed.
 
-            The text hides values that sops has decrypted; --json has them, and all variables. No secret's command runs.
+            Text output hides values decrypted by sops; --json includes them, and all variables. Commands \
+            that provide secrets are not run.
 
-            Exit codes: 0 mesh apply can run it; 2 a line is refused, or a file is wrong.
+            Exit codes: 0 the files can be applied; 2 a line is refused, or a file is invalid.
             """)
 
-    @Argument(help: "Compose files of one project, or whatever mesh apply takes.", completion: .file())
+    @Argument(
+        help: "Compose files of one project, or any other files that mesh apply accepts.", completion: .file()
+    )
     var files: [String] = []
 
     @OptionGroup var compose: ComposeOptions
@@ -109,12 +113,14 @@ enum PlanReport {
         if let shared = applied.compose?.networks.report, !shared.isEmpty { parts.append(shared) }
         if let caddyfile = applied.compose?.plan.caddyfile, !caddyfile.isEmpty {
             parts.append(
-                "In place of Traefik, a service of the image caddy with this Caddyfile, in the same networks:\n\n"
+                "To replace Traefik, add a service on the same networks, with the image caddy and this "
+                    + "Caddyfile:\n\n"
                     + caddyfile)
         }
         if let caddyfile = applied.manifests?.plan.caddyfile, !caddyfile.isEmpty {
             parts.append(
-                "In place of an Ingress, a Deployment of the image caddy with this Caddyfile:\n\n" + caddyfile
+                "To replace the Ingress, add a Deployment with the image caddy and this Caddyfile:\n\n"
+                    + caddyfile
             )
         }
         return parts.joined(separator: "\n")

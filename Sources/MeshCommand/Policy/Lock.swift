@@ -9,20 +9,21 @@ import Workloads
 
 struct Lock: Command {
     static let configuration = CommandConfiguration(
-        commandName: "lock", abstract: "Stop all flows from and to an identity for a time, at once.",
+        commandName: "lock", abstract: "Temporarily block all flows to and from an identity.",
         discussion: """
-            Adds the lock to the policy, and signs it (needs this host's policy key). An existing \
-            lock of the same identity gets the new time.
+            Adds the lock to the policy and signs it, which requires a policy key on this host. The lock \
+            takes effect immediately. Locking the same identity again replaces the expiry time.
 
-            Exit codes: 0 in force here; 1 not signed, not taken, or a sidecar here doesn't enforce it yet.
+            Exit codes: 0 enforced on this host; 1 signing failed, the policy was rejected, or a local \
+            sidecar does not enforce it yet.
             """)
 
     @Argument(
         help: "NAME, NAMESPACE/NAME or a pattern such as \"shop/*\".", completion: .workloads)
     var identity: String
 
-    @Option(help: "For how long: 90s, 10m, 2h or 7d.") var ttl: String
-    @Option(help: "A note that records and mesh policy show print.") var reason = ""
+    @Option(help: "Lock duration, such as 90s, 10m, 2h or 7d.") var ttl: String
+    @Option(help: "Reason to show in flow records and in mesh policy show.") var reason = ""
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
@@ -44,7 +45,7 @@ struct Lock: Command {
             let fix = known.suggestion(for: identity) ?? "it may run on another host"
             answer.warning +=
                 Table.visible(
-                    "mesh: nothing here has had the name \(pattern), and it is locked all the same; \(fix)")
+                    "mesh: the name \(pattern) is unknown on this host, but was locked anyway; \(fix)")
                 + "\n"
         }
         return answer
@@ -53,13 +54,14 @@ struct Lock: Command {
 
 struct Unlock: Command {
     static let configuration = CommandConfiguration(
-        commandName: "unlock", abstract: "End a lock before its time.",
+        commandName: "unlock", abstract: "Remove a lock before it expires.",
         discussion: """
-            Exit codes: 0 in force here; 1 there is no such lock, or not signed, not taken, or a sidecar \
-            here doesn't enforce it yet.
+            Exit codes: 0 enforced on this host; 1 no such lock, signing failed, the policy was rejected, or \
+            a local sidecar does not enforce it yet.
             """)
 
-    @Argument(help: "As it was given to mesh policy lock.", completion: .workloads) var identity: String
+    @Argument(help: "The name or pattern that was given to mesh policy lock.", completion: .workloads)
+    var identity: String
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
@@ -70,7 +72,8 @@ struct Unlock: Command {
             let others = draft.document.locks.map(\.pattern.description)
             throw CommandError(
                 "\(pattern) isn't locked",
-                fix: others.isEmpty ? "nothing is" : "locked are: \(others.joined(separator: ", "))")
+                fix: others.isEmpty
+                    ? "there are no locks" : "current locks: \(others.joined(separator: ", "))")
         }
         draft.document.locks.removeAll { $0.pattern == pattern }
         let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)

@@ -5,24 +5,24 @@ import SidecarProtocol
 
 struct PolicyApply: Command {
     static let configuration = CommandConfiguration(
-        commandName: "apply", abstract: "Sign a policy as the domain's next one, and put it in force.",
+        commandName: "apply", abstract: "Sign a policy and apply it to the domain.",
         discussion: """
-            It gets the next epoch and takes the place of the one in force. Revocations, and locks that still \
-            hold, stay even where the file doesn't name them, unless --replace is given. The node hands it to every sidecar here and to the \
-            nodes it knows; this command waits until all sidecars of this host enforce it.
+            The policy gets the next epoch and replaces the current policy. Existing revocations and \
+            unexpired locks are kept even if the file omits them, unless --replace is given. The node \
+            distributes the policy to local sidecars and to other nodes. The command waits until all \
+            sidecars on this host enforce it.
 
-            Exit codes: 0 in force here; 1 not signed, not taken, or a sidecar here doesn't enforce it yet; \
-            2 the file is wrong, and nothing has changed.
+            Exit codes: 0 enforced on this host; 1 signing failed, the policy was rejected, or a local \
+            sidecar does not enforce it yet; 2 invalid file, nothing was changed.
             """)
 
     @OptionGroup var source: PolicyFileArgument
     @Flag(name: .customLong("dry-run"), help: "Show the changes without signing or sending anything.")
     var dry = false
-    @Flag(help: "Take the file as it is: revocations and locks that it doesn't name end.") var replace = false
+    @Flag(help: "Remove revocations and locks that are not in the file.") var replace = false
     @Flag(
         help: """
-            Require that there are conflicting policies. Every new policy \
-            replaces them, with or without this flag.
+            Fail unless there are conflicting policies. A new policy replaces them with or without this flag.
             """)
     var settle = false
     @Option(help: "Seconds to wait for this host's sidecars.") var within: Int = 10
@@ -44,7 +44,7 @@ struct PolicyApply: Command {
         }
         let draft = try PolicyDraft(file, following: paths)
         guard !settle || draft.held.count > 1 else {
-            throw CommandError("no two policies conflict here", fix: "leave --settle out")
+            throw CommandError("there are no conflicting policies on this host", fix: "omit --settle")
         }
         notes += draft.notes
         let rollout = try PolicyRollout(try draft.signed(), paths, within: within)

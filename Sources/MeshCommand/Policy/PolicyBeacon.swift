@@ -10,25 +10,27 @@ import Workloads
 
 struct PolicyBeacon: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "beacon", abstract: "Sign and send the beacons that a policy with freshness asks for.",
+        commandName: "beacon",
+        abstract: "Sign and send the beacons required by a policy's freshness setting.",
         discussion: """
-            Runs until it is interrupted, and sends one every few seconds. When no key that the policy names \
-            sends any more, all traffic of the domain stops within the lease, 30 s: keep it running, on two \
-            hosts with two keys if it matters. With --count it ends by itself.
+            Sends a beacon every few seconds, until interrupted or until --count is reached. If beacons stop \
+            for all keys listed in the policy, all traffic in the domain stops within the 30 s lease. Keep \
+            this command running; for redundancy, run it on two hosts with two keys.
 
-            Exit codes: 0 so many were sent; 1 there is no key, or the node refuses its beacons.
+            Exit codes: 0 the requested number of beacons was sent; 1 no key, or the node rejected the \
+            beacons.
             """)
 
-    @Option(help: "The file of the key to sign with: 32 bytes; this host's policy key by default.")
+    @Option(help: "File with the 32-byte signing key (default: this host's policy key).")
     var key: String?
 
     @Option(help: "Seconds between beacons.") var every: UInt64 = 10
-    @Option(help: "End after so many.") var count: UInt64?
+    @Option(help: "Exit after this many beacons.") var count: UInt64?
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
         guard (1...20).contains(every) else {
-            throw ValidationError("--every \(every) is not possible; use 1 to 20, less than the lease")
+            throw ValidationError("--every \(every) is out of range; use 1 to 20, less than the lease")
         }
     }
 
@@ -36,7 +38,8 @@ struct PolicyBeacon: ParsableCommand {
         let paths = options.directories.paths
         guard let files = try TrustFiles(paths) else {
             throw CommandError(
-                "there is no trust domain in \(paths.trustDirectory) yet", fix: "the first launch makes one")
+                "there is no trust domain in \(paths.trustDirectory) yet", fix: "the first launch creates one"
+            )
         }
         let signer = SigningKeyPair(seed: try KeyFiles.key(key ?? paths.policyKeyFile))
         try check(signer.publicKey, paths)
@@ -62,8 +65,8 @@ struct PolicyBeacon: ParsableCommand {
         guard let policy = try HeldPolicy.read(paths) else { return }
         guard policy.document.freshnessKeys.contains(key) else {
             throw CommandError(
-                "the policy in force doesn't name the key \(key.keyID.hex) in freshness",
-                fix: "add freshness: {keys: [self]} to it, and apply it")
+                "the current policy doesn't list the key \(key.keyID.hex) in freshness",
+                fix: "add freshness: {keys: [self]} to the policy, and apply it")
         }
     }
 
@@ -75,9 +78,10 @@ struct PolicyBeacon: ParsableCommand {
             ])
             try StandardOutput.write(Array("\(facts)\n".utf8))
         } else if !isTaken {
-            StandardError.write("mesh: no node runs here; the beacon is tried again\n")
+            StandardError.write("mesh: no node is running here; retrying the beacon\n")
         } else if sent == 1 {
-            try StandardOutput.write(Array("the node takes this key's beacons, one every \(every) s\n".utf8))
+            try StandardOutput.write(
+                Array("the node accepts this key's beacons; sending one every \(every) s\n".utf8))
         }
     }
 }

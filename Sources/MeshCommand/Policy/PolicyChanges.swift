@@ -233,11 +233,11 @@ extension PolicyChanges {
         if next.discovery != current?.document.discovery ?? .configs {
             lines.append(
                 next.discovery == .internet
-                    ? "every host looks for the others on the internet, and leaves its address there"
-                    : "only hosts whose node.yaml says so still look for the others on the internet")
+                    ? "every host looks for the others on the internet, and publishes its address there"
+                    : "only hosts that enable it in node.yaml still look for the others on the internet")
         }
         if !next.freshnessKeys.isEmpty, current?.document.freshnessKeys.isEmpty ?? true {
-            lines.append("asks for beacons: without mesh policy beacon every flow is cut after 30 s")
+            lines.append("requires beacons: without mesh policy beacon every flow is cut after 30 s")
         }
         let (added, removed) = ruleChanges
         lines += removed.map { "- \($0)" } + added.map { "+ \($0)" }
@@ -246,13 +246,13 @@ extension PolicyChanges {
                 "\(pair.isAllowed ? "allows" : "denies") \(pair.from) -> \(pair.to):\(pair.port)"
                     + (pair.rule.map { ", by \($0)" } ?? ""))
         }
-        if pairs.isEmpty { lines.append("no pair of workloads that runs here changes") }
+        if pairs.isEmpty { lines.append("no pair of workloads running here is affected") }
         for lost in lost {
             lines.append(
                 "\(isAudit ? "would cut" : "cuts") \(lost.flow.end("src")) -> \(lost.flow.end("dst"))"
                     + (lost.flow.id.isEmpty ? "" : ", flow \(lost.flow.id.prefix(12))") + ", by \(lost.rule)")
         }
-        let how = isAudit ? "would be cut; audit cuts none" : "would be cut"
+        let how = isAudit ? "would be cut; audit mode cuts none" : "would be cut"
         lines.append("\(lost.count) of \(liveFlows) live flows here \(how)")
         return lines.map { Table.visible($0) + "\n" }.joined()
     }

@@ -12,9 +12,9 @@ struct PolicyCommand: ParsableCommand {
         commandName: "policy",
         abstract: "Test, sign and apply the policy of this trust domain.",
         discussion: """
-            A policy applies on top of the workloads' own configurations. It can deny flows that they allow, \
-            and with unmatched: deny each flow needs an allow rule, too. Signing needs this host's policy key (mesh trust \
-            policy-key).
+            A policy applies on top of each workload's own configuration, and can deny flows that the \
+            workloads allow. With unmatched: deny, each flow also needs an allow rule in the policy. Signing \
+            requires a policy key on this host (mesh trust policy-key).
             """,
         subcommands: [
             PolicyTest.self, PolicyDiff.self, PolicyApply.self, PolicyShow.self, Lock.self, Unlock.self,
@@ -25,7 +25,7 @@ struct PolicyCommand: ParsableCommand {
 /// A policy file that a command is given.
 struct PolicyFileArgument: ParsableArguments {
     @Argument(
-        help: "The policy file; or -, for standard input.", completion: .file(extensions: ["yaml", "yml"]))
+        help: "Policy file, or - for standard input.", completion: .file(extensions: ["yaml", "yml"]))
     var file: String
 
     static func compile(_ file: String, _ paths: MeshPaths) throws(ConfigurationFailure) -> CompiledPolicyFile

@@ -108,17 +108,17 @@ struct PolicyCompiler {
             bytes, atMost: Limits.policyBytesMaximum, beginning: "mesh-policy: 1")
         guard case .mapping(let pairs) = root.content else {
             throw ConfigurationProblem(
-                line: root.line, "the file holds \(root.isNull ? "no value" : root.spelling)",
-                fix: "begin with \"mesh-policy: 1\", then a key a line")
+                line: root.line, "the file contains \(root.isNull ? "no value" : root.spelling)",
+                fix: "start with \"mesh-policy: 1\", followed by one key per line")
         }
         guard let first = pairs.first, case .text("mesh-policy", _) = first.key.content else {
             throw ConfigurationProblem(
-                line: root.line, "the file doesn't begin with its schema",
+                line: root.line, "the file doesn't start with a schema version",
                 fix: "make \"mesh-policy: 1\" its first key")
         }
         guard case .text("1", _) = first.value.content else {
             throw ConfigurationProblem(
-                line: first.value.line, "the schema mesh-policy: \(first.value.spelling) isn't known",
+                line: first.value.line, "unknown schema version mesh-policy: \(first.value.spelling)",
                 fix: "write \"mesh-policy: 1\", or use a newer mesh")
         }
         for pair in pairs.dropFirst() {
@@ -215,12 +215,13 @@ extension PolicyCompiler {
         let example = "{keys: [self]}"
         guard case .mapping(let pairs) = value.content else {
             throw ConfigurationProblem(
-                line: value.line, "freshness holds \(value.spelling)", fix: "write \(example)")
+                line: value.line, "freshness must be a mapping, not \(value.spelling)",
+                fix: "write \(example)")
         }
         let values = try ConfigurationCompiler.uniqueKeys(pairs, known: ["keys"], what: "freshness")
         guard let keys = values["keys"] else {
             throw ConfigurationProblem(
-                line: value.line, "freshness names no keys", fix: "write \(example)")
+                line: value.line, "freshness has no keys", fix: "write \(example)")
         }
         let items = try PolicyGrammar.items(
             keys, "keys", example: "self", atMost: Limits.policyFreshnessKeysMaximum)
@@ -236,14 +237,14 @@ extension PolicyCompiler {
         if text == "self" {
             guard let ownKey else {
                 throw ConfigurationProblem(
-                    line: item.line, "keys names \"self\", and this host has no policy key",
-                    fix: "make one by mesh trust policy-key, or write the key itself")
+                    line: item.line, "keys contains \"self\", but this host has no policy key",
+                    fix: "create one with mesh trust policy-key, or specify the public key")
             }
             return ownKey
         }
         guard let key = [UInt8](hex: text).flatMap(SigningPublicKey.init) else {
             throw ConfigurationProblem(
-                line: item.line, "keys holds \(item.spelling), which isn't a key",
+                line: item.line, "keys contains \(item.spelling), which isn't a key",
                 fix: "write self, or the 64 digits of public_key in mesh trust policy-key --json")
         }
         return key
@@ -256,8 +257,9 @@ extension PolicyCompiler {
         let given = kinds.compactMap { kind in values[kind].map { (kind, $0) } }
         guard given.count == 1, let (kind, value) = given.first else {
             throw ConfigurationProblem(
-                line: item.line, "an entry of revoke names \(given.isEmpty ? "nothing" : "several things")",
-                fix: "name one of identity, instance, issuer and serial")
+                line: item.line,
+                "an entry of revoke specifies \(given.isEmpty ? "nothing" : "several things")",
+                fix: "specify exactly one of identity, instance, issuer or serial")
         }
         let text = try ConfigurationCompiler.text(value, kind)
         return PolicyRevocation(
@@ -272,7 +274,7 @@ extension PolicyCompiler {
             item, known: ["identity", "until", "ttl", "reason"], what: "an entry of locks", example: example)
         guard let identity = values["identity"] else {
             throw ConfigurationProblem(
-                line: item.line, "an entry of locks names no workload", fix: "write \(example)")
+                line: item.line, "an entry of locks has no identity", fix: "write \(example)")
         }
         let pattern = try PolicyGrammar.pattern(identity, "identity", trustDomain: trustDomain)
         let until: WallTime

@@ -5,17 +5,16 @@ import HostSupport
 struct PolicyDiff: Command {
     static let configuration = CommandConfiguration(
         commandName: "diff",
-        abstract: "Compare a policy file with the policy in force.",
+        abstract: "Compare a policy file with the current policy.",
         discussion: """
-            Lists added and removed rules, pairs of workloads that run here whose verdict changes, and live flows that \
-            would be cut. Without a file it compares the policy in force with none.
+            Lists added and removed rules, pairs of local workloads whose verdict changes, and open flows \
+            that would be cut. Without a file, compares the current policy with having no policy.
 
-            Exit codes: 0 no workload here is affected; 3 some are; 1 unknown; 2 the file is \
-            wrong.
+            Exit codes: 0 no local workload is affected; 3 some are affected; 1 unknown; 2 invalid file.
             """)
 
     @Argument(
-        help: "The policy file; or -, for standard input.", completion: .file(extensions: ["yaml", "yml"]))
+        help: "Policy file, or - for standard input.", completion: .file(extensions: ["yaml", "yml"]))
     var file: String?
     @OptionGroup var options: ReportOptions
 
@@ -26,7 +25,7 @@ struct PolicyDiff: Command {
             changes = try PolicyChanges(to: try PolicyFileArgument.compile(file, paths), paths)
         } else {
             guard let current = try HeldPolicy.read(paths) else {
-                throw CommandError("there is no signed policy yet", fix: "name a file to compare with")
+                throw CommandError("there is no signed policy yet", fix: "specify a file to compare with")
             }
             changes = try PolicyChanges(of: current, paths)
         }

@@ -60,14 +60,15 @@ struct PolicyDraft {
         do throws(PolicyError) {
             return try document.signed(by: key.key, certificate: key.certificate)
         } catch {
-            throw CommandError("the policy can't be signed: \(error)", fix: "correct it; nothing has changed")
+            throw CommandError(
+                "cannot sign the policy: \(error)", fix: "correct the policy; nothing has changed")
         }
     }
 
     /// Further notes for the operator.
     var notes: [String] {
         let over =
-            dropped.isEmpty ? [] : ["left out, since they have expired: \(dropped.joined(separator: ", "))"]
+            dropped.isEmpty ? [] : ["expired and removed: \(dropped.joined(separator: ", "))"]
         return over + joins
     }
 
@@ -75,15 +76,16 @@ struct PolicyDraft {
     private var joins: [String] {
         let held = held.standing
         guard held.count > 1 else { return [] }
-        let joined = ["it takes the place of \(held.count) policies that were signed apart"]
+        let joined = ["it replaces \(held.count) independently signed policies"]
         guard let former = former ?? PolicyDocument.joined(held) else { return joined }
         let lost = held.filter { !$0.document.hasRules(of: former) }
         return joined
             + lost.map { policy in
                 let names = (policy.document.rules + policy.document.channelRules).map(\.name)
                 return
-                    "the rules of epoch \(policy.head.epoch), by the key \(policy.certificate.signingKey.keyID.hex),"
-                    + " hold no more: \(names.isEmpty ? "none" : names.joined(separator: ", "))"
+                    "the rules of epoch \(policy.head.epoch), signed with key "
+                    + "\(policy.certificate.signingKey.keyID.hex), no longer apply: "
+                    + "\(names.isEmpty ? "none" : names.joined(separator: ", "))"
             }
     }
 }

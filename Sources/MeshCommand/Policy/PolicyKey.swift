@@ -17,7 +17,8 @@ struct PolicyKey {
     static func installed(_ paths: MeshPaths) throws(CommandError) -> PolicyKey {
         guard let files = try TrustFiles(paths) else {
             throw CommandError(
-                "there is no trust domain in \(paths.trustDirectory) yet", fix: "the first launch makes one")
+                "there is no trust domain in \(paths.trustDirectory) yet", fix: "the first launch creates one"
+            )
         }
         let revoked = HeldPolicy.revokedKeyIDs(paths)
         var problem: String?
@@ -35,7 +36,8 @@ struct PolicyKey {
         let subcommand = "mesh trust policy-key"
         throw CommandError(
             problem ?? "this host has no policy key",
-            fix: files.hasRootKey ? "make one by \(subcommand)" : OperatingHosts.advice(paths, or: subcommand)
+            fix: files.hasRootKey
+                ? "create one with \(subcommand)" : OperatingHosts.advice(paths, or: subcommand)
         )
     }
 
@@ -48,15 +50,15 @@ struct PolicyKey {
         key = SigningKeyPair(seed: try KeyFiles.key(keyFile))
         guard FileStatus(certificateFile) != nil else {
             throw CommandError(
-                "the policy key of this host isn't certified yet: have its request signed, and install the result by"
-                    + " --install", fix: "")
+                "the policy key of this host isn't certified yet: have its request signed, and install "
+                    + "the result with --install", fix: "")
         }
         let bytes = try FileContent.read(certificateFile, atMost: Limits.certificateBytesMaximum + 1)
         do { certificate = try Certificate(canonical: bytes) } catch {
             throw CommandError("\(certificateFile) isn't a certificate: \(error)", fix: "")
         }
         if let objection = PolicyKey.objection(certificate, key.publicKey, files.bundle, revoked) {
-            throw CommandError("\(certificateFile) can't be used: \(objection)", fix: "")
+            throw CommandError("cannot use \(certificateFile): \(objection)", fix: "")
         }
         bundle = files.bundle
     }
@@ -71,10 +73,10 @@ struct PolicyKey {
         _ certificate: Certificate, _ key: SigningPublicKey, _ bundle: TrustBundle,
         _ revoked: Set<[UInt8]> = []
     ) -> String? {
-        if certificate.kind != .policy { return "it is no policy key's certificate" }
-        if certificate.signingKey != key { return "it is another key's" }
+        if certificate.kind != .policy { return "it is not a policy key certificate" }
+        if certificate.signingKey != key { return "it is for a different key" }
         if certificate.trustDomain != bundle.trustDomain {
-            return "it is of the trust domain \(certificate.trustDomain), not of \(bundle.trustDomain)"
+            return "it is for the trust domain \(certificate.trustDomain), not \(bundle.trustDomain)"
         }
         guard bundle.root(of: certificate) != nil else {
             return "no root of the trust bundle signed it"
@@ -83,7 +85,7 @@ struct PolicyKey {
             return "the policy revokes it"
         }
         let now = KeyFiles.now()
-        if now >= certificate.notAfter { return "it has ended" }
+        if now >= certificate.notAfter { return "it has expired" }
         return now < certificate.notBefore ? "it isn't valid yet: check the clock" : nil
     }
 }

@@ -58,9 +58,9 @@ struct PolicyRollout {
             if case .failure(let failure) = instance.status {
                 "its sidecar \(failure.description)"
             } else if let head {
-                "it states the head \(head)"
+                "it reports the policy version \(head)"
             } else {
-                "it states no head"
+                "it reports no policy version"
             }
         let isDone = head.map { $0 == policy.head || $0.epoch > policy.head.epoch } ?? false
         return Place(
@@ -89,22 +89,22 @@ struct PolicyRollout {
     func answer(_ what: String, notes: [String] = [], json isJSON: Bool) -> CommandOutput {
         let exitCode: Int32 = isDone && unwritten == nil ? 0 : 1
         let lost = unwritten.map {
-            "mesh: \($0) can't be written, so a restart of this host may lose the change; make room on that disk\n"
+            "mesh: cannot write \($0), so a restart of this host may lose the change; free disk space\n"
         }
         if isJSON { return CommandOutput(text: "\(json)\n", exitCode: exitCode, warning: lost ?? "") }
         var lines = ["\(what): epoch \(policy.head.epoch), \(policy.head.hash.prefix(8).hex)"]
         if waitsOnDisk {
-            lines.append("no node runs here; the next one takes it from the disk")
+            lines.append("no node is running here; the policy will be loaded from disk when the node starts")
         } else {
             let done = places.count(where: \.isDone)
             lines.append(
-                "\(done) of \(places.count) sidecars here decide by it after \(milliseconds) ms,"
-                    + " \(flowsCut) \(flowsCut == 1 ? "flow was" : "flows were") cut")
+                "\(done) of \(places.count) sidecars here enforce it after \(milliseconds) ms, "
+                    + "\(flowsCut) \(flowsCut == 1 ? "flow was" : "flows were") cut")
         }
         lines += notes
         let missing = places.filter { !$0.isDone }.map { place in
-            "mesh: \(place.workload) (\(place.instance.prefix(8))) doesn't decide by it yet: \(place.problem);"
-                + " see its sidecar.log\n"
+            "mesh: \(place.workload) (\(place.instance.prefix(8))) doesn't enforce the policy yet: "
+                + "\(place.problem); see its sidecar.log\n"
         }
         return CommandOutput(
             text: lines.map { Table.visible($0) + "\n" }.joined(), exitCode: exitCode,

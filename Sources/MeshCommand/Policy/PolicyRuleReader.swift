@@ -31,7 +31,7 @@ struct PolicyRuleReader {
             body = value
         default:
             throw ConfigurationProblem(
-                line: item.line, "a rule neither allows nor denies, or does both",
+                line: item.line, "a rule must have exactly one of allow and deny",
                 fix: "write \(PolicyRuleReader.example)")
         }
         let name = try values["name"].map { (value) throws(ConfigurationProblem) in
@@ -48,7 +48,7 @@ struct PolicyRuleReader {
         guard text.utf8.count <= Limits.policyNameBytesMaximum else {
             throw ConfigurationProblem(
                 line: value.line, "the name of a rule has \(text.utf8.count) bytes",
-                fix: "keep it within \(Limits.policyNameBytesMaximum)")
+                fix: "use at most \(Limits.policyNameBytesMaximum)")
         }
         return text
     }
@@ -79,20 +79,22 @@ struct PolicyRuleReader {
     ) throws(ConfigurationProblem) -> [String] {
         for key in ["ports", "protocol", "topics"] where values[key] != nil {
             throw ConfigurationProblem(
-                line: value.line, "a rule names channels and \(key)",
+                line: value.line, "a rule has both channels and \(key)",
                 fix: "write two rules: a channel has no \(key)")
         }
         let channels = try texts(value, "channels")
         for channel in channels {
             if channel.contains("@") {
                 throw ConfigurationProblem(
-                    line: value.line, "\"\(channel)\" names a workload, which isn't a channel's part here",
-                    fix: "write the publisher behind from:, and the subscriber behind to:")
+                    line: value.line,
+                    "the channel \"\(channel)\" includes a workload name, which is not allowed in "
+                        + "a policy",
+                    fix: "put the publisher in from:, and the subscriber in to:")
             }
             guard (1...Limits.channelPatternBytesMaximum).contains(channel.utf8.count) else {
                 throw ConfigurationProblem(
-                    line: value.line, "a pattern of channels has \(channel.utf8.count) bytes",
-                    fix: "write 1 to \(Limits.channelPatternBytesMaximum), such as orders.*")
+                    line: value.line, "a channel pattern has \(channel.utf8.count) bytes",
+                    fix: "use 1 to \(Limits.channelPatternBytesMaximum) bytes, such as orders.*")
             }
         }
         return channels
@@ -144,8 +146,8 @@ struct PolicyRuleReader {
                 throw ConfigurationProblem(
                     line: value.line,
                     party.executables == nil
-                        ? "self stands without a digest" : "self is \(value.spelling)",
-                    fix: "write self: true beside digest, or leave it out")
+                        ? "self requires a digest" : "self is \(value.spelling)",
+                    fix: "write self: true next to digest, or omit it")
             }
             party.believesOwnWord = true
         }
@@ -155,7 +157,7 @@ struct PolicyRuleReader {
         let text = try ConfigurationCompiler.text(item, "digest")
         guard let digest = [UInt8](hex: text), digest.count == 32 else {
             throw ConfigurationProblem(
-                line: item.line, "digest holds \(item.spelling), which isn't a SHA-256",
+                line: item.line, "digest contains \(item.spelling), which isn't a SHA-256 hash",
                 fix: "write its 64 digits, as sha256sum prints them")
         }
         return digest
@@ -187,7 +189,7 @@ struct PolicyRuleReader {
         if let value = values["daily"] { window.daily = try daily(value) }
         guard !window.isAlways else {
             throw ConfigurationProblem(
-                line: value.line, "window says nothing", fix: "add from, until or daily, or remove it")
+                line: value.line, "window sets no time limit", fix: "add from, until or daily, or remove it")
         }
         return window
     }
@@ -198,7 +200,7 @@ struct PolicyRuleReader {
             .split(separator: "-", omittingEmptySubsequences: false).map(minute)
         guard ends.count == 2, let start = ends[0], let end = ends[1], start != end, start < 1440 else {
             throw ConfigurationProblem(
-                line: value.line, "daily holds \(value.spelling)",
+                line: value.line, "daily is \(value.spelling), which is not a valid time range",
                 fix: "write two times of day in UTC, such as 22:00-06:00")
         }
         return PolicyRule.Window.Daily(start: start, end: end)
@@ -232,7 +234,7 @@ extension PolicyGrammar {
         guard texts.count <= Limits.policyListMaximum else {
             throw ConfigurationProblem(
                 line: value.line, "\(key) has \(texts.count) entries",
-                fix: "keep it within \(Limits.policyListMaximum)")
+                fix: "use at most \(Limits.policyListMaximum)")
         }
         return texts
     }

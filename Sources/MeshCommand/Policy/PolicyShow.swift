@@ -7,10 +7,13 @@ import SidecarProtocol
 
 struct PolicyShow: Command {
     static let configuration = CommandConfiguration(
-        commandName: "show", abstract: "Show the policy in force, as a file that mesh policy apply takes.",
+        commandName: "show",
+        abstract: "Print the current policy in the format that mesh policy apply accepts.",
         discussion: """
-            The comment before it says its head, who signed it, and which sidecars of this host state another.
-            Exit codes: 0 shown; 1 there is none, it can't be read, or a sidecar here states another head.
+            A leading comment shows the policy's version (epoch and hash), its signer, and any local \
+            sidecars that report a different version.
+            Exit codes: 0 success; 1 the policy is missing or unreadable, or a local sidecar reports a \
+            different version.
             """)
 
     @OptionGroup var options: ReportOptions
@@ -23,7 +26,7 @@ struct PolicyShow: Command {
             return CommandOutput(
                 text: options.json
                     ? "\(JSON.object(["epoch": .number(0), "hash": .null]))\n"
-                    : "There is no signed policy yet: each workload's own configuration decides.\n",
+                    : "There is no signed policy yet: only each workload's own configuration applies.\n",
                 exitCode: 1)
         }
         let others = try Instance.all(in: paths).filter { $0.policyHead != all.first?.head }
@@ -40,16 +43,16 @@ struct PolicyShow: Command {
             """
         for policy in held.dropFirst() {
             head +=
-                "# joined with epoch \(policy.head.epoch), \(policy.head.hash.hex), which was signed apart with the key"
-                + " \(policy.certificate.signingKey.keyID.hex)\n"
+                "# merged with epoch \(policy.head.epoch), \(policy.head.hash.hex), which was signed "
+                + "independently with the key \(policy.certificate.signingKey.keyID.hex)\n"
         }
         for policy in all where !held.contains(policy) {
             head +=
-                "# epoch \(policy.head.epoch) holds no more: a host has signed it that was removed meanwhile\n"
+                "# epoch \(policy.head.epoch) no longer applies: the host that signed it was removed\n"
         }
         for instance in others {
             let stated = instance.policyHead.map { "\($0)" } ?? "none"
-            head += Table.visible("# \(instance.workload) (\(instance.label)) states \(stated)") + "\n"
+            head += Table.visible("# \(instance.workload) (\(instance.label)) reports \(stated)") + "\n"
         }
         return CommandOutput(text: head + PolicyText.file(document), exitCode: exitCode)
     }

@@ -10,12 +10,13 @@ struct PolicyTest: Command {
         commandName: "test",
         abstract: "Check a policy file against this host's workloads, without applying it.",
         discussion: """
-            With FROM and TO:PORT it prints the policy's verdict on that flow, by the certificates of those \
-            workloads where they run here, and else by their names alone. Without, it says which live flows the \
-            policy would cut. mesh explain also covers the workloads' own configurations.
+            With FROM and TO:PORT, prints the policy's verdict on that flow, using the workloads' \
+            certificates if they run on this host, and otherwise only their names. Without them, lists the \
+            open flows that the policy would cut. To include the workloads' own configurations, use mesh \
+            explain.
 
-            Exit codes: 0 the file can be used, and allows that flow, or cuts none that lives; 3 it denies that \
-            flow, or would cut one that lives; 2 the file is wrong.
+            Exit codes: 0 the file is valid, and allows the flow or cuts no open flow; 3 it denies the flow, \
+            or would cut an open flow; 2 invalid file.
             """)
 
     @OptionGroup var source: PolicyFileArgument
@@ -27,7 +28,7 @@ struct PolicyTest: Command {
 
     func validate() throws {
         guard (from == nil) == (to == nil) else {
-            throw ValidationError("give both FROM and TO:PORT, or none")
+            throw ValidationError("specify both FROM and TO:PORT, or neither")
         }
     }
 
@@ -38,7 +39,7 @@ struct PolicyTest: Command {
         if let from, let to { return try verdict(from, to, changes) }
         let exitCode: Int32 = changes.lost.isEmpty || changes.isAudit ? 0 : 3
         var answer = changes.answer(json: options.json, exitCode: exitCode)
-        if !options.json { answer.text = "\(source.file) is fine\n" + answer.text }
+        if !options.json { answer.text = "\(source.file) is valid\n" + answer.text }
         return answer
     }
 
@@ -47,7 +48,7 @@ struct PolicyTest: Command {
         guard case .workload(let callee, let port) = try Destination(parsing: to, namespace: caller.namespace)
         else {
             throw CommandError(
-                "\"\(to)\" is outside the mesh, of which policies don't speak", fix: "see mesh explain",
+                "\"\(to)\" is outside the mesh, where policies don't apply", fix: "see mesh explain",
                 exitCode: 64)
         }
         let policy = changes.compiled
@@ -62,7 +63,7 @@ struct PolicyTest: Command {
             }
         }
         guard let verdict = denied ?? allowed else {
-            throw CommandError("\"\(from)\" and \(to) name no instances", fix: "see mesh ps", exitCode: 64)
+            throw CommandError("\"\(from)\" and \(to) match no instances", fix: "see mesh ps", exitCode: 64)
         }
         return said(verdict, caller, callee, port, isAudit: changes.isAudit)
     }

@@ -42,7 +42,8 @@ struct Attachment {
         )
         if let name = only.union(decisive).subtracting(started.map(\.spec.workload)).min() {
             throw CommandError(
-                "\(name) isn't among the services that this command starts", fix: "name it too", exitCode: 64)
+                "\(name) isn't among the services that this command starts",
+                fix: "add it to the list of services", exitCode: 64)
         }
         let silent: [WorkloadName] =
             isNarrow
@@ -92,7 +93,7 @@ struct Attachment {
                 + shown.map(\.description))
         logs.unblocksSignals = true
         guard let process = logs.spawn() else {
-            throw CommandError("mesh logs can't be started: \(errorText(errno))", fix: "try again")
+            throw CommandError("cannot start mesh logs: \(errorText(errno))", fix: "try again")
         }
         return process
     }
@@ -100,7 +101,8 @@ struct Attachment {
     /// - Returns: a process that stops the services after the first exit, and then ends with the command's exit code.
     private func startWaiter() throws -> pid_t {
         guard let outline = files.compose.map(ProjectOutline.init) else {
-            throw CommandError("none of these is a compose file", fix: "name one", exitCode: 2)
+            throw CommandError(
+                "none of the files is a compose file", fix: "specify a compose file", exitCode: 2)
         }
         var wait = ProjectRequest(verb: .wait, options: request.options, directories: request.directories)
         let names: [String] = watched.compactMap(\.compose).flatMap(\.services).map(\.service)
@@ -109,7 +111,7 @@ struct Attachment {
             ExitCodes.result { try ServiceRequest(wait, outline).answer().say() }
         }
         guard let process else {
-            throw CommandError("no process can be started: \(errorText(errno))", fix: "try again")
+            throw CommandError("cannot start a process: \(errorText(errno))", fix: "try again")
         }
         return process
     }

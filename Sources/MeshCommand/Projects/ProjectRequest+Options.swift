@@ -33,13 +33,13 @@ extension ProjectRequest {
         for (option, others) in ProjectRequest.conflicts where has(option) {
             guard let other = others.first(where: has) else { continue }
             throw ValidationError(
-                "--\(option.rawValue) can't be combined with --\(other.rawValue); leave one out")
+                "--\(option.rawValue) can't be combined with --\(other.rawValue); omit one of them")
         }
         for (option, words) in ProjectRequest.choices {
             guard let wrong = values(option).first(where: { !words.contains($0) }) else { continue }
             let name: String = option == .policy && verb != .pull ? "pull" : option.rawValue
             throw ValidationError(
-                "--\(name) \(wrong) isn't known; use one of: \(words.joined(separator: ", "))")
+                "unknown --\(name) \(wrong); use one of: \(words.joined(separator: ", "))")
         }
         for option in [RequestOption.timeout, .waitTimeout, .index] {
             guard let text = value(option), UInt64(text) ?? .max > ProjectRequest.secondsMaximum else {
@@ -49,10 +49,10 @@ extension ProjectRequest {
                 "--\(option.rawValue) \(text) isn't a number from 0 to \(ProjectRequest.secondsMaximum)")
         }
         if let wrong = values(.scale).first(where: { ProjectRequest.count(in: $0) == nil }) {
-            throw ValidationError("\"\(wrong)\" isn't a number of replicas; write SERVICE=COUNT")
+            throw ValidationError("\"\(wrong)\" isn't a number of replicas; use SERVICE=COUNT")
         }
         if let wrong = values(.env).first(where: { $0.isEmpty || $0.hasPrefix("=") }) {
-            throw ValidationError("-e \"\(wrong)\" names no variable; write -e VAR=VALUE")
+            throw ValidationError("-e \"\(wrong)\" has no variable name; use -e VAR=VALUE")
         }
     }
 
@@ -95,7 +95,7 @@ extension ProjectRequest {
         }
         guard text.hasPrefix("."), !options.contains("ro") else { return }
         throw CommandError(
-            "-v \(text) would write to this machine, but the run is on MESH_HOST; nothing was changed",
+            "-v \(text) would write to this machine, but the command runs on MESH_HOST; nothing was changed",
             fix: "add :ro to send the files, or use an absolute path on that host",
             exitCode: OrderedRun.ownFailure)
     }
@@ -103,7 +103,7 @@ extension ProjectRequest {
     private static func variables(in path: String, _ own: [String: String]) throws(CommandError) -> [String] {
         do throws(FileNote) {
             guard let text = try ComposeDirectory.text(path) else {
-                throw FileNote(1, "the file can't be read", fix: "check its name and permissions")
+                throw FileNote(1, "cannot read the file", fix: "check its name and permissions")
             }
             return try DotEnv.read(text, outer: { own[$0] }).map { variable in
                 variable.name + (variable.value.map { "=" + $0 } ?? "")

@@ -72,7 +72,8 @@ struct ProjectRequest {
         let files = try AppliedFiles(
             [], trustDomain: nil, selection: fullSelection, directories: paths, isForOtherHost: true)
         guard let compose = files.compose else {
-            throw CommandError("none of these is a compose file", fix: "name one with -f", exitCode: 2)
+            throw CommandError(
+                "none of the files is a compose file", fix: "specify a compose file with -f", exitCode: 2)
         }
         return compose
     }
@@ -115,7 +116,8 @@ struct ProjectRequest {
         case .run: CommandOutput(text: try RunPreparation(self, receiver).prepare().save() + "\n")
         default:
             throw CommandError(
-                "\(verb.rawValue) takes no project", fix: "install the same mesh on all hosts", exitCode: 64)
+                "\(verb.rawValue) does not accept a project",
+                fix: "install the same mesh version on all hosts", exitCode: 64)
         }
     }
 

@@ -2,6 +2,6 @@ import ArgumentParser
 
 struct RecordsCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "records", abstract: "Check the records of flows that sidecars leave.",
+        commandName: "records", abstract: "Verify the flow records that sidecars write.",
         subcommands: [RecordsVerify.self])
 }

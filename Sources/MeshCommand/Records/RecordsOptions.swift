@@ -8,8 +8,10 @@ struct RecordsOptions: ParsableArguments {
     @Option(
         name: .customLong("records"),
         help: ArgumentHelp(
-            "Another directory of records to read too, such as another user's or one copied from another host; "
-                + "may be repeated.", valueName: "dir"),
+            """
+            Additional records directory, such as another user's or a copy from another host. May be \
+            repeated.
+            """, valueName: "dir"),
         completion: .directory)
     var directories: [String] = []
 

@@ -10,35 +10,36 @@ import Workloads
 struct RecordsVerify: Command {
     static let configuration = CommandConfiguration(
         commandName: "verify",
-        abstract: "Check records files for tampering.",
+        abstract: "Check flow records for tampering.",
         discussion: """
-            Each line carries a hash over itself and the line before, over rotated files too: a line that was \
-            changed, taken out, put in or moved is found, with its file and number. The sidecar signs the chain \
-            when it begins, every 64 lines or each minute, and at its end, with the certificate that it has \
-            then: so a rewritten series is found too, and its signer is proved. The last lines of \
-            a sidecar that was killed are unsigned, and lines cut off behind the last signature aren't seen \
-            (of a workload that runs, its sidecar is asked how many it wrote): a note says so, and with \
-            --strict it counts as a finding.
+            Each line has a hash of itself and the previous line, even across rotated files, so a changed, \
+            removed, inserted or moved line is reported with its file and line number. The sidecar signs the \
+            chain with its current certificate at startup, every 64 lines or every minute, and at exit. This \
+            exposes a rewritten series and identifies the signer. If a sidecar was killed, its last lines \
+            are unsigned, and truncation after the last signature cannot be detected (a running sidecar is \
+            asked for its line count). This is reported as a note, or as a failure with --strict.
 
-            Exit codes: 0 intact; 1 something is changed, missing, moved, torn, or not signed as it should be; \
-            2 a file can't be read, or nothing has that name.
+            Exit codes: 0 intact; 1 records are changed, missing, moved, incomplete or incorrectly signed; 2 \
+            unreadable file or unknown name.
             """)
 
     @Argument(
         help: """
-            A records file, whose older ones beside it are checked too; or the records of NAME, NAMESPACE/NAME \
-            or an instance. By default all of this user's.
+            A records file (its older, rotated files are also checked), NAME, NAMESPACE/NAME or an instance \
+            (default: all of this user's records).
             """, completion: .workloads)
     var subject: String?
 
-    @Flag(help: "Of an instance that has ended, the last line must be its closing signature.")
+    @Flag(help: "Require the records of an exited instance to end with its closing signature.")
     var strict = false
 
     @Option(
         name: .customLong("bundle"),
         help: ArgumentHelp(
-            "Another trust bundle that signers may belong to, such as one of another host or of before the roots "
-                + "changed; may be repeated.", valueName: "file"), completion: .file())
+            """
+            Additional trust bundle for verifying signers, such as one from another host or from before a \
+            root rotation. May be repeated.
+            """, valueName: "file"), completion: .file())
     var bundleFiles: [String] = []
 
     @OptionGroup var options: ReportOptions
@@ -67,7 +68,7 @@ struct RecordsVerify: Command {
             do { return try TrustBundle(canonical: bytes) } catch {
                 throw CommandError(
                     "\(path) isn't a trust bundle: \(error)",
-                    fix: "name a copy of a state directory's trust/bundle",
+                    fix: "specify a copy of trust/bundle from a state directory",
                     exitCode: 2)
             }
         }
@@ -82,7 +83,7 @@ struct RecordsVerify: Command {
             throw CommandError(
                 "\"\(subject)\" is neither a records file nor a workload with records in "
                     + "\(options.directories.paths.state)/records",
-                fix: "name one of \(Set(files.map(\.workload)).sorted().joined(separator: ", "))",
+                fix: "use one of: \(Set(files.map(\.workload)).sorted().joined(separator: ", "))",
                 exitCode: 2)
         }
         return found
@@ -162,8 +163,9 @@ struct SeriesVerdict {
     private static let removalsMaximum = 16
 
     private static func removal(_ line: JSON) -> String {
-        "it removed the records of \(line["instances"].integer ?? 0) ended instances of "
-            + "\(line["workload"].text ?? "?"), the newest of \(line["until"].text ?? "?"): more isn't kept (records-kept)"
+        "the sidecar removed the records of \(line["instances"].integer ?? 0) ended instances of "
+            + "\(line["workload"].text ?? "?"), up to \(line["until"].text ?? "?"): retention limit "
+            + "reached (records-kept)"
     }
 
     var isIntact: Bool { findings.isEmpty }
@@ -198,7 +200,8 @@ struct SeriesVerdict {
     }
 
     private var unsignedEnd: String {
-        "the end isn't signed: the sidecar was killed, or lines behind the last signature were cut off or changed"
+        "the end isn't signed: the sidecar was killed, or lines after the last signature were cut off or "
+            + "changed"
     }
 
     private func name(_ file: Int) -> String {
@@ -212,23 +215,25 @@ struct SeriesVerdict {
                 return "the line was changed, or lines between it and the one before are missing"
             }
             return found.file == 0
-                ? "this isn't how the records began: the line was changed, or lines before it are missing"
-                : "it doesn't follow the end of \(name(found.file - 1)): that was cut off, a file between is "
-                    + "missing, or the line was changed"
+                ? "not the original first line: the line was changed, or lines before it are missing"
+                : "the line doesn't follow the end of \(name(found.file - 1)): that file was truncated, "
+                    + "a file in between is missing, or the line was changed"
         case .moved:
             let (file, line) = found.follows ?? (0, 0)
-            return "lines were moved, put in or repeated: this one was written after line \(line)"
+            return "lines were moved, inserted or repeated: this line was written after line \(line)"
                 + (file == found.file ? "" : " of \(name(file))")
-        case .unreadable: return "not a record with its hash: the line was changed or put in"
-        case .torn: return "a part of a line: cut off, or torn when the sidecar or the machine died"
+        case .unreadable: return "not a record with a hash: the line was changed or inserted"
+        case .torn:
+            return "incomplete line: truncated, or partly written when the sidecar or the machine crashed"
         case .begunAgain:
             return
-                "the chain starts over: lines are missing, or a replaced sidecar didn't find where to go on"
+                "the chain starts over: lines are missing, or a replacement sidecar could not resume the "
+                + "chain"
         }
     }
 
     private var missing: String {
-        "\(missingAtEnd) lines are missing at the end: the sidecar says that it wrote "
+        "\(missingAtEnd) lines are missing at the end: the sidecar reports that it wrote "
             + "\(chain.lines + missingAtEnd)"
     }
 
@@ -236,18 +241,19 @@ struct SeriesVerdict {
         var notes = removals
         if !chain.isFirstLineProved, signatures.count == 0 {
             notes.append(
-                "the oldest line's content can't be proved: files before it were dropped in due course")
+                "the oldest line's content can't be verified: earlier files were removed by rotation")
         }
         if signatures.count > 0, !signatures.isAnybodyKnown {
-            notes.append("the signer isn't proved: there is no trust bundle here; give one by --bundle")
+            notes.append("cannot verify the signer: there is no trust bundle here; specify one with --bundle")
         }
         let isSigned = signatures.count > 0 || signatures.isAnybodyKnown
         if chain.lines > 0, isSigned, !signatures.isEnded, !lacksEnd {
             let count = signatures.unsignedTail
             notes.append(
                 count == 0
-                    ? "it isn't closed: lines may follow, or were cut off"
-                    : "the last \(count) lines aren't signed, or not yet, and lines may have been cut off behind them"
+                    ? "no closing signature: lines may follow, or were cut off"
+                    : "the last \(count) lines aren't signed (yet), and lines after them may have been "
+                        + "cut off"
             )
         }
         return notes
@@ -268,7 +274,7 @@ struct SeriesVerdict {
                 ? "  \(name($0.file)): \($0.what)" : "  \(name($0.file)):\($0.line): \($0.what)"
         }
         if findingCount > findings.count {
-            lines.append("  and \(findingCount - findings.count) more places")
+            lines.append("  and \(findingCount - findings.count) more problems")
         }
         lines += notes.map { "  note: \($0)" }
         return lines.map { Table.visible($0) + "\n" }.joined()

@@ -49,7 +49,7 @@ struct EarlierServer {
     private func instances() throws -> [JSON] {
         let words: [String] = ["ps", "--json"] + request.directories.arguments
         guard let list = json(of: host.words(ofMesh: words, options: ["-T", "-n"]))?.value else {
-            throw CommandError("the state of the services on \(host.name) can't be read", fix: "see mesh ps")
+            throw CommandError("cannot read the state of the services on \(host.name)", fix: "see mesh ps")
         }
         return list["workloads"].list
     }
@@ -69,7 +69,7 @@ struct EarlierServer {
                 ofMesh: ["stop"] + request.directories.arguments + names, options: ["-T", "-n"])
             if !names.isEmpty, ChildProcess(words).output(upTo: 1 << 20)?.status != 0 {
                 throw CommandError(
-                    "\(names.joined(separator: ", ")) can't be stopped", fix: "see the error above")
+                    "cannot stop \(names.joined(separator: ", "))", fix: "see the error above")
             }
         }
     }
@@ -87,12 +87,12 @@ struct EarlierServer {
                 guard let name = row["workload"].text, names.contains(name) else { continue }
                 let health: String? = request.has(.wait) ? row["health"]["state"].text : nil
                 if row["state"].text == "ended", servers.contains(name) {
-                    throw CommandError("\(name) has ended", fix: "mesh restart \(name) starts it")
+                    throw CommandError("\(name) has exited", fix: "run mesh restart \(name) to start it")
                 }
                 if health == "unhealthy"
                     || request.has(.wait) && row["state"].text == "waiting" && servers.contains(name)
                 {
-                    throw CommandError("\(name) isn't healthy", fix: "see mesh ps, and its output")
+                    throw CommandError("\(name) isn't healthy", fix: "see mesh ps and mesh logs")
                 }
                 isStarting = isStarting || health == "starting"
             }

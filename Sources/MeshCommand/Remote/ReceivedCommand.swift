@@ -14,8 +14,8 @@ enum ReceivedCommand {
 
     private static var unreadable: CommandError {
         CommandError(
-            "the command didn't arrive whole, or this host's release doesn't know all of it",
-            fix: "repeat it, or see mesh upgrade", exitCode: 64)
+            "the command arrived incomplete, or this host's release doesn't fully support it",
+            fix: "try again, or see mesh upgrade", exitCode: 64)
     }
 
     /// - Returns: false if the words name no such subcommand.
@@ -40,7 +40,7 @@ enum ReceivedCommand {
             defer { receiver.end() }
             guard let command = try Mesh.parseAsRoot(receiver.project.words) as? any ProjectCommand else {
                 throw CommandError(
-                    "mesh \(receiver.project.words.first ?? "") takes no project here",
+                    "mesh \(receiver.project.words.first ?? "") does not accept a project on this host",
                     fix: "see mesh upgrade",
                     exitCode: 64)
             }

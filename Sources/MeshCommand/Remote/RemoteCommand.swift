@@ -59,7 +59,7 @@ struct RemoteCommand {
             }
             throw CommandError(
                 "argument \(index) isn't UTF-8, and can't be sent to \(SSHHost.variable) unchanged",
-                fix: "type the command on that machine", exitCode: 64)
+                fix: "run the command on that machine", exitCode: 64)
         }
     }
 
@@ -143,7 +143,8 @@ struct RemoteCommand {
 
     private static func freePort() throws(CommandError) -> UInt16 {
         guard let (listener, port) = Socket.listening(onPort: 0, isLoopback: true) else {
-            throw CommandError("no port can be listened on: \(errorText(errno))", fix: "name one by --port")
+            throw CommandError(
+                "cannot listen on any port: \(errorText(errno))", fix: "specify a port with --port")
         }
         close(listener)
         return port

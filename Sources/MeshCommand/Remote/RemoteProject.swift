@@ -63,7 +63,7 @@ struct RemoteProject {
         func send(_ frame: [UInt8]) throws(CommandError) {
             isOpen = FileBytes.write(LengthPrefix.frame(frame), to: pipe)
             if !isOpen {
-                throw CommandError("the connection to \(host.name) has ended", fix: "repeat the command")
+                throw CommandError("the connection to \(host.name) was closed", fix: "repeat the command")
             }
         }
         let result: Result<Void, any Error> = Result {

@@ -11,12 +11,12 @@ extension SSHHost {
 
     var earlierRelease: CommandError {
         CommandError(
-            "\(name) has an earlier release, which doesn't know this command; nothing was changed",
-            fix: "use mesh's own verbs with their earlier options, or see mesh upgrade", exitCode: 64)
+            "\(name) has an earlier release, which doesn't support this command; nothing was changed",
+            fix: "use only the mesh commands and options of that release, or see mesh upgrade", exitCode: 64)
     }
 
     static var startFailure: CommandError {
-        CommandError("ssh can't be started: \(errorText(errno))", fix: "check its permissions")
+        CommandError("cannot start ssh: \(errorText(errno))", fix: "check its permissions")
     }
 
     /// Runs a hidden subcommand, and gives it the input that `write` sends to the pipe.
@@ -58,7 +58,7 @@ extension SSHHost {
     func exitCode(ofProcess process: pid_t) -> Int32 {
         let code: Int32 = SSHHost.exitCode(of: ChildProcess.wait(for: process))
         if code == SSHHost.failureCode {
-            Notices.send("mesh: ssh to \(name) has failed; typing the command again finishes it\n")
+            Notices.send("mesh: ssh to \(name) has failed; run the command again to complete it\n")
         }
         return code
     }

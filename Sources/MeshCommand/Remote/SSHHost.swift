@@ -20,7 +20,7 @@ struct SSHHost {
         guard let text = getenv(variable).map({ String(cString: $0) }), !text.isEmpty else { return nil }
         guard text.hasPrefix("ssh://") else {
             throw CommandError(
-                "\(variable) is \"\(text)\"", fix: "write ssh://USER@MACHINE, or unset it", exitCode: 64)
+                "invalid \(variable) \"\(text)\"", fix: "use ssh://USER@MACHINE, or unset it", exitCode: 64)
         }
         return try SSHHost(text)
     }
@@ -41,7 +41,8 @@ struct SSHHost {
             number == nil || port ?? 0 > 0
         else {
             throw CommandError(
-                "\"\(text)\" names no machine", fix: "write USER@MACHINE, or USER@MACHINE:PORT", exitCode: 64)
+                "\"\(text)\" is not a valid SSH destination", fix: "use USER@MACHINE or USER@MACHINE:PORT",
+                exitCode: 64)
         }
         let search: String = getenv("PATH").map { String(cString: $0) } ?? ""
         guard let found = ProgramSearch.find("ssh", directory: ".", searchPath: search) else {
@@ -94,7 +95,7 @@ struct SSHHost {
         let trial: String = probe.map { "env \"$@\" \($0) </dev/null >/dev/null 2>&1 || exit 64; " } ?? ""
         let mark: String = marksOutput ? "printf %s '\(SSHHost.marker)'; " : ""
         let script = """
-            command -v mesh >/dev/null || { echo "mesh: $(uname -n) has no mesh; add it by mesh hosts add" >&2; exit 127; }; \
+            command -v mesh >/dev/null || { echo "mesh: $(uname -n) has no mesh; add it with mesh hosts add" >&2; exit 127; }; \
             unset \(SSHHost.variable) SSH_CONNECTION; \(trial)\(mark)env "$@"; exit
             """
         return words(script, variables + ["mesh"] + arguments, options: options)

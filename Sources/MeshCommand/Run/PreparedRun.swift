@@ -75,7 +75,7 @@ struct PreparedRun {
 
     init(savedAt path: String) throws {
         guard path.hasSuffix(".sent") else {
-            throw CommandError("\(path) is no prepared run", fix: "use mesh run", exitCode: 64)
+            throw CommandError("\(path) is not a prepared run", fix: "use mesh run", exitCode: 64)
         }
         let bytes: [UInt8] = try FileContent.read(path, atMost: 16 << 20)
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "prepared run", atLeast: 6)
@@ -109,7 +109,7 @@ struct PreparedRun {
     private func executeHere() throws -> Never {
         guard let spec = run.spec, let given = spec.typed else {
             throw CommandError(
-                "the config of \(run.name) can't be read", fix: "install the same mesh on all hosts")
+                "cannot read the config of \(run.name)", fix: "install the same mesh version on all hosts")
         }
         var configuration: WorkloadConfiguration = PreparedRun.withoutServing(given)
         configuration.hasInit = spec.hasInit

@@ -5,21 +5,23 @@ import HostSupport
 
 struct Run: ProjectCommand {
     static let configuration = CommandConfiguration(
-        commandName: "run", abstract: "Run a service once at this terminal, usually with another command.",
+        commandName: "run", abstract: "Run a one-off command for a service.",
         discussion: """
-            It has the service's image, variables, volumes and name, and may call the service's callees and \
-            the running service itself. Nobody calls it, and no port leads to it. The service is one of the compose file of this \
-            directory, whatever its profiles, or a managed workload. Its \
-            dependencies are started only with --deps. Where this host may not run it, or its data is elsewhere, it runs on a host that may.
+            The command runs in this terminal with the service's image, environment, volumes and name. It \
+            may call the running service and the service's callees, but accepts no connections and publishes \
+            no ports. The service can be any service in the current directory's compose file, regardless of \
+            profiles, or a managed workload. Dependencies are started only with --deps. If this host may not \
+            run the service, or its data is on another host, the command runs on an eligible host.
 
-            Exit codes: the program's own, or it ends by the program's signal; 125 mesh failed; 126 the program can't be \
-            executed; 127 it isn't found.
+            Exit codes: the program's exit code or terminating signal; 125 mesh failed; 126 the program \
+            cannot be executed; 127 program not found.
             """)
 
     @Flag(help: RequestOption.deps.help) var deps: Bool = false
     @Flag(help: RequestOption.build.help) var build: Bool = false
     @Option(help: RequestOption.policy.help) var pull: String?
-    @Flag(help: "With --deps: remove services that the file no longer names.") var removeOrphans: Bool = false
+    @Flag(help: "With --deps: remove services not defined in the compose file.") var removeOrphans: Bool =
+        false
     @Flag(
         name: [.customShort("T"), .customLong("no-tty"), .customLong("no-TTY")],
         help: RequestOption.noTerminal.help)
@@ -41,11 +43,11 @@ struct Run: ProjectCommand {
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var directories: DirectoryOptions
 
-    @Argument(help: "The service, or a workload as mesh ps shows it.") var service: String
+    @Argument(help: "A service, or a workload as listed by mesh ps.") var service: String
 
     @Argument(
         parsing: .captureForPassthrough,
-        help: "The command and its arguments; without any, the service's own.")
+        help: "The command and its arguments (default: the service's command).")
     var command: [String] = []
 
     var request: ProjectRequest {

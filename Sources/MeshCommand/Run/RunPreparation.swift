@@ -27,7 +27,8 @@ final class RunPreparation: ProjectSource {
         let found: RequestedProject? = try findProject(for: given, receiver)
         guard found != nil || !given.has(.compose) && !given.changesService else {
             throw CommandError(
-                "no compose file here has a service \"\(given.services[0])\"", fix: "name the file with -f",
+                "no compose file here has a service \"\(given.services[0])\"",
+                fix: "specify the file with -f",
                 exitCode: OrderedRun.ownFailure)
         }
         return found
@@ -72,7 +73,7 @@ final class RunPreparation: ProjectSource {
         var executor = PlanExecutor(request.directories, source: self)
         try executor.run(try intent())
         for note in executor.plan?.notes ?? [] { Notices.send(Table.visible(note) + "\n") }
-        guard let planned else { preconditionFailure("the plan of a run ends with its program") }
+        guard let planned else { preconditionFailure("the plan of a run must end with its program") }
         return PreparedRun(
             planned, command: request.command, directories: request.directories,
             allowsTerminal: !request.has(.noTerminal))
@@ -111,7 +112,7 @@ final class RunPreparation: ProjectSource {
             try files.assignRoles(paths)
         }
         guard let workload = files.service(called: service) else {
-            throw CommandError("the file has lost the service \(service)", fix: "repeat the command")
+            throw CommandError("the service \(service) is no longer in the file", fix: "repeat the command")
         }
         let planned: Project = project.project(of: [workload])
         return RunIntent(planned.workloads[0], of: planned)
@@ -125,17 +126,17 @@ final class RunPreparation: ProjectSource {
         guard let runner = try RunnerClient.connectIfWorkloadsExist(request.directories) else {
             throw failure(
                 "no compose file here has a service \"\(text)\", and no managed workload has that name",
-                fix: "name the file by -f")
+                fix: "specify the file with -f")
         }
         let specs: [WorkloadName: WorkloadSpec] = StoredOrders.specs(in: runner.paths)
         let name: WorkloadName = try ManagedNames.workloads([text], among: specs.mapValues(\.source))[0]
         guard let spec = specs[name], !spec.isOutline else {
             throw failure(
-                "this host may not read the order of \(name)",
-                fix: "type this on a host that may run it (mesh hosts)")
+                "this host may not read the deployment order of \(name)",
+                fix: "run this command on a host that may run the workload (mesh hosts)")
         }
         guard let configuration = spec.readConfiguration() else {
-            throw failure("the spec of \(name) can't be read", fix: "apply its file again")
+            throw failure("cannot read the spec of \(name)", fix: "apply its file again")
         }
         return AppliedWorkload(spec: spec, configuration: configuration)
     }
@@ -147,7 +148,7 @@ final class RunPreparation: ProjectSource {
             try project?.files.refuseEscapes(paths)
         case .writeFiles(let names): try project?.writeFiles(of: names)
         case .runOnce(let run): planned = run
-        default: preconditionFailure("a run has no such operation")
+        default: preconditionFailure("unexpected operation in a run")
         }
     }
 

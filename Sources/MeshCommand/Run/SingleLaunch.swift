@@ -22,7 +22,8 @@ struct SingleLaunch {
     ) throws -> Never {
         guard let launcher = ProgramSearch.own("mesh-launch") else {
             throw CommandError(
-                "mesh-launch is neither beside mesh nor on the PATH", fix: "install all of mesh together")
+                "mesh-launch was not found next to mesh or in PATH",
+                fix: "install all mesh executables together")
         }
         // Options make the configs of concurrent runs differ, so each process has its own file. Later ones remove it.
         for name in FileBytes.names(in: directory) where name.hasSuffix(".yaml") {
@@ -40,14 +41,14 @@ struct SingleLaunch {
         chdir(workingDirectory)
         execv(launcher, ([launcher, "--config", file, "--join"] + options).map { strdup($0) } + [nil])
         throw CommandError(
-            "\(launcher) can't be executed: \(errorText(errno))", fix: "check its permissions", exitCode: 126)
+            "cannot execute \(launcher): \(errorText(errno))", fix: "check its permissions", exitCode: 126)
     }
 
     func write(_ bytes: [UInt8], to path: String) throws {
         try PrivateDirectory.make(FilePath.directory(of: path), in: paths)
         do throws(FileError) { try FileBytes.replace(path, with: bytes, isDurable: false) } catch {
             throw CommandError(
-                "\(path) can't be written: \(errorText(error.code))", fix: "check its directory")
+                "cannot write \(path): \(errorText(error.code))", fix: "check its directory")
         }
     }
 }

@@ -25,12 +25,13 @@ extension CommandOutput {
 struct ReportOptions: ParsableArguments {
     @OptionGroup var directories: DirectoryOptions
 
-    @Flag(help: "Answer in JSON.") var json = false
+    @Flag(help: "Print the output as JSON.") var json = false
 }
 
 /// At a terminal a list leaves mesh's own workloads out. Scripts get all rows.
 struct FoldOptions: ParsableArguments {
-    @Flag(name: .shortAndLong, help: "At a terminal, show mesh's own workloads too.") var all = false
+    @Flag(name: .shortAndLong, help: "Also show mesh's system workloads, which are hidden in a terminal.")
+    var all = false
 
     func folds(_ workload: String) -> Bool {
         !all && workload.hasPrefix("mesh/") && isatty(STDOUT_FILENO) == 1
@@ -38,7 +39,7 @@ struct FoldOptions: ParsableArguments {
 
     /// The line below a list; empty where nothing is left out.
     func note(on count: Int) -> String {
-        count == 0 ? "" : "\(count) of mesh's own are left out; --all shows them\n"
+        count == 0 ? "" : "system workloads hidden: \(count); use --all to show them\n"
     }
 }
 
@@ -50,14 +51,14 @@ struct SubjectOptions: ParsableArguments {
         completion: .workloads)
     var name: String?
 
-    @Option(name: .customLong("workload"), help: "The same.", completion: .workloads)
+    @Option(name: .customLong("workload"), help: "Same as the workload argument.", completion: .workloads)
     var option: String?
 
     var workload: String? { name ?? option }
 
     func validate() throws {
         guard name == nil || option == nil || name == option else {
-            throw ValidationError("\(name ?? "") and --workload \(option ?? "") exclude each other")
+            throw ValidationError("\(name ?? "") can't be combined with --workload \(option ?? "")")
         }
     }
 }

@@ -10,30 +10,30 @@ enum CommandList {
 
     /// At most 24 lines of 80 columns.
     static let overview = """
-        mesh runs compose files and other programs on one machine or on several.
+        mesh runs compose files and other programs on one or more machines.
 
-        EVERY DAY:
+        COMMON COMMANDS:
           plan, apply         Check a compose file; run it and keep it running.
-          ps, status, logs    See the services, their health and their output.
-          exec, run           Run a command inside a service, or beside it.
+          ps, status, logs    Show services, their health and their logs.
+          exec, run           Run a command in a service, or in a one-off instance.
           stop, restart, rm   Stop, restart or remove services.
-          rollback            Go back to the version before the last apply.
-          why, check          See why a call was refused; test this machine.
+          rollback            Undo the last apply.
+          why, check          Explain refused connections; check this machine.
           invite, join        Add a machine.
 
-        GROUPS:
+        MANAGEMENT COMMANDS:
           hosts               List, add, drain, label, back up and remove machines.
-          policy              Control access on all machines; lock; split.
+          policy              Manage access rules, locks and traffic splits.
           state               Back up, restore and repair the Redis-compatible store.
           image               Pull, import, update and remove images.
           volume              List, copy, move, back up and restore volumes.
 
-        MORE:
+        OTHER COMMANDS:
           watch:    top page history alerts metrics records bundle socket version
           network:  flows edges explain ping forward site tap trace whois drill
           setup:    upgrade eject config reload shutdown trust identity node completion
           compose:  up down start pull build cp compose
-        mesh help COMMAND explains one command, and mesh help all lists all of them.
+        Run mesh help COMMAND for details, or mesh help all to list all commands.
 
         """
 

@@ -5,12 +5,12 @@ import Workloads
 struct DirectoryOptions: ParsableArguments {
     @Option(
         name: .customLong("runtime-dir"),
-        help: "The runtime directory to look into, such as /run/user/1000/mesh; yours by default.")
+        help: "Runtime directory, such as /run/user/1000/mesh (default: the current user's).")
     var runtimeDirectory: String?
 
     @Option(
         name: .customLong("state-dir"),
-        help: "The state directory to look into; yours by default.")
+        help: "State directory (default: the current user's).")
     var stateDirectory: String?
 
     var value: MeshDirectories {

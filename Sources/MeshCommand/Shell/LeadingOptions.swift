@@ -22,7 +22,7 @@ enum LeadingOptions {
         guard let verb = words.first else { return given }
         guard !request.has(.diff) else {
             throw CommandError(
-                "--dry-run can't stand before \(verb)",
+                "--dry-run can't be used before \(verb)",
                 fix: "use mesh compose --dry-run, or mesh apply --diff", exitCode: 64)
         }
         guard !verbsWithOptions.contains(verb) else {

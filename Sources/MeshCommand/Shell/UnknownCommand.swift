@@ -17,7 +17,7 @@ enum UnknownCommand {
                 })
             else {
                 let fix = (path.isEmpty ? elsewhere[word] : nil) ?? meant(by: word, after: path)
-                return CommandError("\"\(word)\" is no verb of \(text(path))", fix: fix, exitCode: 64)
+                return CommandError("\"\(word)\" is not a \(text(path)) command", fix: fix, exitCode: 64)
             }
             command = next
             path.append(word)
@@ -43,7 +43,7 @@ enum UnknownCommand {
             let words = moved.contains(near) ? commands.first { $0.last == near } : nil
             return "did you mean \(text(words ?? path + [near]))?"
         }
-        return path.isEmpty ? "mesh --help lists them" : "use one of: \(siblings.joined(separator: ", "))"
+        return path.isEmpty ? "see mesh --help" : "use one of: \(siblings.joined(separator: ", "))"
     }
 
     /// The commands of a group that a word may stand for, the likeliest first.
@@ -69,34 +69,38 @@ enum UnknownCommand {
             ),
             (
                 ["remove"],
-                "mesh rm NAME removes a workload; hosts, images and volumes go by mesh hosts remove and its like"
+                "use mesh rm NAME for a workload, or mesh hosts remove, mesh image remove or mesh volume "
+                    + "remove"
             ),
-            (["migrate", "uninstall"], "mesh eject hands a compose project and its volumes to docker"),
+            (["migrate", "uninstall"], "use mesh eject to move a compose project and its volumes to docker"),
             (["images"], "use mesh image list"),
             (["rmi"], "use mesh image remove NAME"),
             (["load"], "use mesh image import FILE"),
-            (["login"], "use mesh image pull --login USER NAME; logins of docker and podman hold, too"),
+            (["login"], "use mesh image pull --login USER NAME; docker and podman logins also work"),
             (["volumes"], "use mesh volume list"),
             (["nodes", "machines"], "use mesh hosts"),
             (["policies"], "use mesh policy show"),
             (["services", "pods", "containers"], "use mesh ps"),
             (["scale"], "use mesh compose scale, or change replicas in the file and apply it"),
-            (["undo", "rollout"], "mesh apply changes a version, and mesh rollback NAME takes that back"),
+            (["undo", "rollout"], "use mesh apply to deploy a version, and mesh rollback NAME to undo it"),
             (
                 ["validate", "diff"],
-                "mesh plan checks a file, and mesh apply --diff says what it would change"
+                "use mesh plan to check a file, or mesh apply --diff to preview changes"
             ),
             (["stack"], "use mesh compose, or mesh apply FILE"),
             (["create", "deploy"], "use mesh apply FILE, or mesh-launch --name NAME -- COMMAND"),
             (
                 ["launch"],
-                "mesh-launch starts programs: mesh-launch --name NAME -- COMMAND"
+                "use mesh-launch --name NAME -- COMMAND"
             ),
-            (["enter", "attach", "shell", "ssh"], "mesh exec -it NAME bash is a shell in a workload"),
+            (
+                ["enter", "attach", "shell", "ssh"],
+                "use mesh exec -it NAME bash to open a shell in a workload"
+            ),
             (["log", "output"], "use mesh logs NAME"),
             (
                 ["events", "watch", "follow"],
-                "use mesh tap NAME, or mesh flows --watch; mesh history has starts and ends"
+                "use mesh tap NAME, or mesh flows --watch; mesh history shows starts and exits"
             ),
             (["wait"], "use mesh compose wait"),
             (["stats"], "use mesh top"),

@@ -8,15 +8,15 @@ import Workloads
 
 struct SiteCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "site", abstract: "See the sites that every host serves, and renew their certificates.",
+        commandName: "site", abstract: "List HTTPS sites, and renew their certificates.",
         subcommands: [SiteList.self, SiteRenew.self, SiteAuthority.self])
 }
 
 struct SiteList: Command {
     static let configuration = CommandConfiguration(
         commandName: "list",
-        abstract: "List the sites, with their workloads and the ends of their certificates.",
-        discussion: "Exit codes: 0 listed; 1 the runner doesn't answer.")
+        abstract: "List sites, with their workloads and certificate expiry dates.",
+        discussion: "Exit codes: 0 success; 1 the runner did not respond.")
 
     @OptionGroup var options: ReportOptions
 
@@ -66,15 +66,15 @@ struct SiteList: Command {
 struct SiteRenew: Command {
     static let configuration = CommandConfiguration(
         commandName: "renew",
-        abstract: "Order certificates now: those that have failed, or new ones for the names given.",
+        abstract: "Retry failed certificate orders, or renew the certificates of the given names.",
         discussion: """
-            mesh renews certificates by itself. An authority limits how often a name gets one.
+            mesh renews certificates automatically. Certificate authorities apply rate limits per name.
 
-            Exit codes: 0 all are there; 1 one isn't.
+            Exit codes: 0 all certificates are available; 1 a certificate is missing.
             """)
 
-    @Argument(help: "Names that get a new key and certificate, though theirs are good.") var names: [String] =
-        []
+    @Argument(help: "Names that get a new key and certificate, even if their current ones are valid.")
+    var names: [String] = []
 
     @OptionGroup var options: ReportOptions
 
@@ -103,11 +103,10 @@ struct SiteRenew: Command {
 struct SiteAuthority: Command {
     static let configuration = CommandConfiguration(
         commandName: "authority",
-        abstract:
-            "Print the certificate of the domain's own authority, which browsers have to trust for private names.",
-        discussion: "Exit codes: 0 printed; 1 there is none, or this host can't replace it.")
+        abstract: "Print the domain's CA certificate, which browsers must trust for private names.",
+        discussion: "Exit codes: 0 success; 1 the domain has no CA, or this host cannot replace it.")
 
-    @Flag(help: "Make a new authority first, as after the loss of a host that knew its key.") var replace =
+    @Flag(help: "Create a new CA first, for example after losing a host that had its key.") var replace =
         false
 
     @OptionGroup var options: ReportOptions
@@ -117,7 +116,8 @@ struct SiteAuthority: Command {
         let store = try SiteStore(directories.paths)
         guard let root = store[.authority] else {
             throw CommandError(
-                "the domain has no authority of its own yet", fix: "apply a site with authority: own first")
+                "the domain has no certificate authority of its own yet",
+                fix: "apply a site with authority: own first")
         }
         if replace {
             guard !root.key.isEmpty else { throw SiteRenewal.withoutKeys }

@@ -8,23 +8,25 @@ import Workloads
 struct Split: Command {
     static let configuration = CommandConfiguration(
         commandName: "split",
-        abstract: "Divide a workload's flows among its versions: mesh policy split web 1.4=95 2.0=5.",
+        abstract: "Split traffic among a workload's versions: mesh policy split web 1.4=95 2.0=5.",
         discussion: """
-            Applies to all callers in the domain: it adds the shares to the policy, and signs it (needs this host's \
-            policy key). 2 matches versions such as 2.0 and 2.1.3. Shares are relative to \
-            their sum. Without shares it shows the current ones, and where flows have gone since.
+            Adds the shares to the policy and signs it, which requires a policy key on this host. The split \
+            applies to all callers in the domain. Version 2 matches versions such as 2.0 and 2.1.3. Shares \
+            are relative weights. Without shares, shows the current split and the actual distribution of \
+            flows.
 
-            Exit codes: 0 in force here, or shown; 1 not signed, not taken, or there are no shares.
+            Exit codes: 0 enforced on this host, or shown; 1 signing failed, the policy was rejected, or \
+            there is no split.
             """)
 
     @Argument(help: "NAME or NAMESPACE/NAME.", completion: .workloads) var workload: String
     @Argument(help: ArgumentHelp("VERSION=SHARE, such as 2.0=5.", valueName: "share")) var shares: [String] =
         []
-    @Flag(help: "End it: any version takes any flow again.") var clear = false
+    @Flag(help: "Remove the split, so that any version can receive any flow.") var clear = false
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
-        guard !clear || shares.isEmpty else { throw ValidationError("--clear and shares exclude each other") }
+        guard !clear || shares.isEmpty else { throw ValidationError("--clear can't be combined with shares") }
     }
 
     func answer() throws -> CommandOutput {
@@ -36,7 +38,8 @@ struct Split: Command {
         if clear, !draft.document.splits.contains(where: { $0.workload == name }) {
             let others = draft.document.splits.map(\.workload.description).joined(separator: ", ")
             throw CommandError(
-                "\(name) has no shares", fix: others.isEmpty ? "nothing has" : "there are some of \(others)")
+                "\(name) has no traffic split",
+                fix: others.isEmpty ? "no splits are configured" : "splits exist for \(others)")
         }
         draft.document.splits.removeAll { $0.workload == name }
         if !clear { draft.document.splits.append(TrafficSplit(name, given, since: draft.document.issuedAt)) }
@@ -58,22 +61,24 @@ enum SplitGrammar {
                 weight <= 1_000_000
             else {
                 throw CommandError(
-                    "\"\(word)\" is no share", fix: "write VERSION=SHARE with a whole number, such as 2.0=5",
+                    "\"\(word)\" is not a valid share",
+                    fix: "use VERSION=SHARE with an integer, such as 2.0=5",
                     exitCode: 64)
             }
             guard !shares.contains(where: { VersionPrefix($0.version) == version }) else {
-                throw CommandError("\(parts[0]) stands twice", fix: "give it one share", exitCode: 64)
+                throw CommandError("\(parts[0]) is listed twice", fix: "give it one share", exitCode: 64)
             }
             shares.append(.init(parts[0], weight))
         }
         guard shares.isEmpty || shares.contains(where: { $0.weight > 0 }) else {
             throw CommandError(
-                "no version has a share", fix: "give one at least more than 0, or end it with --clear",
+                "no version has a share",
+                fix: "set at least one share above 0, or remove the split with --clear",
                 exitCode: 64)
         }
         guard shares.count <= Limits.splitSharesMaximum else {
             throw CommandError(
-                "\(shares.count) versions are too many", fix: "name \(Limits.splitSharesMaximum) at most",
+                "too many versions: \(shares.count)", fix: "specify at most \(Limits.splitSharesMaximum)",
                 exitCode: 64)
         }
         return shares

@@ -63,11 +63,12 @@ struct SplitReport {
         let taken = Set(running.compactMap { place.position(of: VersionPrefix(stated: $0)) })
         let versions = running.sorted().joined(separator: ", ")
         let missing = shares.indices.filter { !taken.contains($0) && shares[$0].weight > 0 }.map {
-            "mesh: no instance of \(name) with version \(shares[$0].version) is known here, and its share goes to the "
-                + "others; " + (versions.isEmpty ? "none runs" : "there are \(versions)")
+            "mesh: no instance of \(name) with version \(shares[$0].version) is known here, so its share "
+                + "goes to the other versions; "
+                + (versions.isEmpty ? "no version is running" : "running versions: \(versions)")
         }
         let idle = running.sorted().filter { place.position(of: VersionPrefix(stated: $0)) == nil }.map {
-            "mesh: version \($0) of \(name) runs, and gets no flows"
+            "mesh: version \($0) of \(name) is running, but gets no flows"
         }
         return (missing + idle).map { Table.visible($0) + "\n" }.joined()
     }
@@ -75,8 +76,8 @@ struct SplitReport {
     func answer(json isJSON: Bool) throws -> CommandOutput {
         guard let split else {
             throw CommandError(
-                "\(name) has no shares: any of its instances takes any flow",
-                fix: "give some with mesh policy split \(name.name) 1.4=95 2.0=5")
+                "\(name) has no traffic split: any instance can receive any flow",
+                fix: "create one with mesh policy split \(name.name) 1.4=95 2.0=5")
         }
         let place = VersionShares(split)
         func seen(_ index: Int) -> Int {

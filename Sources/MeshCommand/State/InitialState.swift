@@ -22,7 +22,7 @@ struct InitialState {
         let seed = UInt64.random(in: .min ... .max)
         let name: [UInt8]
         do { name = try log.directory.replicaName() } catch {
-            throw CommandError("no name for the replica: \(error.detail)", fix: "check the disk")
+            throw CommandError("cannot determine the replica's name: \(error.detail)", fix: "check the disk")
         }
         func take(_ group: UInt64) throws {
             let taken: StateContents
@@ -30,7 +30,7 @@ struct InitialState {
                 taken = try contents.begun(
                     as: kind, name: name, files: files, group: group, at: now, seed: seed, hasUsers: hasUsers)
             } catch {
-                throw CommandError("the state can't be read: \(error)", fix: "update mesh")
+                throw CommandError("cannot read the state: \(error)", fix: "update mesh")
             }
             try log.take(taken)
         }
@@ -55,8 +55,9 @@ extension StateGroup {
     ) throws(CommandError) -> StateGroup {
         guard FileStatus(paths.trustBundleFile) != nil else {
             throw CommandError(
-                "there is no trust domain in \(paths.state) yet, which the state would belong to",
-                fix: "join one (mesh trust install), or let a first launch make a local one", exitCode: 1)
+                "there is no trust domain in \(paths.state) yet, and a state requires one",
+                fix: "join a domain (mesh trust install), or launch a workload to create a local one",
+                exitCode: 1)
         }
         let bytes = try FileContent.read(
             paths.trustBundleFile, atMost: Limits.trustBundleBytesMaximum + 1)

@@ -6,17 +6,17 @@ import StateFiles
 struct StateExportCommand: Command {
     static let configuration = CommandConfiguration(
         commandName: "export",
-        abstract: "Write a replica's whole state into one file.",
+        abstract: "Export a replica's state to a file.",
         discussion: """
-            The replica must not run meanwhile; others of the workload may. The file has a checksum for each of its \
-            parts, and `mesh state import` makes a replica of it.
+            The replica must be stopped; the workload's other replicas may keep running. Each part of the \
+            file has a checksum. Use `mesh state import` to create a replica from the file.
 
-            Exit codes: 0 written; 1 the state is damaged, or the file can't be written; 2 there is no such state, \
-            or it is in use.
+            Exit codes: 0 exported; 1 the state is damaged, or the file cannot be written; 2 the state does \
+            not exist or is in use.
             """)
 
     @Argument(
-        help: "A workload with one replica here, or a replica's directory (/… or ./…).",
+        help: "A workload with one replica on this host, or a replica directory (/… or ./…).",
         completion: .workloads)
     var subject: String
 
@@ -30,7 +30,7 @@ struct StateExportCommand: Command {
         // Before it is locked, which leaves a file and takes the directory's mode back: it may be any directory.
         guard try StateReport(reading: slot).group != nil else {
             throw CommandError(
-                "\(slot) holds no state that can be read", fix: "see `mesh state verify \(subject)`",
+                "\(slot) contains no readable state", fix: "see `mesh state verify \(subject)`",
                 exitCode: 2)
         }
         let directory: StateDirectory
@@ -44,7 +44,7 @@ struct StateExportCommand: Command {
             }
         } catch {
             throw CommandError(
-                "\(slot) can't be exported: \(error)", fix: "see `mesh state verify \(subject)`")
+                "cannot export \(slot): \(error)", fix: "see `mesh state verify \(subject)`")
         }
         var writer = StateExportWriter(group: contents.group)
         for chunk in contents.chunks { writer.append(chunk: chunk) }
@@ -59,7 +59,7 @@ struct StateExportCommand: Command {
             "records": .number(String(contents.records.count)),
         ])
         let text =
-            "\(file): \(bytes.count) bytes, \(contents.chunks.count) pieces of a snapshot and "
+            "\(file): \(bytes.count) bytes, \(contents.chunks.count) snapshot chunks and "
             + "\(contents.records.count) records\n"
         return CommandOutput(text: options.json ? "\(json)\n" : text)
     }

@@ -9,10 +9,10 @@ enum StateExportFile {
         do { try FileBytes.create(path, with: bytes) } catch {
             let reason: String = errorText(error.code)
             switch error.call {
-            case "open": throw CommandError("\(path) can't be made: \(reason)", fix: "name a new file")
+            case "open": throw CommandError("cannot create \(path): \(reason)", fix: "specify a new file")
             case "fsync":
-                throw CommandError("\(path) can't be made durable: \(reason)", fix: "check the disk")
-            default: throw CommandError("\(path) can't be written: \(reason)", fix: "make room on the disk")
+                throw CommandError("cannot sync \(path) to disk: \(reason)", fix: "check the disk")
+            default: throw CommandError("cannot write \(path): \(reason)", fix: "free disk space")
             }
         }
     }
@@ -21,7 +21,7 @@ enum StateExportFile {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else {
             throw CommandError(
-                "\(path) can't be read: \(errorText(errno))", fix: "check its name and permissions",
+                "cannot read \(path): \(errorText(errno))", fix: "check its name and permissions",
                 exitCode: 2)
         }
         defer { close(file) }
@@ -29,7 +29,7 @@ enum StateExportFile {
         var bytes = try FileContent.read(file, named: path, atMost: StateHeader.bytes)
         guard let header = StateHeader(bytes), header.kind == .export else {
             throw CommandError(
-                "\(path) is no export of a state", fix: "name a file that mesh state export wrote",
+                "\(path) is not a state export", fix: "specify a file created by mesh state export",
                 exitCode: 2)
         }
         var reader = StateExportReader()
@@ -53,6 +53,6 @@ enum StateExportFile {
     }
 
     private static func damaged(_ path: String, _ error: StateExportReader.Malformed) -> CommandError {
-        CommandError("\(path): \(error)", fix: "take another export", exitCode: 2)
+        CommandError("\(path): \(error)", fix: "use another export", exitCode: 2)
     }
 }

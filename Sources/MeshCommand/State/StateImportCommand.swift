@@ -9,40 +9,41 @@ import Workloads
 struct StateImportCommand: Command {
     static let configuration = CommandConfiguration(
         commandName: "import",
-        abstract: "Make a replica of a workload from an export.",
+        abstract: "Create a workload's replica from an export.",
         discussion: """
-            The workload must have no state on this host; its next start finds the exported data, and merges it with \
-            its other replicas'. An export belongs to one workload of one trust domain; --adopt takes another's.
+            The workload must have no state on this host. At its next start, it loads the exported data and \
+            merges it with that of its other replicas. An export belongs to one workload in one trust \
+            domain; use --adopt to import it into another.
 
-            A replica that the others refuse, since they have given it up, comes back with --anew: a new replica \
-            writes the export's data again. Their own data stays, but data that they have \
-            removed since comes back.
+            If the other replicas reject a replica because they have evicted it, use --anew: a new replica \
+            writes the exported data again. The other replicas keep their own data, but data that they have \
+            deleted since the export reappears.
 
-            --consistency makes a strong state of an eventual one, or the other way round. Each import of a strong state \
-            begins a new group, which other replicas join with empty directories.
+            --consistency converts between eventual and strong state. Each import of a strong state starts a \
+            new group, which other replicas join with empty directories.
 
-            Exit codes: 0 done; 1 it belongs to another workload, or can't be written; 2 the file isn't whole, or \
-            there is a state already.
+            Exit codes: 0 imported; 1 the export belongs to another workload, or writing failed; 2 the file \
+            is damaged, or a state already exists.
             """)
 
     @Argument(help: "The workload, NAME or NAMESPACE/NAME.", completion: .workloads)
     var subject: String
 
-    @Argument(help: "A file of `mesh state export`.", completion: .file())
+    @Argument(help: "A file created by `mesh state export`.", completion: .file())
     var file: String
 
-    @Flag(help: "Take the state of another workload, or of another trust domain.")
+    @Flag(help: "Import the state of another workload or trust domain.")
     var adopt = false
 
     @Flag(
         name: .customLong("anew"),
-        help: "Write the state's data as new changes, for replicas that refuse the old ones.")
+        help: "Write the data as new changes, for replicas that reject the old ones.")
     var writesAsNew = false
 
-    @Flag(help: "Leave out the users of ACL SETUSER, as when their passwords are lost.")
+    @Flag(help: "Omit users created with ACL SETUSER, for example if their passwords are lost.")
     var withoutUsers = false
 
-    @Option(help: "strong or eventual: as in its workload's config; by default as it was exported.")
+    @Option(help: "strong or eventual, to match the workload's config (default: as exported).")
     var consistency: StateContents.Kind?
 
     @OptionGroup var options: ReportOptions
@@ -57,13 +58,13 @@ struct StateImportCommand: Command {
         guard adopt || contents.group == home else {
             throw CommandError(
                 "\(file) is the state of another workload or trust domain, group \(contents.group)",
-                fix: "name its workload, or add --adopt")
+                fix: "specify that workload, or add --adopt")
         }
         let directory = paths.stateDataDirectory(workload)
         guard FileBytes.names(in: directory).isEmpty else {
             throw CommandError(
-                "\(directory) holds a state already, or what an import left that failed",
-                fix: "move it away, or start the workload, which has it", exitCode: 2)
+                "\(directory) already contains a state, or files from a failed import",
+                fix: "move the directory away, or start the workload to use that state", exitCode: 2)
         }
         var log = try StateLogRun("\(directory)/slot-0", StateLogConfiguration(group: group, fsync: .none))
         var taken = contents
@@ -77,7 +78,7 @@ struct StateImportCommand: Command {
         let json = JSON.object([
             "folder": .text("\(directory)/slot-0"), "records": .number(String(taken.records.count)),
         ])
-        let text = "\(directory)/slot-0 holds the state; the next start of \(workload) finds it\n"
+        let text = "imported the state into \(directory)/slot-0; \(workload) loads it at its next start\n"
         return CommandOutput(text: options.json ? "\(json)\n" : text)
     }
 
@@ -88,7 +89,7 @@ struct StateImportCommand: Command {
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime.current())
         do { return try contents.reimported(as: directory.replicaName(), at: now, seed: seed) } catch {
             throw CommandError(
-                "\(file) can't be written again: \(error)", fix: "update mesh, or check the disk")
+                "cannot import \(file) as new changes: \(error)", fix: "update mesh, or check the disk")
         }
     }
 }

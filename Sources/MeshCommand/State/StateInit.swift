@@ -9,11 +9,13 @@ struct StateInit: Command {
         commandName: "init",
         abstract: "Create a workload's strong state on this host.",
         discussion: """
-            A state with `consistency: strong` begins once, with one replica that all others join. On a host that knows \
-            no others, or has invited them, the first one to start does so by itself. In other cases run this on one host, \
-            since both sides of a partition could otherwise begin a state.
+            A state with `consistency: strong` is initialized once, by one replica that all others join. On \
+            a standalone host, or a host that invited the others, the first replica to start does this \
+            automatically. Otherwise, run this command on exactly one host, so that the two sides of a \
+            partition cannot each initialize a state.
 
-            Exit codes: 0 the next replica that starts here begins the state; 2 there is one already.
+            Exit codes: 0 the next replica that starts on this host initializes the state; 2 a state already \
+            exists.
             """)
 
     @Argument(help: "The workload, NAME or NAMESPACE/NAME.", completion: .workloads)
@@ -36,12 +38,13 @@ struct StateInit: Command {
         guard isNew else {
             throw CommandError(
                 "\(workload) has a strong state here already",
-                fix: "start it; or move \(directory) away first",
+                fix: "start the workload, or move \(directory) away first",
                 exitCode: 2)
         }
         let json = JSON.object(["workload": .text(workload.description)])
         return CommandOutput(
             text: options.json
-                ? "\(json)\n" : "the next replica of \(workload) that starts on this host begins its state\n")
+                ? "\(json)\n"
+                : "the next replica of \(workload) that starts on this host initializes its state\n")
     }
 }

@@ -25,14 +25,16 @@ struct StateLogRun {
     /// The chunks become the snapshot.
     mutating func restore(_ chunks: [[UInt8]]) throws(CommandError) {
         guard log.beginSnapshot() != nil else {
-            throw CommandError("the log takes no snapshot now", fix: "try again")
+            throw CommandError("the log cannot start a snapshot now", fix: "try again")
         }
         for chunk in chunks {
             while !log.appendSnapshot(chunk) { try flush() }
         }
         log.endSnapshot()
         try flush()
-        if let snapshotEnd { throw CommandError("no snapshot: \(snapshotEnd)", fix: "make room on the disk") }
+        if let snapshotEnd {
+            throw CommandError("cannot write a snapshot: \(snapshotEnd)", fix: "free disk space")
+        }
     }
 
     mutating func append(_ payload: [UInt8], type: UInt8) throws(CommandError) {
@@ -40,11 +42,11 @@ struct StateLogRun {
             if log.refusal(of: payload.count) != nil { try flush() }
             _ = try log.append(payload, type: type)
         } catch let error as StateLogRefusal {
-            throw CommandError("a record can't be written: \(error)", fix: "see there")
+            throw CommandError("cannot write a record: \(error)", fix: "fix this error first")
         } catch let error as CommandError {
             throw error
         } catch {
-            throw CommandError("\(error)", fix: "see there")
+            throw CommandError("\(error)", fix: "fix this error first")
         }
     }
 
@@ -75,11 +77,11 @@ struct StateLogRun {
                     log.handle(directory.perform(job), at: StateLogRun.now, effects: &effects)
                 case .opened(let found): opening = found
                 case .refused(let refusal):
-                    throw CommandError("the log doesn't open", fix: refusal.description)
-                case .crash(let why): throw CommandError(why, fix: "check the disk, and begin again")
+                    throw CommandError("cannot open the log", fix: refusal.description)
+                case .crash(let why): throw CommandError(why, fix: "check the disk, and try again")
                 case .full:
                     throw CommandError(
-                        "the disk of \(directory.path) is full", fix: "make room, and begin again")
+                        "the disk of \(directory.path) is full", fix: "free disk space, and try again")
                 case .snapshotFailed(let why): snapshotEnd = why
                 case .closed: isClosed = true
                 case .chunk, .forget, .record, .durable, .snapshotWanted, .snapshotRoom, .snapshotDone,

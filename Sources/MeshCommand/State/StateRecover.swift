@@ -11,21 +11,23 @@ struct StateRecover: Command {
         commandName: "recover",
         abstract: "Rebuild a strong state from a surviving replica.",
         discussion: """
-            A strong state answers while more than half of its voting replicas are up. If that majority is \
-            permanently lost, this makes a new group from one replica on this host. \
-            Acknowledged writes that never reached this replica are lost.
+            A strong state is available while a majority of its voting replicas is up. If that majority is \
+            permanently lost, this command creates a new group from one replica on this host. Acknowledged \
+            writes that never reached this replica are lost.
 
-            End all replicas of the workload first. With several hosts, run it where the log goes furthest \
-            (`--dry-run` says how far), and there alone: replicas elsewhere join once their directories are moved away. The old \
-            directories stay on this host, under another name.
+            Stop all replicas of the workload first. With several hosts, run this command only on the host \
+            with the most recent log (compare with `--dry-run`). Replicas on other hosts join once their \
+            directories are moved away. The old directories on this host are kept under new names.
 
-            Exit codes: 0 done; 1 the state can't be read or written; 2 there is no such state, or it is in use.
+            Exit codes: 0 recovered; 1 the state cannot be read or written; 2 the state does not exist or is \
+            in use.
             """)
 
     @Argument(help: "The workload, NAME or NAMESPACE/NAME.", completion: .workloads)
     var subject: String
 
-    @Flag(name: .customLong("dry-run"), help: "Only say which replica it would be, and how far its log goes.")
+    @Flag(
+        name: .customLong("dry-run"), help: "Only show which replica would be used, and its last log entry.")
     var onlyReports = false
 
     @OptionGroup var options: ReportOptions
@@ -38,7 +40,7 @@ struct StateRecover: Command {
         let slots = try text.slots()
         let (slot, contents, end) = try furthest(of: slots, files)
         let location = "entry \(end.index) of term \(end.term)"
-        var report = "\(slot): the log goes to \(location)\n"
+        var report = "\(slot): the log ends at \(location)\n"
         var moved: [String] = []
         if !onlyReports {
             let directory = paths.stateDataDirectory(workload)
@@ -47,7 +49,7 @@ struct StateRecover: Command {
                 "\(directory)/slot-0", StateLogConfiguration(group: files, fsync: .none))
             try InitialState(kind: .strong, files: files).write(contents, to: &log, beneath: directory)
             report =
-                "\(workload) starts over with the data of \(slot), up to \(location); start it\n"
+                "\(workload) was recovered from \(slot), up to \(location); start it\n"
                 + moved.map { "kept: \($0)\n" }.joined()
         }
         let json = JSON.object([
@@ -74,7 +76,7 @@ struct StateRecover: Command {
         }
         guard let best else {
             throw CommandError(
-                "none of the replicas here has a strong state that can be read",
+                "no replica on this host has a readable strong state",
                 fix: "see `mesh state verify \(subject)`", exitCode: 2)
         }
         return best
@@ -86,7 +88,7 @@ struct StateRecover: Command {
             guard FileStatus(target) == nil else { continue }
             guard Durable.rename(directory, to: target) else {
                 throw CommandError(
-                    "\(directory) can't be moved: \(errorText(errno))", fix: "check its directory's owner")
+                    "cannot move \(directory): \(errorText(errno))", fix: "check its directory's owner")
             }
             return target
         }

@@ -7,14 +7,14 @@ struct StateRepair: Command {
         commandName: "repair",
         abstract: "Truncate a replica's log at its first damaged record.",
         discussion: """
-            Everything before the damage is kept; files behind it stay under the name damaged-… . Other \
-            replicas restore the rest, as far as they have it. A write that only this replica had is lost.
+            Everything before the damage is kept; later files are renamed to damaged-… . The rest is \
+            restored from other replicas, if they have it. Writes that only this replica had are lost.
 
-            Exit codes: 0 it opens now; 1 it can't be repaired; 2 there is no such state, or it is in use.
+            Exit codes: 0 the log is usable; 1 repair failed; 2 the state does not exist or is in use.
             """)
 
     @Argument(
-        help: "A workload with one replica here, or a replica's directory (/… or ./…).",
+        help: "A workload with one replica on this host, or a replica directory (/… or ./…).",
         completion: .workloads)
     var subject: String
 
@@ -23,7 +23,8 @@ struct StateRepair: Command {
     func answer() throws -> CommandOutput {
         let slot = try StateSubject(subject, in: options.directories.paths).slot()
         guard let group = try StateReport(reading: slot).group else {
-            throw CommandError("\(slot) holds no state", fix: "name another", exitCode: 2)
+            throw CommandError(
+                "\(slot) holds no state", fix: "specify another workload or directory", exitCode: 2)
         }
         var log = try StateLogRun(
             slot, StateLogConfiguration(group: group, fsync: .always, repair: .keepPrefix))
@@ -34,7 +35,7 @@ struct StateRepair: Command {
             "folder": .text(slot), "given_up": damage.map { .text($0) } ?? .null,
             "records": opening.map { .number(String($0.last)) } ?? .null,
         ])
-        let text = damage.map { "given up: \($0)\n" } ?? "nothing was damaged\n"
+        let text = damage.map { "discarded: \($0)\n" } ?? "nothing was damaged\n"
         return CommandOutput(
             text: options.json ? "\(json)\n" : text + "\(slot): \(opening?.last ?? 0) records are kept\n")
     }

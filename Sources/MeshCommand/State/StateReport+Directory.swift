@@ -12,7 +12,7 @@ extension StateReport {
             }
         } catch {
             throw CommandError(
-                "\(directory) can't be read: \(error)", fix: "check its name and owner", exitCode: 2)
+                "cannot read \(directory): \(error)", fix: "check its name and owner", exitCode: 2)
         }
     }
 }
@@ -23,7 +23,8 @@ extension CommandError {
         self.init(
             "\(error)",
             fix: error.isInUse
-                ? "end the workload first (mesh shutdown NAME)" : "run this as the user whose state it is",
+                ? "stop the workload first (mesh shutdown NAME)"
+                : "run this command as the user who owns the state",
             exitCode: 2)
     }
 }

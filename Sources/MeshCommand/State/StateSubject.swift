@@ -18,7 +18,8 @@ struct StateSubject {
         if isPath {
             if let status = FileStatus(text), status.isDirectory { return [text] }
             throw CommandError(
-                "there is no directory \(text) to be seen", fix: "name a workload, or a replica's directory",
+                "there is no directory \(text), or it is not accessible",
+                fix: "specify a workload or a replica directory",
                 exitCode: 2)
         }
         let directory = paths.stateDataDirectory(try workload())
@@ -26,7 +27,7 @@ struct StateSubject {
         guard !slots.isEmpty else {
             throw CommandError(
                 "\"\(text)\" has no state in \(directory)",
-                fix: "name a workload with `consistency: eventual` that ran here, or a replica's directory",
+                fix: "specify a workload with `consistency: eventual` that ran here, or a replica directory",
                 exitCode: 2)
         }
         return slots.map { "\(directory)/\($0)" }
@@ -42,7 +43,7 @@ struct StateSubject {
         guard slots.count == 1 else {
             throw CommandError(
                 "\"\(text)\" has \(slots.count) replicas here",
-                fix: "name one of: \(slots.joined(separator: ", "))",
+                fix: "use one of: \(slots.joined(separator: ", "))",
                 exitCode: 2)
         }
         return slots[0]

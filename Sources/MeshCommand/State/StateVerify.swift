@@ -7,16 +7,16 @@ struct StateVerify: Command {
         commandName: "verify",
         abstract: "Check a state's files for damage.",
         discussion: """
-            Every record and every piece of a snapshot has a checksum. A write that was interrupted at the end of \
-            the log is no damage: it was never acknowledged, and the next start drops it. Nothing is changed.
+            Verifies the checksum of every record and snapshot chunk, without changing anything. An \
+            interrupted write at the end of the log does not count as damage: it was never acknowledged, and \
+            is discarded at the next start.
 
-            Exit codes: 0 whole; 1 a file is damaged, or the log wouldn't open; 2 there is no such state, or it \
-            can't be read.
+            Exit codes: 0 intact; 1 a file is damaged, or the log cannot be opened; 2 the state does not \
+            exist or cannot be read.
             """)
 
     @Argument(
-        help:
-            "A workload, whose replicas on this host are all checked, or a replica's directory (/… or ./…).",
+        help: "A workload (checks all its replicas on this host), or a replica directory (/… or ./…).",
         completion: .workloads)
     var subject: String
 
@@ -27,7 +27,8 @@ struct StateVerify: Command {
         let verdicts = try slots.map { (slot) throws(CommandError) in try StateVerdict(slot) }
         guard verdicts.contains(where: \.holdsState) else {
             throw CommandError(
-                "\(subject) holds no state", fix: "name a workload that has one, or a replica's directory",
+                "\(subject) holds no state",
+                fix: "specify a workload that has a state, or a replica directory",
                 exitCode: 2)
         }
         let isWhole = verdicts.allSatisfy(\.isWhole)
@@ -70,7 +71,7 @@ struct StateVerdict {
     private var conclusion: String {
         if let refusal = report.refusal { return "damaged: \(refusal)" }
         guard let opening = report.opening else { return "holds no state yet" }
-        return "whole: \(opening.last) records" + (report.wasClosedInOrder ? ", closed in order" : "")
+        return "intact: \(opening.last) records" + (report.wasClosedInOrder ? ", closed cleanly" : "")
     }
 
     var json: JSON {

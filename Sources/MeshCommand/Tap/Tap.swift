@@ -8,15 +8,15 @@ import Workloads
 struct Tap: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "tap",
-        abstract: "Follow a workload's flows: a line as each opens, closes or is refused.",
+        abstract: "Follow a workload's flows as they open, close or are refused.",
         discussion: """
-            From now on, and until interrupted. Instances that start later are followed too.
+            Prints new events until interrupted, including those of instances that start later.
 
-            Exit codes: 1 nothing here has that name, or standard output is closed; else it ends by the signal \
-            that interrupts it.
+            Exit codes: 1 unknown name, or standard output is closed; otherwise runs until terminated by a \
+            signal.
             """)
 
-    @Argument(help: "NAME, NAMESPACE/NAME or an instance's id.", completion: .workloads)
+    @Argument(help: "NAME, NAMESPACE/NAME or an instance ID.", completion: .workloads)
     var workload: String
 
     @OptionGroup var options: ReportOptions
@@ -48,8 +48,8 @@ struct TapTurn {
             // Root sees other users' sockets here, but their records lie in their own state directories.
             guard instances.contains(where: { $0.directory.hasPrefix(paths.instancesDirectory + "/") }) else {
                 throw CommandError(
-                    "\(workload) is another user's, and so are its records",
-                    fix: "name that user's state directory by --state-dir")
+                    "\(workload) and its records belong to another user",
+                    fix: "specify that user's state directory with --state-dir")
             }
         }
         for file in files {

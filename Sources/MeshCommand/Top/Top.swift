@@ -8,21 +8,22 @@ import Placement
 
 struct Top: Command {
     static let configuration = CommandConfiguration(
-        commandName: "top", abstract: "Watch the workloads: their flows, traffic, processor time and memory.",
+        commandName: "top", abstract: "Show live flows, traffic, CPU and memory usage of workloads.",
         discussion: """
-            Redraws until interrupted; without a terminal it prints one table after another. Rates are those of \
-            the time since the last drawing; with --once, those since each sidecar began. CPU% and MEMORY are the \
-            program's own, with its limit behind a slash; the two columns SIDECAR have the same of its sidecar. In a domain all hosts are shown.
+            Refreshes until interrupted; without a terminal, prints one table after another. Rates cover the \
+            time since the last refresh, or with --once, since each sidecar started. CPU% and MEMORY show \
+            the program's usage / limit; the two SIDECAR columns show the same for its sidecar. In a domain, \
+            all hosts are shown.
 
-            Exit codes: 0 shown, with --once or --json; 1 the instances can't be read, a host doesn't answer, or standard output is \
-            closed; else it ends by the signal that interrupts it.
+            Exit codes: 0 success, with --once or --json; 1 the instances cannot be read, a host did not \
+            respond, or standard output is closed; otherwise runs until terminated by a signal.
             """)
 
     @OptionGroup var subject: SubjectOptions
 
-    @Flag(help: "Show it once.") var once = false
+    @Flag(help: "Print one table and exit.") var once = false
 
-    @Option(help: "Seconds between two drawings.") var interval: Double = 2
+    @Option(help: "Seconds between refreshes.") var interval: Double = 2
 
     @OptionGroup var fold: FoldOptions
     @OptionGroup var hosts: ViewOptions
@@ -30,7 +31,7 @@ struct Top: Command {
 
     func validate() throws {
         guard (0.2...3600).contains(interval) else {
-            throw ValidationError("--interval \(interval) is not possible; use 0.2 to 3600")
+            throw ValidationError("--interval \(interval) is out of range; use 0.2 to 3600")
         }
     }
 
@@ -65,7 +66,7 @@ struct Top: Command {
             }
             let table =
                 text((view.includesOwn ? [(nil, try own.report())] : []) + reports, own: view.own)
-                + silent.map { "\($0) doesn't answer\n" }.joined()
+                + silent.map { "\($0) is not responding\n" }.joined()
             // Move the cursor home, draw, and erase below: clearing the screen would flicker.
             let frame = isTerminal ? "\u{1B}[H" + Top.fitted(table) + "\u{1B}[J" : table + "\n"
             if !isTerminal { view.tellWarning() }
@@ -108,7 +109,8 @@ struct Top: Command {
             }
         let troubles = Table.visibleLines(reports.first?.report["troubles"].text ?? "")
         guard !rows.isEmpty else {
-            return troubles + (hasHosts ? "No such workload runs.\n" : "No workload runs here.\n")
+            return troubles
+                + (hasHosts ? "No such workload is running.\n" : "No workloads are running here.\n")
         }
         let machines = reports.map { $0.report["machine"] }.filter { $0 != .null }.map(HostFigures.line)
             .joined()

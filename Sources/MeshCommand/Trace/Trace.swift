@@ -9,14 +9,14 @@ struct Trace: Command {
         commandName: "trace",
         abstract: "Compare both ends' records of a flow: times, peers, bytes and differences.",
         discussion: """
-            Looks through all records files that you can read, and asks the sidecars that run. Records of other \
-            users or hosts are joined too where --records names their directory.
+            Searches all flow records that you have access to, and queries the running sidecars. Use \
+            --records to include the records of other users or hosts.
 
-            Exit codes: 0 both ends say the same; 3 they differ, or one says nothing; 1 no flow, or more than \
-            one, has that id.
+            Exit codes: 0 both ends agree; 3 they differ, or one end has no record; 1 the ID does not match \
+            exactly one flow.
             """)
 
-    @Argument(help: "The first digits (4 at least) of a flow's id, as mesh flows shows it.")
+    @Argument(help: "Flow ID from mesh flows, or a prefix of at least 4 digits.")
     var flow: String
 
     @OptionGroup var records: RecordsOptions
@@ -25,20 +25,20 @@ struct Trace: Command {
     func answer() throws -> CommandOutput {
         guard (4...32).contains(flow.utf8.count), flow.allSatisfy({ $0.isASCII && $0.isHexDigit }) else {
             throw CommandError(
-                "\"\(flow)\" is not the id of a flow", fix: "give 4 to 32 hexadecimal digits", exitCode: 64)
+                "\"\(flow)\" is not a valid flow ID", fix: "specify 4 to 32 hexadecimal digits", exitCode: 64)
         }
         let (search, unread) = try found()
         let traces = search.traces.values.sorted { $0.id < $1.id }
         guard let trace = traces.first else {
             throw CommandError(
-                "no flow here has an id that begins with \(flow)" + Trace.tell(unread),
+                "no flow here has an ID that starts with \(flow)" + Trace.tell(unread),
                 fix: "see mesh flows and mesh flows --ended")
         }
         guard traces.count == 1 else {
             let ids = traces.prefix(8).map { String($0.id.prefix(16)) }.joined(separator: ", ")
             throw CommandError(
-                "\(search.isCrowded ? "more than " : "")\(traces.count) flows begin with \(flow): \(ids)",
-                fix: "give more digits")
+                "\(search.isCrowded ? "more than " : "")\(traces.count) flow IDs start with \(flow): \(ids)",
+                fix: "specify more digits")
         }
         let report = TraceReport(trace)
         let warning = unread.isEmpty ? "" : "mesh: not read\(Trace.tell(unread))\n"

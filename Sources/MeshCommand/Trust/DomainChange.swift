@@ -13,7 +13,8 @@ enum DomainChange {
     /// Workloads must have ended: their identities are the old domain's.
     static func refuseWhileWorkloadsRun(_ paths: MeshPaths) throws(CommandError) {
         guard !FileBytes.names(in: paths.instancesDirectory).isEmpty else { return }
-        throw CommandError("workloads of another domain run here", fix: "end them first: mesh status")
+        throw CommandError(
+            "workloads of another domain are running here", fix: "stop them first (see mesh status)")
     }
 
     static func endNode(_ paths: MeshPaths) {
@@ -41,7 +42,7 @@ enum DomainChange {
         for (directory, name) in directories where FileStatus(directory) != nil {
             guard Durable.rename(directory, to: "\(aside)/\(name)"), Durable.syncName(directory) else {
                 throw CommandError(
-                    "\(directory) can't be moved to \(aside): \(errorText(errno))", fix: "move it")
+                    "cannot move \(directory) to \(aside): \(errorText(errno))", fix: "move it manually")
             }
         }
         return aside
@@ -66,7 +67,7 @@ enum DomainChange {
             try KeyFiles.replace(fresh + "/discovery.key", given.discoveryKey.bytes)
             guard Durable.rename(fresh, to: paths.trustDirectory) else {
                 throw CommandError(
-                    "\(paths.trustDirectory) can't be put in place: \(errorText(errno))",
+                    "cannot install \(paths.trustDirectory): \(errorText(errno))",
                     fix: "check the directory"
                 )
             }

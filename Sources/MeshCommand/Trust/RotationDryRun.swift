@@ -42,12 +42,12 @@ struct RotationDryRun {
         var problems: [Problem] = []
         func check(_ root: String?, _ who: String) {
             guard let root, !roots.contains(root) else { return }
-            problems.append(Problem(subject: subject, text: "\(who) rests on the root \(root)"))
+            problems.append(Problem(subject: subject, text: "\(who) depends on the root \(root)"))
         }
         let issuer = report["chain"].list.first { $0["kind"].text == "issuer" }
         check(issuer?["issuer_key_id"].text, "its certificate")
         for peer in report["peers"].list {
-            check(peer["root_key_id"].text, "that of its peer \(peer["identity"].text ?? "?")")
+            check(peer["root_key_id"].text, "the certificate of its peer \(peer["identity"].text ?? "?")")
         }
         return problems
     }
@@ -77,8 +77,8 @@ struct RotationDryRun {
     /// For people: one line a problem, or that there is none.
     func text(_ stage: String) -> String {
         guard !problems.isEmpty else {
-            return "\(stage): nobody would be cut; \(asked) instances of this host were asked for themselves"
-                + " and their peers\n"
+            return "\(stage): no workload would be cut off; checked \(asked) instances on this host and "
+                + "their peers\n"
         }
         return problems.map { Table.visible("would be cut: \($0.subject): \($0.text)") + "\n" }.joined()
     }

@@ -26,9 +26,10 @@ enum RotationStage: String {
 
     var explanation: String {
         switch self {
-        case .none: "none under way"
-        case .added: "the new root is in the bundle; next: the issuer's certificate by the new root (sign)"
-        case .signed: "the issuer's certificate is the new root's; next: the old root leaves (remove)"
+        case .none: "none in progress"
+        case .added:
+            "the new root is in the bundle; next: sign the issuer's certificate with the new root (sign)"
+        case .signed: "the issuer's certificate is signed by the new root; next: remove the old root (remove)"
         }
     }
 }

@@ -6,22 +6,23 @@ import Primitives
 
 struct TrustInit: Command {
     static let configuration = CommandConfiguration(
-        commandName: "init", abstract: "Make a trust domain, its root in a directory of its own.",
+        commandName: "init", abstract: "Create a trust domain, with its root in a separate directory.",
         discussion: """
-            The directory holds the root's private key: keep it offline. Hosts join by mesh trust request, sign and \
-            install.
+            The directory contains the root's private key: keep it offline. Hosts join using mesh trust \
+            request, sign and install.
 
-            Exit codes: 0 made; 1 the directory holds a root already, or can't be written.
+            Exit codes: 0 created; 1 the directory already contains a root, or is not writable.
             """)
 
     @Argument(help: "The domain's name, such as mesh.example.org.") var domain: String
-    @Option(name: .customLong("root"), help: "The directory to make.") var directory: String
+    @Option(name: .customLong("root"), help: "The directory to create.") var directory: String
     @Option(help: "How long the root is valid, in days.") var days: UInt64 = 3650
-    @Flag(help: "Answer in JSON.") var json = false
+    @Flag(help: "Print the output as JSON.") var json = false
 
     func validate() throws {
         guard TrustDomain.isName(domain) else {
-            throw ValidationError("\(domain) isn't a domain's name; use labels of a-z, 0-9 and -, with dots")
+            throw ValidationError(
+                "\(domain) is not a valid domain name; use labels of a-z, 0-9 and -, separated by dots")
         }
         guard (1...36_500).contains(days) else { throw ValidationError("--days must be 1 to 36500") }
     }
@@ -44,9 +45,10 @@ struct TrustInit: Command {
             text: json
                 ? "\(JSON.object(["trust_domain": .text(domain), "id": .text(bundle.id.description)]))\n"
                 : """
-                \(domain) made, with the id \(bundle.id)
-                Its root's key is \(root.rootKeyFile): keep this directory offline.
-                On each host: mesh trust request, here: mesh trust sign, there: mesh trust install.
+                \(domain) created, with the id \(bundle.id)
+                The root key is \(root.rootKeyFile): keep this directory offline.
+                To add a host, run mesh trust request there, mesh trust sign here, then mesh trust install \
+                there.
 
                 """)
     }

@@ -10,15 +10,16 @@ struct TrustInstall: Command {
         commandName: "install",
         abstract: "Install a signed grant, or a new trust bundle.",
         discussion: """
-            A grant of another domain joins it: a local domain that is here is moved aside, never deleted. \
-            Workloads must have ended, since their identities were the old domain's; the node is ended and starts \
-            again by itself. A grant, or a bundle, of the same domain is taken over while everything runs, and the \
-            workloads renew at once; it is refused where it would cut one.
-            Exit codes: 0 installed, or the rehearsal passes; 1 the file doesn't fit, workloads run, or it \
-            would cut some.
+            Installing a grant for another domain joins that domain. An existing local domain is moved \
+            aside, never deleted. Stop all workloads first, because their identities belong to the old \
+            domain; the node restarts automatically. A grant or bundle for the same domain is installed \
+            while workloads run, and they renew their certificates immediately. It is rejected if it would \
+            cut off a workload.
+            Exit codes: 0 installed, or the dry run passed; 1 unsuitable file, workloads are running, or \
+            workloads would be cut off.
             """)
 
-    @Argument(help: "The grant, or the bundle.") var grant: String
+    @Argument(help: "The grant or bundle file.") var grant: String
     @OptionGroup var rehearsal: DryRunOptions
 
     var options: ReportOptions { rehearsal.report }
@@ -29,12 +30,13 @@ struct TrustInstall: Command {
         if let bundle = try? TrustBundle(canonical: bytes) { return try install(bundle, paths) }
         let given: TrustGrant
         do { given = try TrustGrant(canonical: bytes) } catch {
-            throw CommandError("\(grant) isn't a trust grant: \(error)", fix: "make it by mesh trust sign")
+            throw CommandError(
+                "\(grant) isn't a trust grant: \(error)", fix: "create it with mesh trust sign")
         }
         let secret = try requestedKey(paths)
         let key = SigningKeyPair(seed: secret)
         if let objection = given.objection(to: key.publicKey, at: KeyFiles.now()) {
-            throw CommandError("\(grant) can't be installed: \(objection)", fix: "ask and sign again")
+            throw CommandError("cannot install \(grant): \(objection)", fix: "create and sign a new request")
         }
         let current = try TrustFiles(paths)
         let isSameDomain = current?.bundle.id == given.bundle.id
@@ -65,7 +67,8 @@ struct TrustInstall: Command {
         let bundle = current.map { $0.sequence > given.bundle.sequence ? $0 : given.bundle } ?? given.bundle
         guard bundle.root(of: given.issuer) != nil else {
             throw CommandError(
-                "the grant is by a root that has left this host's bundle", fix: "ask and sign again")
+                "the grant is signed by a root that is no longer in this host's bundle",
+                fix: "create and sign a new request")
         }
         let root = given.issuer.issuerKeyID.hex
         // Peers that trust the current roots may have to learn of this root first.
@@ -89,20 +92,21 @@ struct TrustInstall: Command {
     private func install(_ bundle: TrustBundle, _ paths: MeshPaths) throws(CommandError) -> CommandOutput {
         guard let current = try TrustFiles(paths), current.bundle.id == bundle.id else {
             throw CommandError(
-                "\(grant) is a bundle of another trust domain than this host's",
-                fix: "join that domain by mesh trust request")
+                "\(grant) is a bundle of another trust domain",
+                fix: "join that domain with mesh trust request")
         }
         guard bundle.sequence > current.bundle.sequence else {
             throw CommandError(
-                "\(grant) is the bundle number \(bundle.sequence), and \(current.bundle.sequence) is here",
-                fix: "install the newest")
+                "\(grant) is bundle number \(bundle.sequence), but this host already has number "
+                    + "\(current.bundle.sequence)",
+                fix: "install the latest bundle")
         }
         guard let issuer = current.issuer,
             bundle.root(of: issuer) != nil
         else {
             throw CommandError(
-                "the issuer of this host is signed by a root that \(grant) doesn't hold",
-                fix: "have the issuer renewed first: mesh trust request, sign and install")
+                "the issuer of this host is signed by a root that is not in \(grant)",
+                fix: "renew the issuer first: mesh trust request, sign and install")
         }
         let instances = try Instance.all(in: paths)
         if let answer = try refusal(of: bundle, instances) { return answer }
@@ -130,12 +134,13 @@ struct TrustInstall: Command {
             let left = try SignatureRenewal.signAgain(paths, where: isEnding)
             guard !left.isEmpty else { return "" }
             return Table.visible(
-                "mesh: \(left.joined(separator: ", ")) depended on a root that was removed: apply it again, before hosts start again"
+                "mesh: \(left.joined(separator: ", ")) depended on a root that was removed: apply it "
+                    + "again before any host restarts"
             )
                 + "\n"
         } catch let failure as CommandError {
             throw failure
-        } catch { throw CommandError("orders can't be signed again: \(error)", fix: "try again") }
+        } catch { throw CommandError("cannot sign the deployment orders again: \(error)", fix: "try again") }
     }
 
     private func refusal(of bundle: TrustBundle, _ instances: [Instance]) throws(CommandError)

@@ -8,12 +8,12 @@ enum TrustLock {
         let path = paths.trustLockFile
         let lock = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard lock >= 0 else {
-            throw CommandError("\(path) can't be opened: \(errorText(errno))", fix: "check the directory")
+            throw CommandError("cannot open \(path): \(errorText(errno))", fix: "check the directory")
         }
         defer { close(lock) }
         while flock(lock, LOCK_EX) != 0 {
             guard errno == EINTR else {
-                throw CommandError("\(path) can't be locked: \(errorText(errno))", fix: "check the directory")
+                throw CommandError("cannot lock \(path): \(errorText(errno))", fix: "check the directory")
             }
         }
         return try body()

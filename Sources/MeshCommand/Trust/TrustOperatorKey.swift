@@ -8,21 +8,22 @@ import Workloads
 struct TrustOperatorKey: Command {
     static let configuration = CommandConfiguration(
         commandName: "operator-key",
-        abstract: "Make this host's operator's key, which signs orders for other hosts.",
+        abstract: "Create this host's operator key, which signs deployment orders for other hosts.",
         discussion: """
-            A host that has the domain's root makes one by itself, at the first mesh apply. Another one writes a \
-            request; where the root is, mesh trust sign --operator takes it, with the names that the key may place; and \
-            --install takes the result. The key itself never leaves this host.
+            A host that has the domain's root creates the key automatically at the first mesh apply. On \
+            other hosts, this command writes a request. Sign it on the machine that has the root, using mesh \
+            trust sign --operator and the names that the key may deploy. Then install the result with \
+            --install. The private key never leaves this host.
 
-            Exit codes: 0 done; 1 failed.
+            Exit codes: 0 success; 1 failed.
             """)
 
     @Option(help: "Install the certificate that the root's holder signed.") var install: String?
     @Option(
         name: .customLong("for"),
-        help: "Where the root is here: only these workloads, such as shop/*. May be repeated.")
+        help: "If this host has the root: limit the key to these workloads, such as shop/*. May be repeated.")
     var names: [String] = []
-    @Option(help: "The request to write.") var out = "mesh-operator-key.request"
+    @Option(help: "The request file to write.") var out = "mesh-operator-key.request"
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
@@ -37,11 +38,12 @@ struct TrustOperatorKey: Command {
             let bytes = try FileContent.read(install, atMost: Limits.certificateBytesMaximum + 1)
             guard let certificate = try? Certificate(canonical: bytes) else {
                 throw CommandError(
-                    "\(install) isn't a certificate", fix: "make it by mesh trust sign --operator")
+                    "\(install) isn't a certificate", fix: "create it with mesh trust sign --operator")
             }
             let revoked = HeldPolicy.revokedKeyIDs(paths)
             if let objection = OperatorKey.objection(certificate, key.publicKey, files.bundle, revoked) {
-                throw CommandError("\(install) can't be taken: \(objection)", fix: "ask and sign again")
+                throw CommandError(
+                    "cannot install \(install): \(objection)", fix: "create and sign a new request")
             }
             try KeyFiles.replace(paths.placementCertificateFile, certificate.encoded)
             return said(certificate)
@@ -53,8 +55,9 @@ struct TrustOperatorKey: Command {
                 ? CommandOutput(text: "\(JSON.object(["request": .text(out), "key_id": .text(keyID)]))\n")
                 : CommandOutput(
                     text: """
-                        \(out) asks for the operator's key \(keyID)
-                        Where the root is: mesh trust sign \(out) --operator --name 'shop/*' --root DIR
+                        \(out) is a request for the operator key \(keyID)
+                        On the machine with the root: mesh trust sign \(out) --operator --name 'shop/*' \
+                        --root DIR
                         Then, here: mesh trust operator-key --install mesh-trust.grant
 
                         """)

@@ -9,28 +9,28 @@ import Workloads
 struct TrustPolicyKey: Command {
     static let configuration = CommandConfiguration(
         commandName: "policy-key",
-        abstract: "Make this host's key that signs policies, and have a root certify it.",
+        abstract: "Create this host's policy signing key, and certify it with a root.",
         discussion: """
-            In a local domain, whose root's key is on this disk, or with --root, it is certified at once. \
-            Otherwise the request is written; the root's holder runs mesh trust sign on it, and \
-            --install takes the result. The key itself never leaves this host. A repeated call uses \
-            the same key.
+            In a local domain, whose root key is on this host, or with --root, the key is certified \
+            immediately. Otherwise, this command writes a request for the root's holder to sign with mesh \
+            trust sign. Install the result with --install. The private key never leaves this host. Repeating \
+            the command reuses the key.
 
-            Exit codes: 0 done; 1 failed.
+            Exit codes: 0 success; 1 failed.
             """)
 
-    @Option(name: .customLong("root"), help: "The root's directory, where it is at hand.") var directory:
-        String?
+    @Option(name: .customLong("root"), help: "The root's directory, if available on this host.")
+    var directory: String?
     @Option(help: "Install the certificate that the root's holder signed.") var install: String?
-    @Option(help: "How long the key is certified for, in days, where that is done at once.")
+    @Option(help: "Certificate lifetime in days, if the key is certified immediately.")
     var days: UInt64 = 365
-    @Option(help: "The request to write.") var out = "mesh-policy-key.request"
+    @Option(help: "The request file to write.") var out = "mesh-policy-key.request"
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
         guard (1...3_650).contains(days) else { throw ValidationError("--days must be 1 to 3650") }
         guard directory == nil || install == nil else {
-            throw ValidationError("--root and --install exclude each other")
+            throw ValidationError("--root can't be combined with --install")
         }
     }
 
@@ -39,7 +39,7 @@ struct TrustPolicyKey: Command {
         guard let files = try TrustFiles(paths) else {
             throw CommandError(
                 "there is no trust domain in \(paths.trustDirectory) yet",
-                fix: "launch a workload first, which makes a local one, or join one by mesh trust install")
+                fix: "launch a workload to create a local domain, or join a domain with mesh trust install")
         }
         if let install { return try take(install, files.bundle, paths) }
         let key = try PolicyKey.pair(paths)
@@ -72,7 +72,8 @@ struct TrustPolicyKey: Command {
         let key = SigningKeyPair(seed: try KeyFiles.key(path))
         guard files.bundle.roster.isActive(key.publicKey.keyID) else {
             throw CommandError(
-                "\(path) isn't a root of \(files.bundle.trustDomain)", fix: "name that domain's directory")
+                "\(path) isn't a root of \(files.bundle.trustDomain)",
+                fix: "specify that domain's root directory")
         }
         return key
     }
@@ -85,8 +86,8 @@ struct TrustPolicyKey: Command {
             text: options.json
                 ? "\(JSON.object(["request": .text(out), "key_id": .text(keyID)]))\n"
                 : """
-                \(out) asks for the policy key \(keyID) of \(bundle.trustDomain)
-                The root's holder compares that key and runs: mesh trust sign \(out) --root DIR
+                \(out) is a request for the policy key \(keyID) of \(bundle.trustDomain)
+                The root's holder verifies that key and runs: mesh trust sign \(out) --root DIR
                 Then, here: mesh trust policy-key --install mesh-trust.grant
 
                 """)
@@ -100,11 +101,11 @@ struct TrustPolicyKey: Command {
         let bytes = try FileContent.read(file, atMost: Limits.certificateBytesMaximum + 1)
         let certificate: Certificate
         do { certificate = try Certificate(canonical: bytes) } catch {
-            throw CommandError("\(file) isn't a certificate: \(error)", fix: "make it by mesh trust sign")
+            throw CommandError("\(file) isn't a certificate: \(error)", fix: "create it with mesh trust sign")
         }
         let revoked = HeldPolicy.revokedKeyIDs(paths)
         if let objection = PolicyKey.objection(certificate, key.publicKey, bundle, revoked) {
-            throw CommandError("\(file) can't be taken: \(objection)", fix: "ask and sign again")
+            throw CommandError("cannot install \(file): \(objection)", fix: "create and sign a new request")
         }
         return try put(certificate, bundle, paths)
     }
@@ -124,7 +125,7 @@ struct TrustPolicyKey: Command {
                 ? "\(facts)\n"
                 : """
                 this host signs policies of \(bundle.trustDomain) with the key \(keyID), until \(end)
-                Try one by mesh policy test FILE, and put it in force by mesh policy apply FILE.
+                Test a policy with mesh policy test FILE, and apply it with mesh policy apply FILE.
 
                 """)
     }

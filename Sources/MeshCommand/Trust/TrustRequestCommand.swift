@@ -8,23 +8,25 @@ import Workloads
 
 struct TrustRequestCommand: Command {
     static let configuration = CommandConfiguration(
-        commandName: "request", abstract: "Ask for this host's issuer certificate in a trust domain.",
+        commandName: "request", abstract: "Request an issuer certificate for this host.",
         discussion: """
-            Makes the issuer's key, which stays here, and writes the request that the root's holder signs. Asked \
-            again, it repeats the request with the same key; so does a host that is in a domain already.
+            Creates the issuer key, which stays on this host, and writes a request for the root's holder to \
+            sign. The existing key is reused if you repeat the command, or if the host is already in a \
+            domain.
 
             Exit codes: 0 written; 1 failed.
             """)
 
     @OptionGroup var options: ReportOptions
-    @Option(help: "This host's name in the domain: one label.") var host: String?
+    @Option(help: "This host's name in the domain, as a single DNS label.") var host: String?
     @Option(help: "The file to write.") var out = "mesh-trust.request"
 
     func answer() throws -> CommandOutput {
         let paths = options.directories.paths
         let name = host ?? TrustRequestCommand.hostName()
         guard WorkloadName.isLabel(name) else {
-            throw CommandError("\(name) isn't one label of a-z, 0-9 and -", fix: "name the host by --host")
+            throw CommandError(
+                "\(name) is not a single label of a-z, 0-9 and -", fix: "specify a host name with --host")
         }
         try KeyFiles.makeDirectory(paths.state)
         if FileStatus(paths.requestedKeyFile) == nil {
@@ -41,8 +43,8 @@ struct TrustRequestCommand: Command {
         }
         return CommandOutput(
             text: """
-                \(out) asks for host \(name), with the key \(keyID)
-                The root's holder compares that key and runs: mesh trust sign \(out) --root DIR
+                \(out) is a request for host \(name), with the key \(keyID)
+                The root's holder verifies that key and runs: mesh trust sign \(out) --root DIR
 
                 """)
     }

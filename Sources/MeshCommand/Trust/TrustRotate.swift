@@ -13,19 +13,20 @@ struct TrustRotate: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "rotate", abstract: "Replace the domain's root, in three stages.",
         discussion: """
-            add puts a new root beside the old one, sign has the issuer's certificate signed by it, remove takes \
-            the old one away. Each asks the workloads that run on this host first, refuses if it would cut one off, \
-            and has them renew at once; no flow ends. mesh trust show tells the stage.
+            Run add to add a new root, sign to sign the issuer's certificate with it, and remove to remove \
+            the old root. Each stage first checks the workloads running on this host, and fails if any would \
+            be cut off. It then renews their certificates without interrupting flows. mesh trust show prints \
+            the current stage.
 
-            A local domain's root is on this host. Another one's is in a directory of its own (--root), offline: add \
-            and remove write a bundle there, which mesh trust install takes on each host; after sign, each host's \
-            issuer is renewed by mesh trust request, sign and install.
+            A local domain's root is on this host. Other domains keep their root in an offline directory \
+            (--root). For those, add and remove write a bundle to install on each host with mesh trust \
+            install. After sign, renew each host's issuer with mesh trust request, sign and install.
             """,
         subcommands: [TrustRotateAdd.self, TrustRotateSign.self, TrustRotateRemove.self])
 }
 
 struct RotationOptions: ParsableArguments {
-    @Option(name: .customLong("root"), help: "The root's directory; by default a local domain's own.")
+    @Option(name: .customLong("root"), help: "The root's directory (default: that of the local domain).")
     var directory: String?
     @OptionGroup var rehearsal: DryRunOptions
 
@@ -37,8 +38,9 @@ struct RotationOptions: ParsableArguments {
         let root = RootDirectory(path: directory ?? paths.trustDirectory)
         guard FileStatus(root.rootKeyFile) != nil else {
             throw CommandError(
-                "\(root.rootKeyFile) isn't here",
-                fix: "run this where the root is, with --root DIR, and mesh trust install its bundle here")
+                "\(root.rootKeyFile) was not found",
+                fix: "run this command with --root DIR on the machine that has the root, then install "
+                    + "its bundle here with mesh trust install")
         }
         return root
     }
@@ -81,7 +83,7 @@ struct RotationOptions: ParsableArguments {
 struct DryRunOptions: ParsableArguments {
     @Flag(
         name: [.customLong("rehearse"), .customLong("dry-run")],
-        help: "Only list the workloads that it would cut off.")
+        help: "Only list the workloads that would be cut off.")
     var isRehearsal = false
     @Flag(help: "Continue even if workloads would be cut off.") var force = false
     @OptionGroup var report: ReportOptions
@@ -105,7 +107,8 @@ struct DryRunOptions: ParsableArguments {
         }
         let refusal =
             isRefused && !isRehearsal
-            ? "mesh: \(stage) is refused; wait until they have renewed (mesh identity renew), or --force\n"
+            ? "mesh: \(stage) is refused; wait until these workloads have renewed (mesh identity renew), "
+                + "or use --force\n"
             : ""
         return CommandOutput(text: rehearsal.text(stage), exitCode: exitCode, warning: refusal)
     }
@@ -127,7 +130,8 @@ struct DryRunOptions: ParsableArguments {
                     instance, "renewed, with the bundle number \(json["bundle"].integer ?? 0)",
                     ["bundle": json["bundle"]])
             case .failure(let failure):
-                outcomes.fail(instance, failure.text, fix: "mesh identity renew \(instance.label) again")
+                outcomes.fail(
+                    instance, failure.text, fix: "run mesh identity renew \(instance.label) to retry")
             }
         }
         var answer = outcomes.answer
@@ -149,7 +153,7 @@ extension KeyFiles {
     static func move(_ from: String, _ to: String) throws(CommandError) {
         guard Durable.rename(from, to: to) else {
             throw CommandError(
-                "\(from) can't be moved to \(to): \(errorText(errno))", fix: "check the directory")
+                "cannot move \(from) to \(to): \(errorText(errno))", fix: "check the directory")
         }
     }
 }

@@ -8,12 +8,13 @@ import Workloads
 
 struct TrustRotateAdd: Command {
     static let configuration = CommandConfiguration(
-        commandName: "add", abstract: "Stage 1: a new root beside the old one.",
-        discussion: "Exit codes: 0 done, or the rehearsal passes; 1 failed, or some didn't renew.")
+        commandName: "add", abstract: "Stage 1: add a new root alongside the old root.",
+        discussion: "Exit codes: 0 success, or the dry run passed; 1 failed, or some workloads did not renew."
+    )
 
     @OptionGroup var options: RotationOptions
     @Option(help: "How long the new root is valid, in days.") var days: UInt64 = 3650
-    @Option(help: "With --root: the bundle for the hosts.") var out = "mesh-trust.bundle"
+    @Option(help: "With --root: the bundle file to write for the hosts.") var out = "mesh-trust.bundle"
 
     func validate() throws {
         guard (1...36_500).contains(days) else { throw ValidationError("--days must be 1 to 36500") }
@@ -24,8 +25,8 @@ struct TrustRotateAdd: Command {
         let bundle = try root.bundle()
         guard bundle.roster.founding.count == 1 else {
             throw CommandError(
-                "the bundle has \(bundle.roster.founding.count) roots: a rotation is under way",
-                fix: "go on with it: mesh trust show tells its stage")
+                "the bundle has \(bundle.roster.founding.count) roots: a rotation is in progress",
+                fix: "finish the rotation; mesh trust show prints its stage")
         }
         if let answer = try options.rehearse("add", .roots(bundle.roots.map { $0.signingKey.keyID.hex })) {
             return answer
@@ -40,7 +41,7 @@ struct TrustRotateAdd: Command {
                 notBefore: now - Limits.certificateBackdating, notAfter: now + .seconds(days * 86_400),
                 serial: try KeyFiles.serial())
             following = try bundle.following(roots: bundle.roster.founding + [try contents.signed(by: key)])
-        } catch { throw CommandError("no root can be made: \(error)", fix: "check the clock") }
+        } catch { throw CommandError("cannot create a root: \(error)", fix: "check the clock") }
         // Write the key first: the rotation couldn't continue from a bundle whose root key is lost.
         try KeyFiles.replace(root.nextKeyFile, secret.withUnsafeBytes { Array($0) })
         try replace(following, root)
@@ -60,8 +61,9 @@ struct TrustRotateAdd: Command {
 
 struct TrustRotateSign: Command {
     static let configuration = CommandConfiguration(
-        commandName: "sign", abstract: "Stage 2: the issuer's certificate by the new root.",
-        discussion: "Exit codes: 0 done, or the rehearsal passes; 1 failed, or some didn't renew.")
+        commandName: "sign", abstract: "Stage 2: sign the issuer's certificate with the new root.",
+        discussion: "Exit codes: 0 success, or the dry run passed; 1 failed, or some workloads did not renew."
+    )
 
     @OptionGroup var options: RotationOptions
 
@@ -69,7 +71,7 @@ struct TrustRotateSign: Command {
         let root = try options.root()
         let bundle = try root.bundle()
         guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
-            throw CommandError("the bundle has one root", fix: "begin with mesh trust rotate add")
+            throw CommandError("the bundle has only one root", fix: "run mesh trust rotate add first")
         }
         if let answer = try options.rehearse(
             "sign", .issuer(newest.signingKey.keyID.hex, bundle: bundle.sequence))
@@ -81,7 +83,8 @@ struct TrustRotateSign: Command {
         let key = try root.key(isSwapped ? root.rootKeyFile : root.nextKeyFile)
         guard key.publicKey == newest.signingKey else {
             throw CommandError(
-                "\(root.nextKeyFile) isn't the newest root's", fix: "restore the directory from a backup")
+                "\(root.nextKeyFile) is not the key of the newest root",
+                fix: "restore the directory from a backup")
         }
         let change = { () throws(CommandError) in
             if options.isLocal { try signIssuer(key) }
@@ -94,14 +97,14 @@ struct TrustRotateSign: Command {
         return try options.done(
             "sign",
             options.isLocal
-                ? "the issuer's certificate is the new root's; next: mesh trust rotate remove"
+                ? "the issuer's certificate is signed by the new root; next: mesh trust rotate remove"
                 : "mesh trust sign uses the new root from now on. On each host: mesh trust request, sign, install;"
                     + " then here: mesh trust rotate remove", bundle)
     }
 
     private func signIssuer(_ key: SigningKeyPair) throws(CommandError) {
         guard var contents = try TrustFiles(options.paths)?.issuer?.contents else {
-            throw CommandError("this host has no issuer's certificate", fix: "the next launch makes one")
+            throw CommandError("this host has no issuer certificate", fix: "the next launch creates one")
         }
         let now = KeyFiles.now()
         contents.notBefore = now - Limits.certificateBackdating
@@ -112,27 +115,28 @@ struct TrustRotateSign: Command {
             try KeyFiles.replace(options.paths.issuerCertificateFile, certificate.encoded)
         } catch let failure as CommandError {
             throw failure
-        } catch { throw CommandError("no certificate can be made: \(error)", fix: "check the clock") }
+        } catch { throw CommandError("cannot create a certificate: \(error)", fix: "check the clock") }
     }
 }
 
 struct TrustRotateRemove: Command {
     static let configuration = CommandConfiguration(
-        commandName: "remove", abstract: "Stage 3: the old root leaves.",
-        discussion: "Exit codes: 0 done, or the rehearsal passes; 1 failed, or some didn't renew.")
+        commandName: "remove", abstract: "Stage 3: remove the old root.",
+        discussion: "Exit codes: 0 success, or the dry run passed; 1 failed, or some workloads did not renew."
+    )
 
     @OptionGroup var options: RotationOptions
-    @Option(help: "With --root: the bundle for the hosts.") var out = "mesh-trust.bundle"
+    @Option(help: "With --root: the bundle file to write for the hosts.") var out = "mesh-trust.bundle"
 
     func answer() throws -> CommandOutput {
         let root = try options.root()
         let bundle = try root.bundle()
         guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
-            throw CommandError("the bundle has one root", fix: "begin with mesh trust rotate add")
+            throw CommandError("the bundle has only one root", fix: "run mesh trust rotate add first")
         }
         guard try root.key(root.rootKeyFile).publicKey == newest.signingKey else {
             throw CommandError(
-                "issuers are still signed by the old root", fix: "mesh trust rotate sign first")
+                "issuers are still signed by the old root", fix: "run mesh trust rotate sign first")
         }
         // The roots of other managers stay.
         let staying = bundle.roots.filter { $0 == newest || !bundle.roster.founding.contains($0) }
@@ -143,7 +147,7 @@ struct TrustRotateRemove: Command {
         if options.isLocal { try options.signAgain(under: staying) }
         let following: TrustBundle
         do { following = try bundle.following(roots: [newest]) } catch {
-            throw CommandError("no bundle can be made: \(error)", fix: "restore the directory from a backup")
+            throw CommandError("cannot create a bundle: \(error)", fix: "restore the directory from a backup")
         }
         if options.isLocal {
             try TrustLock.hold(options.paths) { () throws(CommandError) in

@@ -9,7 +9,10 @@ struct TrustShow: Command {
     static let configuration = CommandConfiguration(
         commandName: "show", abstract: "Show the trust domain: its name, id, roots, and this host's issuer.",
         discussion:
-            "Exit codes: 0 shown; 1 there is none yet (the first launch makes one), or it can't be read.")
+            """
+            Exit codes: 0 success; 1 no trust domain yet (the first launch creates one), or it cannot be \
+            read.
+            """)
 
     @OptionGroup var options: ReportOptions
 
@@ -19,7 +22,8 @@ struct TrustShow: Command {
             return CommandOutput(
                 text: options.json
                     ? "\(JSON.object(["trust_domain": .null]))\n"
-                    : "There is no trust domain in \(paths.trustDirectory) yet; the first launch makes a local one.\n",
+                    : "There is no trust domain in \(paths.trustDirectory) yet; the first launch creates "
+                        + "a local one.\n",
                 exitCode: 1)
         }
         return CommandOutput(text: options.json ? "\(TrustShow.json(files))\n" : TrustShow.text(files))
@@ -32,7 +36,7 @@ struct TrustShow: Command {
         facts.add(["bundle", "number \(files.bundle.sequence)"])
         let managers = files.bundle.roster.managers
         let isHere = files.hasRootKey || managers.contains { $0.hostKeyID == files.issuer?.signingKey.keyID }
-        let kind = managers.isEmpty ? "a domain of this host alone" : "this host is a manager"
+        let kind = managers.isEmpty ? "a single-host domain" : "this host is a manager"
         facts.add(["root's key", isHere ? "on this disk: \(kind)" : "not on this host"])
         let stage = RotationStage(bundle: files.bundle, issuer: files.issuer)
         facts.add(["rotation", stage.explanation])

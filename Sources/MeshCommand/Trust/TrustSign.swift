@@ -8,23 +8,26 @@ struct TrustSign: Command {
     static let configuration = CommandConfiguration(
         commandName: "sign", abstract: "Sign a host's request with the domain's root.",
         discussion: """
-            Run it where the root's directory is, after comparing the key that the host printed. Takes the request of \
-            a policy key (mesh trust policy-key), too.
+            Run this command on the machine that has the root's directory, after verifying the key that the \
+            host printed. It also signs policy key requests (mesh trust policy-key).
 
-            Exit codes: 0 signed; 1 the request isn't one, or the root can't be used.
+            Exit codes: 0 signed; 1 invalid request, or the root cannot be used.
             """)
 
-    @Argument(help: "The request.") var request: String
+    @Argument(help: "The request file.") var request: String
     @Option(name: .customLong("root"), help: "The root's directory.") var directory: String
     @Option(help: "How long the certificate is valid, in days.") var days: UInt64 = 90
     @Option(
         name: .customLong("name"),
-        help: "Workloads that the host may issue for: namespace/name, with * for a part. May be repeated.")
+        help: """
+            Workloads that the host may issue certificates for: NAMESPACE/NAME, with * as a wildcard. May be \
+            repeated.
+            """)
     var names: [String] = ["*/*"]
-    @Flag(help: "The request is for an operator's key, which may place the workloads of --name.")
+    @Flag(help: "Sign an operator key, which may deploy the workloads given by --name.")
     var `operator` = false
     @Option(help: "The file to write.") var out = "mesh-trust.grant"
-    @Flag(help: "Answer in JSON.") var json = false
+    @Flag(help: "Print the output as JSON.") var json = false
 
     func validate() throws {
         guard (1...3_650).contains(days) else { throw ValidationError("--days must be 1 to 3650") }
@@ -43,7 +46,7 @@ struct TrustSign: Command {
         let spec: TrustRequest
         do { spec = try TrustRequest(canonical: bytes) } catch {
             throw CommandError(
-                "\(request) isn't a trust request: \(error)", fix: "make it by mesh trust request")
+                "\(request) isn't a trust request: \(error)", fix: "create it with mesh trust request")
         }
         let now = KeyFiles.now()
         var contents = CertificateContents(
@@ -82,8 +85,8 @@ struct TrustSign: Command {
     ) throws -> CommandOutput {
         guard spec.domain == bundle.id else {
             throw CommandError(
-                "\(request) asks for the domain \(spec.domain), and this root's is \(bundle.id)",
-                fix: "name that domain's directory by --root")
+                "\(request) is for the domain \(spec.domain), but this root belongs to \(bundle.id)",
+                fix: "specify that domain's directory with --root")
         }
         let patterns = try names.map {
             try IdentityPattern(parsing: $0, namespace: "default", trustDomain: bundle.trustDomain)

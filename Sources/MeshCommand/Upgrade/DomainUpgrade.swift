@@ -62,11 +62,13 @@ final class DomainUpgrade {
         for host in members.map(\.name).sorted() where options.host.map({ $0.lowercased() == host }) ?? true {
             let known = view.known.first { $0.hostStatus.host == host }
             if known?.isAlive == false {
-                notes.append("\(host) is left out, since its runner isn't heard; repeat this once it is back")
+                notes.append(
+                    "\(host) was skipped, because its runner is not responding; repeat this command "
+                        + "once it is back")
             } else if known?.hostStatus.details.instances == nil {
                 notes.append(
-                    "\(host) is left out, since it can't be asked; install the new release there, and type"
-                        + " mesh upgrade --local")
+                    "\(host) was skipped, because it cannot be upgraded remotely; install the new "
+                        + "release there, and run mesh upgrade --local")
             } else {
                 hosts.append(host)
             }
@@ -75,8 +77,8 @@ final class DomainUpgrade {
         guard !others.isEmpty else { return }
         guard view.domain?.key?.certificate.contents.names.contains(.everything) == true else {
             throw CommandError(
-                "this host has no operator's key for */*, which other hosts ask for",
-                fix: "type this on a manager (mesh hosts), or upgrade this host alone with --local")
+                "this host has no operator key for */*, which is required to upgrade other hosts",
+                fix: "run this command on a manager (mesh hosts), or upgrade only this host with --local")
         }
         socket = try HostSocket(calling: others, paths)
     }
@@ -116,8 +118,8 @@ final class DomainUpgrade {
             let failure = CommandError(error)
             throw CommandError(
                 failure.what,
-                fix: "\(failure.fix). The new release stays on \(done.joined(separator: ", ")): repeat this"
-                    + " command to go on, or name the former release to go back")
+                fix: "\(failure.fix). The new release stays on \(done.joined(separator: ", ")): repeat "
+                    + "this command to continue, or specify the previous release to roll back")
         }
         try print("upgraded: \(done.sorted().joined(separator: ", "))")
     }
@@ -151,7 +153,8 @@ final class DomainUpgrade {
             }
             if let end { return end }
             guard monotonicMilliseconds() - heardAt < DomainUpgrade.silenceMilliseconds else {
-                throw CommandError("it has stopped answering", fix: "type mesh upgrade --local --plan there")
+                throw CommandError(
+                    "the host stopped responding", fix: "run mesh upgrade --local --plan there")
             }
             usleep(200_000)
         }

@@ -7,32 +7,37 @@ import Volumes
 struct Upgrade: Command {
     static let configuration = CommandConfiguration(
         commandName: "upgrade",
-        abstract: "Bring all hosts to a new release of mesh, while their programs run on.",
+        abstract: "Upgrade mesh on all hosts without stopping their programs.",
         discussion: """
-            Upgrades host by host, this one first, and workload by workload. New connections wait for a moment, and those that \
-            stay open are reset once; a gateway resets none. Leaders of strong states go last. A host whose new sidecar \
-            isn't ready in time goes back to its former executables, and the upgrade stops. Other hosts need an operator's \
-            key for '*/*' here.
+            Upgrades one host at a time, starting with this host, and one workload at a time. New \
+            connections are briefly delayed, and connections that stay open are reset once; a gateway resets \
+            none. Leaders of strong states are upgraded last. If a new sidecar isn't ready in time, its host \
+            rolls back to the previous executables, and the upgrade stops. Upgrading other hosts requires an \
+            operator key for '*/*' on this host.
 
-            Exit codes: 0 all run the release, or would; 1 the upgrade has stopped, or a host or a sidecar was left out.
+            Exit codes: 0 all hosts run the release (with --plan: would run it); 1 the upgrade stopped, or a \
+            host or sidecar was skipped.
             """)
 
     @Argument(
         help:
-            "A Debian package, or a directory with the five executables; without it, those beside this mesh.",
+            """
+            A Debian package, or a directory with the five executables (default: the directory of this \
+            executable).
+            """,
         completion: .file())
     var release: String?
 
-    @Flag(help: "Show the sidecars and connections that it would affect, and change nothing.") var plan =
+    @Flag(help: "Show the affected sidecars and connections, without changing anything.") var plan =
         false
 
     @Option(
         help: ArgumentHelp(
-            "How long an instance waits for its callers' connections, where others can serve.",
+            "Time to wait for an instance's connections to close, if other instances can serve.",
             valueName: "seconds"))
     var wait = 60
 
-    @Option(help: ArgumentHelp("How long a new sidecar may take until it is ready.", valueName: "seconds"))
+    @Option(help: ArgumentHelp("Time to wait for a new sidecar to become ready.", valueName: "seconds"))
     var readyWithin = 10
 
     @OptionGroup var view: ViewOptions

@@ -25,7 +25,7 @@ extension ProgramTarget {
         let meant = view.workloads(called: name)
         guard meant.count <= 1 else {
             throw CommandError(
-                "\"\(name)\" means several workloads",
+                "\"\(name)\" matches several workloads",
                 fix: "use one of: \(meant.map(\.description).joined(separator: ", "))")
         }
         guard let workload = meant.first else {
@@ -68,15 +68,16 @@ extension ProgramTarget {
     ) throws(CommandError) {
         let name = host.hostStatus.host
         guard host.isAlive else {
-            throw CommandError("\(subject) \(name), which doesn't answer", fix: "see mesh ps")
+            throw CommandError("\(subject) \(name), which is not responding", fix: "see mesh ps")
         }
         guard host.hostStatus.details.instances != nil else {
-            throw CommandError("\(subject) \(name), which runs an earlier release", fix: "do it on \(name)")
+            throw CommandError(
+                "\(subject) \(name), which runs an earlier release", fix: "run this command on \(name)")
         }
         guard view.domain?.mayOperate(workload) == true else {
             throw CommandError(
-                "\(subject) \(name), and this host has no operator's key for it",
-                fix: "do it on \(name), or "
+                "\(subject) \(name), and this host has no operator key for it",
+                fix: "run this command on \(name), or "
                     + OperatingHosts.advice(view.paths, or: "mesh trust operator-key"))
         }
     }

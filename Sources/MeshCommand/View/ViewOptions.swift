@@ -3,15 +3,15 @@ import HostSupport
 import Inspection
 
 struct ViewOptions: ParsableArguments {
-    @Flag(help: "Only this host, not the others of its domain.") var local = false
+    @Flag(help: "Only the local host, instead of the whole domain.") var local = false
 
-    @Option(help: ArgumentHelp("Only that host, as mesh hosts lists it.", valueName: "name")) var host:
+    @Option(help: ArgumentHelp("Only the given host, as listed by mesh hosts.", valueName: "name")) var host:
         String?
 
     var value: HostSelection { HostSelection(local: local, host: host) }
 
     func validate() throws {
-        guard !local || host == nil else { throw ValidationError("--local and --host exclude each other") }
+        guard !local || host == nil else { throw ValidationError("--local can't be combined with --host") }
     }
 }
 

@@ -10,19 +10,21 @@ import Workloads
 struct VolumeAccept: Command {
     static let configuration = CommandConfiguration(
         commandName: "accept",
-        abstract: "Let a service that waits for its data go on with what its home has.",
+        abstract: "Start a blocked service with the data now on its host.",
         discussion: """
-            A service waits if its volume is missing, empty, or older than it was. This takes the directory as it is, even if \
-            nothing is there. Hosts with a copy set that aside. To go on with a copy instead, use mesh volume restore.
+            A service is blocked if its volume is missing, empty, or older than expected. This command \
+            accepts the directory as it is, even if it is empty. Copies on other hosts are set aside. To \
+            start from a copy instead, use mesh volume restore.
 
-            If mesh check finds a volume with several homes, --on moves all its services to one of them. The other homes set \
-            their data aside.
+            If mesh check reports a volume with several home hosts, --on moves all its services to one of \
+            them. The data on the other hosts is set aside.
 
-            Exit codes: 0 accepted; 1 failed, or the volume doesn't wait.
+            Exit codes: 0 accepted; 1 failed, or the volume is not blocked.
             """)
 
-    @Argument(help: "NAME, NAMESPACE/NAME, or a bind's path such as ./data.") var volume: String
-    @Option(name: .customLong("on"), help: "The home whose data counts, of a volume that has several.")
+    @Argument(help: "NAME, NAMESPACE/NAME, or a bind mount path such as ./data.") var volume: String
+    @Option(
+        name: .customLong("on"), help: "The host whose data to use, if the volume has several home hosts.")
     var host: String?
 
     @OptionGroup var options: ReportOptions
@@ -35,10 +37,12 @@ struct VolumeAccept: Command {
         let group: VolumeGroup = try hosts.group(withVolume: volume)
         if let host, host != group.home {
             throw CommandError(
-                "\(volume) has one home, which isn't \(host)", fix: "mesh volume move moves it")
+                "\(volume) has only one home host, which isn't \(host)",
+                fix: "use mesh volume move to move it")
         }
         guard let held = try HeldVolume(among: group.volumes, home: group.home, hosts) else {
-            throw CommandError("no volume of \(group.title) waits on a host that answers", fix: "see mesh ps")
+            throw CommandError(
+                "no volume of \(group.title) is blocked on a reachable host", fix: "see mesh ps")
         }
         try VolumeRecovery.accept(group, hosts)
         return VolumeOutcome(

@@ -11,27 +11,35 @@ import Workloads
 struct VolumeBackup: Command {
     static let configuration = CommandConfiguration(
         commandName: "backup",
-        abstract: "Write a volume into a tar file, or back it up as its service's file says.",
+        abstract: "Back up a volume to a tar file, or to its configured backup location.",
         discussion: """
-            The files keep the owners that they have in their images. Programs that write to it pause for less than a second, so \
-            that the file shows one moment, from which a database starts. That needs room for a second copy on the volume's \
-            disk; without that room the files are read as they change, with a warning. Exit codes: 0 written; 1 failed.
+            Files keep the owners that they have inside their images. Programs that write to the volume are \
+            paused for less than a second, to take a consistent snapshot that a database can start from. \
+            This needs space for a second copy on the volume's disk; otherwise the files are read while they \
+            change, and a warning is printed. Exit codes: 0 written; 1 failed.
             """)
 
-    @Argument(help: "NAME, NAMESPACE/NAME, or a bind's path such as ./data.") var volume: String
+    @Argument(help: "NAME, NAMESPACE/NAME, or a bind mount path such as ./data.") var volume: String
     @Argument(
-        help: "The file; it is packed where its name ends in .gz, .zst or .xz. Without it, as backup: says.",
+        help: """
+            The tar file, compressed if its name ends in .gz, .zst or .xz (default: use the service's \
+            backup: setting).
+            """,
         completion: .file())
     var file: String?
     @Flag(
         help:
-            "Without a file: go on with a new repository, though the place has lost the one with the former backups."
+            """
+            Without a file: create a new repository if the previous one is missing from the backup location.
+            """
     )
     var newRepository = false
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
-        guard file == nil || !newRepository else { throw ValidationError("--new-repository takes no file") }
+        guard file == nil || !newRepository else {
+            throw ValidationError("--new-repository can't be combined with a file")
+        }
     }
 
     func answer() throws -> CommandOutput {
@@ -44,13 +52,14 @@ struct VolumeBackup: Command {
         let pause = moment.pauseMilliseconds
         var doubt = moment.doubt ?? ""
         if try !pack(volume, from: moment, into: file), doubt.isEmpty {
-            doubt = "some files changed meanwhile"
+            doubt = "some files changed during the backup"
         }
         var outcome = VolumeOutcome(volume, "is in \(file), \(Amount.bytes(FileStatus(file)?.size))")
         if !doubt.isEmpty {
             outcome.warning =
                 Table.visible(
-                    "mesh: a database may not start from it: \(doubt); stop the programs that write them first"
+                    "mesh: a database may not start from this backup: \(doubt); stop the programs that "
+                        + "write to the volume first"
                 )
                 + "\n"
         }
@@ -65,8 +74,8 @@ struct VolumeBackup: Command {
         }
         guard let backup = group.flatMap({ ScheduledBackup($0, paths) }) else {
             throw CommandError(
-                "no service of this host backs \(volume.title) up",
-                fix: "name a file, or write backup: into the service's", exitCode: 64)
+                "no service on this host has backups configured for \(volume.title)",
+                fix: "specify a file, or add backup: to the service's file", exitCode: 64)
         }
         try backup.run(isForced: true, acceptsNewRepository: newRepository)
         return VolumeOutcome(volume, "is backed up").answer(json: options.json)
@@ -89,8 +98,8 @@ struct VolumeBackup: Command {
         guard run.hasSucceeded || run.status >> 8 == 1 else {
             unlink(draft)
             throw CommandError(
-                "\(volume.title) can't be written to \(file): \(ImageToolErrors.lastOutput(run.errorOutput))",
-                fix: "check whether the file's disk has room")
+                "cannot write \(volume.title) to \(file): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "check the free disk space at the destination")
         }
         guard Durable.sync(draft), Durable.rename(draft, to: file) else {
             defer { unlink(draft) }

@@ -6,7 +6,7 @@ import Volumes
 struct VolumeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "volume",
-        abstract: "See, copy, move, back up and restore the volumes of workloads of images.",
+        abstract: "List, copy, move, back up and restore volumes.",
         subcommands: [
             VolumeList.self, VolumeCopy.self, VolumeMove.self, VolumeBackup.self, VolumeRestore.self,
             VolumeAccept.self,

@@ -6,14 +6,14 @@ import Volumes
 
 struct VolumeCopy: Command {
     static let configuration = CommandConfiguration(
-        commandName: "copy", abstract: "Renew the copies of a volume now.",
+        commandName: "copy", abstract: "Update the copies of a volume now.",
         discussion: """
-            For a service with copies: in its file, whose copies are otherwise renewed every 10 to 60 s.
+            Applies to services with copies: in their files. Copies are otherwise updated every 10 to 60 s.
 
-            Exit codes: 0 all copies are new; 1 failed.
+            Exit codes: 0 all copies are up to date; 1 failed.
             """)
 
-    @Argument(help: "NAME, NAMESPACE/NAME, or a bind's path such as ./data.") var volume: String
+    @Argument(help: "NAME, NAMESPACE/NAME, or a bind mount path such as ./data.") var volume: String
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
@@ -21,11 +21,12 @@ struct VolumeCopy: Command {
         let group = try hosts.group(withVolume: volume)
         guard group.copies > 1 else {
             throw CommandError(
-                "\(group.title) has no copies", fix: "write copies: 2 into its file, in compose under x-mesh")
+                "\(group.title) has no copies",
+                fix: "add copies: 2 to its file (under x-mesh in a compose file)")
         }
         guard !group.home.isEmpty else {
             throw CommandError(
-                "no other host can keep a copy of \(group.title)'s data", fix: "add one by mesh invite")
+                "no other host can keep a copy of \(group.title)'s data", fix: "add a host with mesh invite")
         }
         let link = try CommandError.at(group.home) { try HostLink(to: group.home, options.directories.paths) }
         guard

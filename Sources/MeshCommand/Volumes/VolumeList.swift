@@ -10,10 +10,10 @@ import Workloads
 struct VolumeList: Command {
     static let configuration = CommandConfiguration(
         commandName: "list",
-        abstract: "Show the volumes that mesh keeps, whose they are, and the ages of their copies.",
+        abstract: "List volumes, the workloads that use them, and the age of their copies.",
         discussion: """
-            In a domain also those on other hosts. A name with @ is a volume that was set aside when its service went on \
-            elsewhere, or was removed. Exit codes: 0 in any case.
+            In a domain, includes volumes on other hosts. A name with @ is a volume that was set aside when \
+            its service moved to another host or was removed. Exit codes: always 0.
             """)
 
     @OptionGroup var options: ReportOptions
@@ -90,7 +90,7 @@ struct VolumeList: Command {
         }
         return CommandOutput(
             text: rows.isEmpty
-                ? "No volume is stored here.\n"
+                ? "No volumes are stored here.\n"
                 : table.text + notes
                     + MovedBinds.lines(of: nil, paths).map { Table.visible($0) + "\n" }.joined(),
             warning: warning)

@@ -11,13 +11,14 @@ struct VolumeMove: Command {
     static let configuration = CommandConfiguration(
         commandName: "move", abstract: "Move a volume to another host, with its service.",
         discussion: """
-            The service runs while its data is copied, and stops for the last changes. Its other volumes go with it, and so \
-            do services that share them. On the host where a bind began, its data takes the place of the directory there, which \
-            is renamed. Exit codes: 0 it runs there; 1 failed.
+            The service keeps running while its data is copied, and is stopped to transfer the final \
+            changes. Its other volumes, and services that share them, also move. If a bind mount returns to \
+            its original host, its data replaces the directory there, which is renamed. Exit codes: 0 the \
+            service is running on the new host; 1 failed.
             """)
 
-    @Argument(help: "NAME, NAMESPACE/NAME, or a bind's path such as ./data.") var volume: String
-    @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
+    @Argument(help: "NAME, NAMESPACE/NAME, or a bind mount path such as ./data.") var volume: String
+    @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
@@ -28,8 +29,8 @@ struct VolumeMove: Command {
         if hosts.scope == .domain, group.home != host {
             guard group.candidates(among: try hosts.all()).contains(host), hostStatus.duty == .open else {
                 throw CommandError(
-                    "\(host) can't have \(group.title): \(try group.objection(to: hostStatus, hosts))",
-                    fix: "name another host")
+                    "cannot move \(group.title) to \(host): \(try group.objection(to: hostStatus, hosts))",
+                    fix: "choose another host")
             }
             outcome = try GroupMove(group, to: host, hosts).carryOut(
                 returns: group.isReturn(to: hostStatus))

@@ -6,12 +6,12 @@ struct VolumeRemove: Command {
     static let configuration = CommandConfiguration(
         commandName: "remove", abstract: "Remove volumes, with their data and their copies.",
         discussion: """
-            On a host that has only a copy of a volume, that copy is removed. Exit codes: 0 they are gone; 1 one is in use, \
-            or there is none of that name.
+            If this host has only a copy of the volume, that copy is removed. Exit codes: 0 removed; 1 a \
+            volume is in use, or was not found.
             """)
 
-    @Argument(help: "NAME, NAMESPACE/NAME, or a bind's path such as ./data; one or several.") var names:
-        [String]
+    @Argument(help: "One or more volumes: NAME, NAMESPACE/NAME, or a bind mount path such as ./data.")
+    var names: [String]
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {

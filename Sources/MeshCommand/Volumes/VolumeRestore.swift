@@ -6,19 +6,21 @@ struct VolumeRestore: Command {
     static let configuration = CommandConfiguration(
         commandName: "restore", abstract: "Restore a volume from a backup.",
         discussion: """
-            Replaces the volume's content, and keeps the former one aside. If the volume is new, the next workload with a volume of \
-            this name gets it. Without a file, the newest copy becomes the volume. The service goes on where its restored data is.
-            A copy or a backup restores all data of the project that shares its snapshots.
-            Exit codes: 0 it is filled; 1 failed, and nothing was changed.
+            Replaces the volume's contents, and sets the previous contents aside. If the volume is new, the \
+            next workload with a volume of this name uses it. Without a file, restores from the latest copy. \
+            The service resumes on the host that has the restored data.
+            Restoring a copy or backup also restores all project data in the same snapshot.
+            Exit codes: 0 restored; 1 failed, and nothing was changed.
             """)
 
-    @Argument(help: "NAMESPACE/NAME, a bind's path such as ./data, or a version that was set aside: NAME@….")
+    @Argument(
+        help: "NAMESPACE/NAME, a bind mount path such as ./data, or a version that was set aside: NAME@….")
     var volume: String
     @Argument(
-        help: "The tar file; with --backup the place, if not that of the service's file.",
+        help: "The tar file; with --backup, a location that overrides the one in the service's file.",
         completion: .file())
     var file: String?
-    @Flag(help: "Restore all volumes of the newest backup of backup:. Those that are here are kept aside.")
+    @Flag(help: "Restore all volumes from the latest scheduled backup. Existing volumes are set aside.")
     var backup = false
     @OptionGroup var options: ReportOptions
 

@@ -6,23 +6,24 @@ import Inspection
 
 struct Why: Command {
     static let configuration = CommandConfiguration(
-        commandName: "why", abstract: "List recent refusals, each with the line that would allow it.",
+        commandName: "why",
+        abstract: "List recently refused connections, and the config line that would allow each.",
         discussion: """
-            Problems of a strong state, and lines of egress that can't work, come first. \
-            For a workload of the domain it also prints each host's reason for running it or not. \
-            Refusals come from the records, so they include ended programs. A repeated refusal is listed \
-            once, with its count. In a domain all hosts are asked.
+            Problems with a strong state, and egress rules that can't work, are listed first. For a workload \
+            deployed to the domain, also shows why each host does or doesn't run it. Refusals come from the \
+            flow records, so they include programs that have exited. Repeated refusals are listed once, with \
+            a count. In a domain, all hosts are queried.
 
-            Exit codes: 0 shown, even if nothing was refused; 1 nothing has ever had that name, or a host doesn't answer.
+            Exit codes: 0 success, even if nothing was refused; 1 unknown name, or a host did not respond.
             """)
 
     @Argument(
-        help:
-            "Only refusals of or by this workload: NAME, NAMESPACE/NAME or an instance's id.",
+        help: "Show only refusals that involve this workload: NAME, NAMESPACE/NAME or an instance ID.",
         completion: .workloads)
     var workload: String?
 
-    @Option(name: [.customShort("n", allowingJoined: true), .long], help: "At most this many.")
+    @Option(
+        name: [.customShort("n", allowingJoined: true), .long], help: "Maximum number of refusals to show.")
     var last: Int = 10
 
     @OptionGroup var hosts: ViewOptions
@@ -30,7 +31,7 @@ struct Why: Command {
 
     func validate() throws {
         guard (1...1000).contains(last) else {
-            throw ValidationError("--last \(last) is not possible; use 1 to 1000")
+            throw ValidationError("--last \(last) is out of range; use 1 to 1000")
         }
     }
 
@@ -40,9 +41,9 @@ struct Why: Command {
         if let workload, !report.knowsWorkload {
             report.view.tellWarning()
             throw CommandError(
-                "nothing here has had the name \"\(workload)\"",
+                "the name \"\(workload)\" is unknown on this host",
                 fix: KnownNames(paths, try Instance.all(in: paths)).suggestion(for: workload)
-                    ?? "see mesh why without a name")
+                    ?? "run mesh why without a name")
         }
         return try report.answer(last: last, isJSON: options.json)
     }
