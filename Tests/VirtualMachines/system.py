@@ -99,7 +99,7 @@ def from_outside(port):
 def ufw(site):
     site.root.run("ufw allow 22/tcp && ufw --force enable")
     try:
-        for login, port, wording in ((site.root, 8080, "ufw keeps other hosts"), (site.user, 8081, "ufw is active")):
+        for login, port, wording in ((site.root, 8080, "ufw blocks other hosts"), (site.user, 8081, "ufw is active")):
             warning = open_shop(login, port)
             command = f"sudo ufw allow {port}/tcp"
             if wording not in warning or command not in warning or from_outside(port):

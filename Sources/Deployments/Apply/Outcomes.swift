@@ -25,7 +25,7 @@ package struct Outcomes {
 
     package mutating func fail(_ instance: Instance, _ what: String, fix: String) {
         exitCode = 1
-        failures.append("mesh: \(instance.workload) (\(instance.label)) \(Table.visible(what)); \(fix)\n")
+        failures.append("mesh: \(instance.workload) (\(instance.label)) \(CommandError(what, fix: fix))\n")
         members.append(
             .object([
                 "workload": .text(instance.workload), "instance": .text(instance.id),

@@ -61,7 +61,7 @@ package struct ManagedOutcomes {
 
     package mutating func fail(_ workload: WorkloadName, _ what: String, fix: String) {
         failed.insert(workload)
-        failures.append("mesh: \(workload) \(Table.visible(what)); \(fix)\n")
+        failures.append("mesh: \(workload) \(Table.visible(what))\(fix.isEmpty ? "" : "; ")\(fix)\n")
         members.append(
             .object([
                 "workload": .text(workload.description), "done": .bool(false), "error": .text(what),

@@ -118,7 +118,8 @@ final class DomainUpgrade {
             let failure = CommandError(error)
             throw CommandError(
                 failure.what,
-                fix: "\(failure.fix). The new release stays on \(done.joined(separator: ", ")): repeat "
+                fix:
+                    "\(failure.fix.isEmpty ? "see mesh check" : failure.fix). The new release stays on \(done.joined(separator: ", ")): repeat "
                     + "this command to continue, or specify the previous release to roll back")
         }
         try print("upgraded: \(done.sorted().joined(separator: ", "))")

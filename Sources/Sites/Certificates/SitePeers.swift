@@ -44,7 +44,8 @@ final class SiteJob {
         let lines = text.split(separator: "\n").map(String.init)
         return .failure(
             CommandError(
-                lines.first ?? "a child process exited unexpectedly", fix: lines.last ?? "see mesh check"))
+                lines.first ?? "a child process exited unexpectedly",
+                fix: lines.dropFirst().last ?? "see mesh check"))
     }
 }
 

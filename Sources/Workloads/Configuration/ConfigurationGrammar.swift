@@ -16,7 +16,7 @@ package struct ConfigurationError: Error, Hashable, Sendable, CustomStringConver
         self.fix = fix
     }
 
-    package var description: String { "\(what); \(fix)" }
+    package var description: String { fix.isEmpty ? what : "\(what); \(fix)" }
 }
 
 extension ServicePort {

@@ -43,7 +43,7 @@ def data_unprotected(hosts, reader):
     a.write("shop/compose.yaml", compose(f"x-mesh: {{copies: 2, {BACKUP}}}\n"))
     a.run("mesh hosts cordon b && cd shop && mesh apply && mesh volume backup shop/data")
     shutil.rmtree(hosts.folder + "/nas/shop")
-    expect(a.run("mesh volume backup shop/data", check=False), "is gone")
+    expect(a.run("mesh volume backup shop/data", check=False), "is missing")
     reader.section()
     hosts["b"].run(f"grep -rx apples {STATE}")
 
@@ -54,7 +54,7 @@ def set_aside(hosts, reader):
 
     def empty_the_volume(home):
         home.run(f"mesh stop db && rm {STATE}/volumes/shop/data/orders")
-        expect(home.run("mesh restart db", check=False), "is empty, and had files")
+        expect(home.run("mesh restart db", check=False), "is empty, but previously had files")
 
     empty_the_volume(a)
     reader.section("Symptom")

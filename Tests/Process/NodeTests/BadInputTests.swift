@@ -143,7 +143,7 @@ struct BadInputTests {
         let file = try NodeProcess()
         try "x".write(toFile: file.paths.runtime, atomically: false, encoding: .utf8)
         for (node, expected) in [
-            (writable, "others may write it; chmod go-w"), (file, "isn't a directory; move it away"),
+            (writable, "writable by other users; run chmod go-w"), (file, "not a directory; move it away"),
         ] {
             let process = try node.start()
             #expect(process.wait() == 125)

@@ -163,14 +163,14 @@ struct PolicyNodeTests {
         // Signed by a key that the certificate beside it doesn't name.
         let outsider = SigningKeyPair(seed: [UInt8](repeating: 8, count: 32))
         let forged = try domain.document(6).sealed(by: outsider, certificate: domain.certificate)
-        try refuses(forged.encoded, forged.head, "the policy's signature is wrong")
+        try refuses(forged.encoded, forged.head, "the policy's signature is invalid")
         // Certified by nobody that the domain knows.
         var contents = domain.certificate.contents
         contents.signingKey = outsider.publicKey
         let own = try domain.document(6, salt: "own").signed(
             by: outsider, certificate: contents.signed(by: outsider))
-        try refuses(own.encoded, own.head, "which the trust bundle doesn't hold")
-        try refuses(policy.encoded, next.head, "was asked for")
+        try refuses(own.encoded, own.head, "which is not in the trust bundle")
+        try refuses(policy.encoded, next.head, ", expected \(next.head)")
         var damaged = next.encoded
         damaged[damaged.count / 2] ^= 1
         #expect(try refusal(hand(node, damaged, as: next.head)) != nil)
@@ -198,7 +198,7 @@ struct PolicyNodeTests {
         let said = try hand(node, second.encoded, as: second.head)
         #expect(said.contains(.policy(.head(first.head))) && said.contains(.policy(.head(second.head))))
         #expect(eventually { FileManager.default.contents(atPath: paths.rivalPolicyFile) != nil })
-        #expect(node.log.contains("two policies of one epoch conflict"))
+        #expect(node.log.contains("two policies with the same epoch conflict"))
         let plain = try domain.policy(2)
         #expect(try refusal(hand(node, plain.encoded, as: plain.head))?.contains("settle") == true)
 

@@ -76,7 +76,7 @@ struct TopicTests {
         #expect(curl.line("announcement spiffe://")?.hasSuffix("verified") == true)
         web.kill9()
         #expect(curl.line("tombstone") != nil)
-        #expect(!node.log.contains("is left out"))
+        #expect(!node.log.contains("ignoring "))
     }
 
     @Test("the directory of an instance is removed when neither sidecar nor launcher is left")
@@ -98,7 +98,7 @@ struct TopicTests {
         #expect(web.line("registered") != nil)
         #expect(witness.line("registered") != nil)
         web.kill9()
-        #expect(eventually { node.log.contains("has ended") })
+        #expect(eventually { node.log.contains("has exited") })
         // While the launcher lives the directory stays, however late it is.
         usleep(3_500_000)
         #expect(access(directory, F_OK) == 0)
@@ -130,7 +130,7 @@ struct TopicTests {
         let first = try TestClient(node, "web", "--serve", "--config", "a")
         #expect(first.line("certificate") != nil)
         let rival = try TestClient(node, "web", "--serve", "--config", "b")
-        #expect(rival.line("failed")?.contains("runs already with another configuration") == true)
+        #expect(rival.line("failed")?.contains("is already running with a different configuration") == true)
         let joining = try TestClient(node, "web", "--serve", "--config", "b", "--join")
         #expect(joining.line("certificate") != nil)
         first.kill9()

@@ -38,7 +38,7 @@ struct LyingStackTests {
             Issue.record("\(lie): \(String(describing: first))")
             return
         }
-        #expect(reason != "it closed its socket")
+        #expect(reason != "control socket closed")
     }
 
     @Test(
@@ -52,7 +52,7 @@ struct LyingStackTests {
             bench.perform { $0.answer(id, .open) }
         }
         let next = bench.next { Optional($0) }
-        guard case .ended("it broke the protocol")? = next else {
+        guard case .ended("protocol violation")? = next else {
             Issue.record("\(lie): \(String(describing: next))")
             return
         }
@@ -70,7 +70,7 @@ struct LyingStackTests {
         let id = try #require(bench.next { if case .asked(let id, _) = $0 { id } else { nil } })
         if lie != "unanswered-flow", lie != "repeated" { bench.perform { $0.answer(id, .open) } }
         let next = bench.next { Optional($0) }
-        guard case .ended("it broke the protocol")? = next else {
+        guard case .ended("protocol violation")? = next else {
             Issue.record("\(lie): \(String(describing: next))")
             return
         }

@@ -183,7 +183,7 @@ package struct PlannerWorld {
         try checkState(after: command, from: before, to: after)
         for (name, preview) in run.previews {
             let isStarted: Bool = after.instances[name]?.run != before.instances[name]?.run
-            guard isStarted != (preview == "nothing changes" || preview.hasPrefix("would take over")) else {
+            guard isStarted != (preview == "nothing changes" || preview.hasPrefix("would update")) else {
                 throw PlannerViolation(
                     .previewHolds, "\(name) \(preview), and was\(isStarted ? "" : " not") started")
             }

@@ -1,5 +1,5 @@
 // Sites and published ports of several projects, whose orders spread by the domain's store. Follows `SiteAgent`, `SiteServer` and
-// `Runner.keepGateway`. The server refuses a config that has a site with the user `bad`.
+// `GatewayReconciler.reconcile`. The server refuses a config that has a site with the user `bad`.
 
 import AgentLogic
 import Identity

@@ -23,7 +23,7 @@ struct CopyTroublesTests {
         }
         #expect(look(after: 0).isEmpty && look(after: 299).isEmpty)
         let found = look(after: 300)
-        #expect(found.map(\.title) == ["the copy of p/db is late"])
+        #expect(found.map(\.title) == ["the copy of p/db is overdue"])
         troubles = CopyTroubles()
         #expect(look(after: 301, known: found) == found)
         facts.details.volumeRecords[0].trouble = ""

@@ -73,7 +73,7 @@ struct AfterwardsTests {
             try await second.type(new, "stop", "p/db")
             let restored = try await second.shell(
                 new, "\(key) mesh volume restore --backup \(volume) 2>&1 | xargs")
-            #expect(restored.contains("go on with this key"), "\(restored)")
+            #expect(restored.contains("will use this key"), "\(restored)")
             try await second.apply(file, on: new)
             #expect(try await second.inside("db", "busybox cat /db/rows", from: new) == "1")
             try await second.type(new, "volume", "backup", volume)

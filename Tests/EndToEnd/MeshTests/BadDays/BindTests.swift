@@ -31,13 +31,14 @@ struct BindTests {
             try await site.shell(a, "mkdir -p data/sub; : >app.conf; touch -d @-5.5 data/old")
             try a.mesh.write("name: p\n\(Self.project)\n", to: "compose.yaml")
             let plan = try await site.type(a, "plan")
-            #expect(plan.contains("with 2 copies; add :ro to let it travel"), "\(plan)")
+            #expect(plan.contains("with 2 copies; add :ro to send it to other hosts"), "\(plan)")
             #expect(plan.contains("as the volume cache_data, with 2 copies; add scratch:"), "\(plan)")
 
             let applied = try await site.apply(Self.project, on: a)
             #expect(applied.contains("p/db: runs on a") && applied.contains("p/web: runs on a"), "\(applied)")
             #expect(
-                applied.contains("/srv/media isn't on any host") && !applied.contains("warning"), "\(applied)"
+                applied.contains("/srv/media doesn't exist on any host") && !applied.contains("warning"),
+                "\(applied)"
             )
             try await write("1")
             try await site.inside("cache", "echo cached >/data/rows; busybox chmod 700 /data", from: a)
@@ -54,7 +55,7 @@ struct BindTests {
             #expect(!stale.isSuccess || stale.line == "1 2 1 2 1 2", "\(stale)")
             #expect(try await site.shell(b, "cat /srv/media/rows") == "other")
             try await eventually("the unused directory to be told") {
-                try await site.type(a, "volume", "list").contains("/srv/media on a is out of use")
+                try await site.type(a, "volume", "list").contains("/srv/media on a is no longer used")
             }
             // Another checkout of the project means the same data.
             try await site.shell(c, ": >app.conf")
@@ -97,7 +98,7 @@ struct BindTests {
             await a.stopHard()
             try await site.shell(a, "mv data disk; mkdir data")
             try await a.boot()
-            _ = try await site.screen(a, with: "is another directory than the one that had its data")
+            _ = try await site.screen(a, with: "is not the directory that held the volume's data")
             #expect(try await a.mesh("check").ending == .exited(1))
             try await site.shell(a, "rmdir data; mv disk data")
             #expect(
@@ -113,11 +114,12 @@ struct BindTests {
 
             let renamed = try await site.apply(
                 project.replacingOccurrences(of: "  db:", with: "  store:"), on: a)
-            #expect(renamed.contains("p/db is stopped, since the file no longer names it"), "\(renamed)")
+            #expect(renamed.contains("p/db is stopped, since it is no longer in the file"), "\(renamed)")
             try await site.type(a, "rm", "p/db", "p/store")
             try await site.shell(a, "rm -r data")
             let fresh = try await site.apply(project, on: a)
-            #expect(fresh.contains("it has no copy, and p/db begins with what is there"), "\(fresh)")
+            #expect(
+                fresh.contains("it has no copy, and p/db starts with the data that is there now"), "\(fresh)")
             #expect(try await site.inside("db", "busybox ls -A /db", from: a) == "")
             await a.stopHard()
         }
@@ -182,7 +184,7 @@ struct BindTests {
                 """
             let first = try await site.apply(project, on: a)
             #expect(first.contains("list /srv/films in local: or shared:"), "\(first)")
-            #expect(first.contains("the external volume p/old was on no host"), "\(first)")
+            #expect(first.contains("the external volume p/old was not found on any host"), "\(first)")
             let findings = try JSON(parsing: try await a.mesh("check", "--json").output)["findings"].list
             for text in ["external volume p/old", "p/db: none yet"] {
                 #expect(
@@ -191,7 +193,7 @@ struct BindTests {
             }
             let second = try await site.apply(project.replacingOccurrences(of: "'old:", with: "'new:"), on: a)
             #expect(
-                second.contains("p/new begins empty; the data that p/db had at /db stays in p/old"),
+                second.contains("p/new starts empty; the data that p/db had at /db stays in p/old"),
                 "\(second)")
             await a.stopHard()
         }

@@ -84,7 +84,8 @@ extension DataTests {
             defer { close(pause) }
             try await b.succeed(["sh", "-c", "! cat /dev/zero >\(disk)/.filler"])
             try await eventually("the reason", within: Self.slow) {
-                try await succeed(a, "volume", "list").contains("log doesn't reach b: the disk has ")
+                try await succeed(a, "volume", "list").contains(
+                    "cannot send PostgreSQL's log to b: not enough disk space: ")
             }
             unlink(disk + "/.filler")
             #expect(try await db.ask(a, segment + segment).isSuccess)

@@ -149,7 +149,7 @@ struct DataTests {
             #expect(screen.contains("\(holder) has a copy, which is "), "\(screen)")
             #expect(screen.contains("mesh hosts remove \(first)\n"), "\(screen)")
             let removed = try await succeed(c, "hosts", "remove", first)
-            #expect(removed.contains("shop/db begins with the newest copy, which is "), "\(removed)")
+            #expect(removed.contains("shop/db starts with the newest copy, which is "), "\(removed)")
             try await eventually("the data", within: Self.slow) { try await get("", c) == "hello 4" }
             #expect(try await get("add", c) == "hello 5")
             try await succeed(c, "apply", try compose(c, hello: "again"))
@@ -215,10 +215,10 @@ struct DataTests {
             try await waitForHosts(3, b)
             let refused = try await b.mesh("volume", "move", "bank/data", "guest")
             #expect(
-                refused.ending == .exited(1) && refused.error.contains("guest: it wasn't invited"),
+                refused.ending == .exited(1) && refused.error.contains("guest: the host wasn't invited"),
                 "\(refused)")
             let keyless = try await guest.mesh("volume", "move", "bank/data", "b")
-            #expect(keyless.ending == .exited(1) && keyless.error.contains("no operator's key"), "\(keyless)")
+            #expect(keyless.ending == .exited(1) && keyless.error.contains("no operator key"), "\(keyless)")
 
             let moved = try await succeed(b, "volume", "move", "data", "b")
             #expect(moved.hasPrefix("bank/clerk, bank/ledger: has moved to b with its data"), "\(moved)")
@@ -258,10 +258,10 @@ struct DataTests {
             try Data(repeating: 1, count: 20 << 20).write(
                 to: URL(filePath: a.mesh.state + "/volumes/bank/notes/large"))
             let full = try await a.mesh("volume", "copy", "data")
-            #expect(full.ending == .exited(1) && full.error.contains("b: the disk has "), "\(full)")
+            #expect(full.ending == .exited(1) && full.error.contains("b: not enough disk space: "), "\(full)")
             try await eventually("the reason on the other host") {
                 try await succeed(b, "volume", "list").contains(
-                    "bank/data: 1 of 2 copies are up to date: b: the disk has ")
+                    "bank/data: 1 of 2 copies are up to date: b: not enough disk space: ")
             }
             let stays = try await b.mesh("volume", "move", "data", "b")
             #expect(stays.ending == .exited(1) && stays.error.contains("stays on \(first)"), "\(stays)")
@@ -274,7 +274,7 @@ struct DataTests {
                 try await b.mesh("ps").output.contains("bank/ledger waits")
             }
             let begun = try await succeed(b, "drain", first, "--off")
-            #expect(begun.contains("bank/clerk begins with the newest copy"), "\(begun)")
+            #expect(begun.contains("bank/clerk starts with the newest copy"), "\(begun)")
             try await eventually("both services on b", within: Self.slow) {
                 try JSON(parsing: try await b.mesh("ps", "--json").output)["workloads"].list.count {
                     $0["workload"].text?.hasPrefix("bank/") == true && $0["state"].text == "running"

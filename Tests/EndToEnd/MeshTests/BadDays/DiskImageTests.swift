@@ -88,7 +88,7 @@ struct DiskImageTests {
         }
         try #require(try await type("mesh-runner", "--detach").isSuccess)
         try await eventually("the clone to stand down", within: Self.slow) {
-            try await type("mesh", "ps").error.contains("has a copy of the disk of a host that runs")
+            try await type("mesh", "ps").error.contains("disk is a clone of a running host")
         }
         try await spare.runsNothing()
     }

@@ -71,7 +71,7 @@ struct DrainTests {
             #expect(drained.isSuccess, "\(drained)")
 
             #expect(try await rowsAside(on: a, count: 1, seenBy: b) == ["first\n"])
-            #expect(try await a.mesh("check").output.contains("is set aside, and no service has that data"))
+            #expect(try await a.mesh("check").output.contains("is set aside, and no service uses that data"))
 
             try await a.type("hosts", "uncordon", "a")
             _ = try await shell("echo second >/data/rows", in: "db", b)
@@ -123,7 +123,7 @@ struct DrainTests {
             }
             let stopped = try await drain("a", on: a)
             #expect(
-                stopped.ending == .exited(1) && stopped.error.contains("no other host that answers"),
+                stopped.ending == .exited(1) && stopped.error.contains("no other reachable host"),
                 "\(stopped)")
         }
     }

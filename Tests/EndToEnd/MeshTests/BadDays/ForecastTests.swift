@@ -36,7 +36,7 @@ struct ForecastTests {
                     "p/auto": "ok takes-over", "p/copied": "ok waits", "p/bare": "note data-lost",
                     "p/tv": "note no-host", "p/app": "note needs", "p/web": "ok restarts",
                 ])
-            #expect(forecast["p/tv"]?["text"].text?.contains("/srv/films isn't there") == true)
+            #expect(forecast["p/tv"]?["text"].text?.contains("/srv/films does not exist") == true)
 
             await a.stopHard()
             try await site.inside("auto", "true", from: b)
@@ -46,7 +46,7 @@ struct ForecastTests {
             let checked = try await site.outcome(b, ["check"])
             #expect(checked.ending == .exited(1), "\(checked)")
             for text in [
-                "a doesn't answer", "p/copied waits", "p/bare waits", "p/tv waits", "too few voters",
+                "a is not responding", "p/copied waits", "p/bare waits", "p/tv waits", "too few voters",
             ] {
                 #expect(checked.output.contains(text), "\(text): \(checked.output)")
             }

@@ -33,14 +33,15 @@ struct HostBackupTests {
             for host in [b, spare] {
                 for path in [file, right[1], wrong[1]] { try await host.receive(path) }
             }
-            #expect(try await refusal(spare, ["restore", file] + wrong).contains("doesn't open"))
+            #expect(try await refusal(spare, ["restore", file] + wrong).contains("cannot decrypt"))
             #expect(
-                try await refusal(spare, ["restore", file] + right).contains("still runs, at 10.79.0.1:7400"))
+                try await refusal(spare, ["restore", file] + right).contains(
+                    "is still running at 10.79.0.1:7400"))
             #expect(try await refusal(b, ["restore", file] + right).contains("mesh is in use here"))
             await a.stopHard()
             // Without its last piece, which is empty.
             try bytes.dropLast(20).write(to: URL(filePath: spare.outside(file + ".short")))
-            #expect(try await refusal(spare, ["restore", file + ".short"] + right).contains("cut short"))
+            #expect(try await refusal(spare, ["restore", file + ".short"] + right).contains("truncated"))
             #expect(!FileManager.default.fileExists(atPath: spare.mesh.state + "/trust"))
 
             #expect(

@@ -126,7 +126,7 @@ struct JobTests {
             let drained = try await site.outcome(a, ["hosts", "drain", "a"])
             #expect(
                 drained.ending == .exited(1)
-                    && drained.error.contains("k/busy stays on a until its run is over"), "\(drained)")
+                    && drained.error.contains("k/busy stays on a until it finishes"), "\(drained)")
             for (name, count) in [("k/tries", 4), ("k/slow", 1)] {
                 #expect(
                     try await site.type(a, "logs", name).components(separatedBy: "try\n").count == count + 1,

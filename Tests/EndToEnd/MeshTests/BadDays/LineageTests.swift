@@ -43,7 +43,7 @@ struct LineageTests {
                 holder,
                 "cd \(holder.mesh.state)/volumes/p; for name in bind-*; do rm -r $name; mkdir $name; done")
             try await holder.boot()
-            let empty = try await site.screen(third, with: "is another directory")
+            let empty = try await site.screen(third, with: "is not the directory")
             try await site.follow("mesh volume accept", on: empty, at: third)
             #expect(try await site.inside("db", "busybox ls -A /db", from: third) == "")
             try await eventually("the copy to be set aside", within: DataHosts.slow) {
@@ -130,7 +130,8 @@ struct LineageTests {
             let holder = try await site.copy("db", from: hosts[0])
             for host in [hosts[0], holder] { await host.stopHard() }
             let third = try #require(hosts.last { $0.name != holder.name })
-            _ = try await site.screen(third, with: "\(holder.name), which doesn't answer, has a copy that is")
+            _ = try await site.screen(
+                third, with: "\(holder.name), which is not responding, has a copy that is")
         }
     }
 }

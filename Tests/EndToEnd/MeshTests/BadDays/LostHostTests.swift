@@ -59,7 +59,7 @@ struct LostHostTests {
                 #expect(try await !keepsAlone("other", host))
                 let barred = try await host.mesh(
                     "apply", try sleeper(host, "shop", "namespace: shop"))
-                #expect(barred.error.contains("this host wasn't invited to run shop/shop"), "\(barred)")
+                #expect(barred.error.contains("this host isn't permitted to run shop/shop"), "\(barred)")
             }
             #expect(try await places("db", hosts[0]) == [place])
             // A workload that the domain doesn't have is stored here alone, as before.
@@ -68,7 +68,7 @@ struct LostHostTests {
 
             let removed = try await hosts[1].mesh("rm", "/srv/early.yaml")
             #expect(removed.isSuccess && removed.output == "default/early: is removed\n", "\(removed)")
-            #expect(removed.error.contains("default/early goes on where the domain runs it"), "\(removed)")
+            #expect(removed.error.contains("default/early keeps running in the domain"), "\(removed)")
             try await eventually("one of the domain") { try await places("early", hosts[0]).count == 1 }
             // A file stands for all that the domain runs of it, too.
             let file = "/srv/db.yaml"
@@ -107,7 +107,7 @@ struct LostHostTests {
             try await eventually("the missing data to be told") {
                 let wide = try await a.mesh("ps", "--wide")
                 return wide.ending == .exited(1)
-                    && wide.output.contains("default/lone waits: its data is on b, which doesn't answer")
+                    && wide.output.contains("default/lone waits: its data is on b, which is not responding")
             }
             let unfinished = try await a.mesh("drain", "b", "--off")
             #expect(unfinished.ending == .exited(1), "\(unfinished)")
@@ -132,8 +132,8 @@ struct LostHostTests {
             #expect(tooOld.ending == .exited(1) && tooOld.error.contains("is older than 1s"), "\(tooOld)")
             let begun = try await succeed(
                 a, "drain", "b", "--off", "--accept-age", typed, "default/old", "--empty", "default/lone")
-            #expect(begun.contains("default/old begins with older data"), "\(begun)")
-            #expect(begun.contains("default/lone begins with an empty volume"), "\(begun)")
+            #expect(begun.contains("default/old starts with older data"), "\(begun)")
+            #expect(begun.contains("default/lone starts with an empty volume"), "\(begun)")
             for name in ["old", "lone"] {
                 try await eventually("\(name) elsewhere") { try await places(name, a).count == 1 }
             }

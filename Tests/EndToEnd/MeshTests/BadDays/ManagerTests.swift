@@ -57,7 +57,7 @@ struct ManagerTests {
             try #require(removal.isSuccess, "\(removal)")
             #expect(removal.error.hasSuffix("again:\n  default/w2: TOKEN\n"), "\(removal)")
             let removed = removal.output
-            #expect(removed.contains("its root has ended, and the managers are b, c"), "\(removed)")
+            #expect(removed.contains("its root is revoked, and the managers are b, c"), "\(removed)")
             #expect(removed.contains("mesh join --leave"), "\(removed)")
             try await eventually("two managers on c") { try await c.managers() == ["b", "c"] }
             try await b.does(["apply", try b.sleeper("w3", "hosts: [c]")])
@@ -210,8 +210,8 @@ struct ManagerTests {
                 }
                 try await eventually("the outcome to be told on \(host.name)", within: .seconds(90)) {
                     let told = try await host.mesh("ps").output
-                    return told.contains("default/w2 was changed on c by a host that was removed")
-                        && told.contains("default/w3 holds on c by an order of a host that was removed")
+                    return told.contains("default/w2 was changed on c by a host that has since been removed")
+                        && told.contains("default/w3 was deployed on c by a host that has since been removed")
                         && told.contains("default/w4 holds on c")
                 }
             }
@@ -245,7 +245,7 @@ struct ManagerTests {
             try await c.succeed(["sh", "-c", #"! cat /dev/zero >"$1/filler""#, "sh", directory])
 
             let lock = try await c.mesh("lock", "w9", "--ttl", "1h")
-            #expect(!lock.isSuccess && lock.error.contains("make room on that disk"), "\(lock)")
+            #expect(!lock.isSuccess && lock.error.contains("free disk space"), "\(lock)")
             try await eventually("the lock on b") { try await b.locks() == ["default/w9"] }
             try await b.does(["hosts", "remove", first])
             try await eventually("the removal on c") { try await c.managers() == ["b", "c"] }
@@ -305,7 +305,7 @@ struct ManagerTests {
                 }
             }
             let alive = try await b.mesh("hosts", "remove", first)
-            #expect(!alive.isSuccess && alive.error.contains("do it on \(first)"), "\(alive)")
+            #expect(!alive.isSuccess && alive.error.contains("run this command on \(first)"), "\(alive)")
             await a.stopHard()
             try await b.isRefused(naming: "mesh hosts remove \(first)\n")
             let early = try await b.mesh("hosts", "remove", first)
@@ -345,7 +345,7 @@ struct ManagerTests {
             try await eventually("b to hear c") { try await b.mesh("label", "c", "rack=7").isSuccess }
             try await eventually("c to refuse it") {
                 (try? String(contentsOfFile: c.mesh.state + "/runner.log", encoding: .utf8))?.contains(
-                    "isn't followed") == true
+                    " ignored: ") == true
             }
             #expect(command.hasPrefix("mesh hosts accept b "))
             #expect(try await c.managers().isEmpty)

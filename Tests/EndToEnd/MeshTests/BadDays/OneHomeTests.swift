@@ -43,7 +43,7 @@ struct OneHomeTests {
             #expect(
                 !checked.isSuccess && checked.output.contains("mesh volume accept p/data --on"), "\(checked)")
             #expect(try await !site.outcome(a, ["volume", "accept", "p/data", "--on", "b"]).isSuccess)
-            #expect(try await site.apply(Self.file(), on: a).contains("several homes"))
+            #expect(try await site.apply(Self.file(), on: a).contains("several home hosts"))
             try await site.type(a, "volume", "accept", "p/data", "--on", "b")
             #expect(try await site.inside("one", "busybox cat /data/rows", from: a) == "two")
             try await eventually("a to set its data aside", within: DataHosts.slow) {

@@ -70,7 +70,8 @@ struct ProjectDataTests {
             try await site.copy("db", from: a)
             let apart = try #require(try await site.forecast(losing: home, on: a)["p/db"])
             #expect(
-                apart["state"].text == "note" && apart["text"].text?.contains("different times") == true,
+                apart["state"].text == "note"
+                    && apart["text"].text?.contains("different points in time") == true,
                 "\(apart)")
             try await site.type(a, "volume", "move", "p/files", home.name)
             try await awaitOneSnapshot(site, on: a)

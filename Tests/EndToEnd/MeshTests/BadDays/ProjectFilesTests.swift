@@ -112,7 +112,7 @@ struct ProjectFilesTests {
             try await site.apply(file, on: a)
             #expect(try await site.type(a, "plan").contains("since it has more than 64 MiB"))
             try await eventually("a note that no other host has the files") {
-                try await site.outcome(a, ["check"]).output.contains("the applied files of p are on a alone")
+                try await site.outcome(a, ["check"]).output.contains("the applied files of p are on a only")
             }
             try await site.type(b, "join", "--host", "b", try await a.invite("--may-run", "p/*"))
             try await eventually("the page on b", within: DataHosts.slow) {
@@ -135,7 +135,7 @@ struct ProjectFilesTests {
             let applied = try await site.shell(
                 a, "mesh config export p out; cd out; rm -r html; mesh apply --diff 2>&1")
             #expect(
-                applied.contains("keeps those that were applied before")
+                applied.contains("keeps the previously applied files")
                     && applied.contains("p/web: nothing changes"), "\(applied)")
             #expect(try await a.launchers() == before)
             try await site.type(a, "rm", "p/web", "p/tv")

@@ -102,7 +102,8 @@ struct ProtectionTests {
             try await site.inside("db", "echo upload >>/db/rows", from: a)
             if isCutOff { try await b.cutOff() }
             let ended = try await runner.end()
-            #expect(ended.isSuccess && ended.error.contains("not all copies") == isCutOff, "\(ended)")
+            #expect(
+                ended.isSuccess && ended.error.contains("some volume copies lack") == isCutOff, "\(ended)")
             guard !isCutOff else { return }
             await a.stopHard()
 

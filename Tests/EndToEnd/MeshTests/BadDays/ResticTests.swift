@@ -75,8 +75,9 @@ struct ResticTests {
                 }
             }
             #expect(
-                failed["fix"].text?.contains("doesn't start from its backup: poisoned") == true, "\(failed)")
-            #expect(failed["text"].text?.hasSuffix("started from it never") == true, "\(failed)")
+                failed["fix"].text?.contains("failed to start from its backup: poisoned") == true, "\(failed)"
+            )
+            #expect(failed["text"].text?.hasSuffix("startup tested never") == true, "\(failed)")
 
             #expect(printedKey(try await apply("keep: 1, before: 'echo dumped >/srv/dump'")) == nil)
             let before = Ledger.acknowledged(in: out).count
@@ -175,12 +176,13 @@ struct ResticTests {
             let search = try await guest.start(["grep", "-rlsF", key, guest.mesh.state], as: "grep").outcome()
             #expect(search.output.isEmpty, "\(search)")
             let refused = try await type(guest, "volume", "restore", "--backup", "bank/data")
-            #expect(refused.error.contains("this host lacks the key"), "\(refused)")
+            #expect(refused.error.contains("this host lacks the backup key"), "\(refused)")
             let repository = "\(disk)/.backups/bank/\(try #require(names(disk + "/.backups/bank").first))"
 
             try await addNoise(megabytes: 14, on: a)
             let full = try await type(a, "volume", "backup", "bank/data")
-            #expect(full.ending == .exited(1) && full.error.contains("guest: the disk has "), "\(full)")
+            #expect(
+                full.ending == .exited(1) && full.error.contains("guest: not enough disk space: "), "\(full)")
 
             // The next backup would take minutes, and is cut once it has its lock.
             let locks = names(repository + "/locks")
@@ -201,9 +203,9 @@ struct ResticTests {
             }
             try await data.succeed(b, "hosts", "remove", first)
             let wrong = try await type(b, "volume", "restore", "--backup", "bank/data", key: "wrong")
-            #expect(wrong.error.contains("have another key"), "\(wrong)")
+            #expect(wrong.error.contains("use a different key"), "\(wrong)")
             let restored = try await type(b, "volume", "restore", "--backup", "bank/data", key: key)
-            #expect(restored.error.contains("bank/ledger begins with it on b"), "\(restored)")
+            #expect(restored.error.contains("bank/ledger starts with the restored data on b"), "\(restored)")
             try await eventually("the service on b", within: Self.slow) { starts(on: b) == 2 }
             // The small disk moves to the new host.
             let moved = hosts[3].mesh.makeDirectory("disk")

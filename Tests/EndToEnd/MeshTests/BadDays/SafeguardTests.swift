@@ -94,7 +94,8 @@ struct SafeguardTests {
                     let refused = try await a.mesh(subcommand, file)
                     #expect(refused.ending == .exited(2), "\(refused)")
                     #expect(
-                        (refused.output + refused.error).contains("mesh/db is in the namespace mesh"),
+                        (refused.output + refused.error).contains(
+                            "mesh/db is in the reserved namespace mesh"),
                         "\(refused)")
                 }
             }
@@ -227,7 +228,8 @@ struct SafeguardTests {
             try await b.type("apply", try b.sleeper("web"))
             let joined = try await b.mesh("join", try await a.invite("--managers"))
             #expect(
-                joined.isSuccess && joined.error.contains("is the domain's now: default/web"), "\(joined)")
+                joined.isSuccess && joined.error.contains("now belong to the domain: default/web"),
+                "\(joined)")
             try await eventually("a to be able to run it") {
                 try await a.mesh("why", "web").output.contains("a could run it")
             }

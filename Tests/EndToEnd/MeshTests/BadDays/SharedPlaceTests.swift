@@ -141,15 +141,17 @@ struct SharedPlaceTests {
             }
             #expect(try await type(a, "volume", "backup", "p/one").isSuccess)
             try await a.succeed(["mv", a.outside("/mnt/disk"), a.outside("/mnt/away")])
-            #expect(try await findings(on: a).first?["fix"].text?.contains("\(place) is gone") == true)
+            #expect(try await findings(on: a).first?["fix"].text?.contains("\(place) is missing") == true)
             let gone = try await type(a, "volume", "backup", "p/one")
             #expect(gone.ending == .exited(1) && gone.error.contains("--new-repository p/one"), "\(gone)")
             #expect(!FileManager.default.fileExists(atPath: a.outside("/mnt/disk")))
 
             #expect(try await restic("$R init", at: a.outside(place), key: "pw", a).isSuccess)
-            #expect(try await type(a, "volume", "backup", "p/one").error.contains("has another repository"))
+            #expect(
+                try await type(a, "volume", "backup", "p/one").error.contains(
+                    "is not the one that holds the earlier backups"))
             try await a.succeed(["rm", "-r", a.outside("/mnt/disk")])
-            #expect(try await findings(on: a).first?["fix"].text?.contains("\(place) is gone") == true)
+            #expect(try await findings(on: a).first?["fix"].text?.contains("\(place) is missing") == true)
             try await a.succeed(["mv", a.outside("/mnt/away"), a.outside("/mnt/disk")])
             #expect(try await type(a, "volume", "backup", "p/one").isSuccess)
 
@@ -167,7 +169,7 @@ struct SharedPlaceTests {
             let moved = try await type(a, "volume", "move", "p/one", "b")
             try #require(moved.isSuccess, "\(moved)")
             try await awaitStates(["bad"], on: a)
-            #expect(try await findings(on: a).first?["fix"].text?.contains("is gone on b") == true)
+            #expect(try await findings(on: a).first?["fix"].text?.contains("is missing on b") == true)
             #expect(!FileManager.default.fileExists(atPath: b.outside("/mnt/disk")))
             let accepted = try await type(b, "volume", "backup", "--new-repository", "p/one")
             #expect(accepted.isSuccess, "\(accepted)")
@@ -314,10 +316,10 @@ struct SharedPlaceTests {
 
             try await a.succeed(["mv", a.outside("/mnt/large"), a.outside("/mnt/away")])
             #expect(
-                try await type(a, "volume", "backup", "p/one").error.contains("a link that leads nowhere"))
+                try await type(a, "volume", "backup", "p/one").error.contains("a broken symbolic link"))
             #expect(
                 try await type(a, "volume", "backup", "p/one", "x.tar").error.contains(
-                    "a link that leads nowhere"))
+                    "a broken symbolic link"))
             await a.stopHard()
             try await a.succeed(["rm", "-r", a.mesh.state])
             try await a.does(["hosts", "restore", "a.backup"] + phrase)

@@ -182,7 +182,7 @@ private struct Shop {
                 lines = findings.map { "\($0)" }
                 return findings.contains { $0["subject"].text == "backups" }
                     && !findings.contains {
-                        $0["state"].text == "bad" || $0["text"].text?.contains("made never") == true
+                        $0["state"].text == "bad" || $0["text"].text?.contains("backed up never") == true
                     }
             }
         }

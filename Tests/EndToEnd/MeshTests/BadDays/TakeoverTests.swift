@@ -17,7 +17,7 @@ struct TakeoverTests {
             let witness = hosts[2]
             try await bank.join(b)
             #expect(try await bank.type(a, "plan", "compose.yaml").contains("add a third host as a witness"))
-            #expect(try await bank.type(a, "why", "bank/ledger").contains("neither of two hosts can tell"))
+            #expect(try await bank.type(a, "why", "bank/ledger").contains("two hosts cannot distinguish"))
             try await bank.join(witness, mayRun: "witness/*")
             try await eventually("the takeover to be ready", within: Self.slow) {
                 let volume = try await bank.volume(on: witness)
@@ -53,7 +53,7 @@ struct TakeoverTests {
             for process in frozen { kill(process, SIGCONT) }
             try await eventually("the former home to say why it waits", within: Self.slow) {
                 try await bank.outcome(a, "ps").output.contains(
-                    "has no lease, since too few of its voters answer")
+                    "has no lease, because too many of its voters are unreachable")
             }
             #expect(try await bank.outcome(a, "restart", "bank/ledger").error.contains("has no lease"))
             let before = bank.runs.count

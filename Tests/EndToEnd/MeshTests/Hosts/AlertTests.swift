@@ -85,7 +85,7 @@ struct AlertTests {
             try await mesh.host("mesh", "apply", web)
 
             try await eventually("a failed delivery in mesh check", within: Self.slow) {
-                try await mesh.host("mesh", "alerts").output.contains("it has refused the message")
+                try await mesh.host("mesh", "alerts").output.contains("the server rejected the message")
             }
             unlink(inbox.log + ".down")
             try await eventually("the alert", within: Self.slow) { !inbox.alerts("restarting").isEmpty }
@@ -165,7 +165,7 @@ struct AlertTests {
                 return known.count == 2 && wide["hosts"].list.count { $0["answers"].isTrue } == 3
             }
             let refused = try await c.mesh("apply", try c.mesh.write(text, to: "alerts.yaml"))
-            #expect(refused.error.contains("this host is no manager"), "\(refused)")
+            #expect(refused.error.contains("this host is not a manager"), "\(refused)")
 
             // A failed job shows which host sends. Its last output appears in no stored order.
             let job = try a.config(

@@ -169,7 +169,7 @@ struct DetourTests {
                 }
             }
             let check = try await six.mesh("check")
-            #expect(check.output.contains("this host and four don't reach each other"), "\(check)")
+            #expect(check.output.contains("this host and four cannot reach each other"), "\(check)")
         }
     }
 }

@@ -111,7 +111,7 @@ struct HostsListTests {
             try await eventually("another issuer's certificate: \(hosts[1].nodeLog)") {
                 try await end() > first
             }
-            #expect(hosts[1].nodeLog.contains("this issuer's certificate is renewed"))
+            #expect(hosts[1].nodeLog.contains("renewed the issuer certificate"))
         }
     }
 }

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("IPv6 egress", .scheduled(.medium))
 struct IPv6EgressTests {
-    private static let warning: String = "egress names [fd00:79::3]:80, and only IPv4 leaves the mesh"
+    private static let warning: String = "egress lists [fd00:79::3]:80, but only IPv4 leaves the mesh"
     private static let file: String =
         "mesh: 1\nworkload: web\ncommand: [sleep, infinity]\negress:\n- lan\n- \"[fd00:79::3]:80\"\n"
 
@@ -65,17 +65,17 @@ struct IPv6EgressTests {
             try await web.isReady()
             try await host.launch("closed", [], ["sleep", "600"]).isReady()
             for command in ["check", "why"] {
-                #expect(try await !host.mesh(command).output.contains("no way out"))
+                #expect(try await !host.mesh(command).output.contains("has no route:"))
             }
             try await host.address("fd00:79::1/64")
-            let text: String = "default/web: egress to public has no way out"
+            let text: String = "default/web: egress to public has no route"
             for command in ["check", "why"] {
                 let outcome: Outcome = try await host.mesh(command)
                 #expect(
-                    outcome.output.contains(text) && outcome.output.ranges(of: "no way out").count == 1,
+                    outcome.output.contains(text) && outcome.output.ranges(of: "has no route:").count == 1,
                     "\(outcome)")
             }
-            #expect(try await !host.mesh("why", "closed").output.contains("no way out"))
+            #expect(try await !host.mesh("why", "closed").output.contains("has no route:"))
         }
     }
 }

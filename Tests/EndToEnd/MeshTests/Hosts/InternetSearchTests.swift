@@ -74,7 +74,7 @@ struct InternetSearchTests {
             try await eventually("one to tell of the hash table's answer", within: .seconds(60)) {
                 for host in hosts {
                     let status = try await host.mesh("node", "status").output
-                    if status.contains("nodes of BitTorrent's DHT answered") { return true }
+                    if status.contains("nodes of BitTorrent's DHT responded") { return true }
                 }
                 return false
             }

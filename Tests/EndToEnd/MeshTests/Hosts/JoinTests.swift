@@ -35,7 +35,9 @@ struct JoinTests {
             #expect(try await call("shop", from: a).line == "from b")
             let refused = try await b.launch("other", [], ["true"]).outcome()
             #expect(refused.ending == .exited(125), "\(refused)")
-            #expect(refused.error.contains("this host's issuer may not name default/other"), "\(refused)")
+            #expect(
+                refused.error.contains("this host's issuer may not issue a certificate for default/other"),
+                "\(refused)")
         }
     }
 
@@ -48,7 +50,7 @@ struct JoinTests {
                 #expect(joined.isSuccess, "\(joined)")
             }
             let refused = try await hosts[3].mesh("join", code)
-            #expect(refused.error.contains("this token has been used, by the host b, c"), "\(refused)")
+            #expect(refused.error.contains("this token was already used by host b, c"), "\(refused)")
             try await web(hosts[1])
             #expect(try await call("web", from: hosts[2]).line == "from b")
         }
@@ -67,8 +69,8 @@ struct JoinTests {
             }
             let code = try await a.invite()
             let wrong = String(code.dropLast()) + (code.hasSuffix("0") ? "8" : "0")
-            #expect(try await refusal(b, wrong).contains("the token is mistyped in its group 12"))
-            #expect(try await refusal(b, String(code.prefix(30))).contains("letters are missing"))
+            #expect(try await refusal(b, wrong).contains("the token is mistyped in group 12"))
+            #expect(try await refusal(b, String(code.prefix(30))).contains("characters are missing"))
             #expect(try await refusal(a, code).contains("this host is in local-"))
 
             // A shell takes the first line for the command, and leaves the rest to whoever reads next.
@@ -79,7 +81,7 @@ struct JoinTests {
             ).outcome()
             #expect(joined.isSuccess && joined.output.contains("it may run nothing"), "\(joined)")
 
-            #expect(try await refusal(c, code).contains("this token has been used, by the host"))
+            #expect(try await refusal(c, code).contains("this token was already used by host"))
             let late = try await a.invite("--ttl", "1s")
             try await Task.sleep(for: .milliseconds(1100))
             #expect(try await refusal(c, late).contains("this token has expired"))
@@ -95,9 +97,11 @@ struct JoinTests {
             // A host that is in a domain with others stays there, unless it is told to leave.
             let own = try await c.invite()
             #expect(
-                try await refusal(b, own).contains("with other hosts, and the token is of another domain"))
+                try await refusal(b, own).contains("with other hosts, and the token is for another domain"))
             let left = try await b.mesh("join", "--leave", own)
-            #expect(left.isSuccess && left.output.contains("identities here were spiffe://local-"), "\(left)")
+            #expect(
+                left.isSuccess && left.output.contains("identities here changed from spiffe://local-"),
+                "\(left)")
         }
     }
 
@@ -127,7 +131,7 @@ struct JoinTests {
             let second = try await join(hosts[2], code)
             #expect(second.isSuccess, "\(second)")
             let third = try await join(hosts[3], code)
-            #expect(third.error.contains("this token has been used, by the host b, c"), "\(third)")
+            #expect(third.error.contains("this token was already used by host b, c"), "\(third)")
             #expect(stat(secrets, &status) != 0)
             try await a.succeed(["mesh", "node", "stop"])
             #expect(try await a.launch("third", [], ["true"]).outcome().isSuccess)
@@ -162,7 +166,7 @@ struct JoinTests {
             let holder = try a.start(taken, as: "taken")
             try await holder.says("up")
             let refused = try await a.mesh("invite", "--port", "7400")
-            #expect(refused.error.contains("port 7400/tcp of this host is taken by another program"))
+            #expect(refused.error.contains("port 7400/tcp of this host is in use by another program"))
             try await holder.end()
             let code = try await a.invite("--may-run", "*")
 
@@ -170,7 +174,7 @@ struct JoinTests {
             try await a.ip("-n", a.network, "route", "add", "blackhole", "10.79.0.2/32")
             let silent = try await b.mesh("join", code)
             #expect(
-                silent.error.contains("let port 7400/tcp in on that host, and out on this one"), "\(silent)")
+                silent.error.contains("allow port 7400/tcp into that host and out of this host"), "\(silent)")
             try await a.ip("-n", a.network, "route", "del", "blackhole", "10.79.0.2/32")
 
             let clock = try FakeClock(b.mesh)
@@ -202,7 +206,7 @@ struct JoinTests {
             try await running.end()
             let joined = try await b.mesh("join", code)
             #expect(joined.isSuccess, "\(joined)")
-            #expect(joined.output.contains("the state of default/app has come along"), "\(joined)")
+            #expect(joined.output.contains("the state of default/app was migrated"), "\(joined)")
             #expect(try await ask("get", "kept").line == "here")
         }
     }

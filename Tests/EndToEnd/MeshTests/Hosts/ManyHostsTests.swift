@@ -30,7 +30,7 @@ struct ManyHostsTests {
                 "client", ["--call", "web"], ["curl", "-sS", "-m", "15", "http://web.mesh:8080/"]
             ).outcome()
             #expect(page.line == "from the eleventh", "\(page)")
-            for host in hosts { #expect(!host.nodeLog.contains("is replaced"), "\(host.nodeLog)") }
+            for host in hosts { #expect(!host.nodeLog.contains("replacing neighbour"), "\(host.nodeLog)") }
         }
     }
 

@@ -35,7 +35,8 @@ struct OneControllerTests {
 
             #expect(try await a.type("label", name, "disk=hdd") == "\(name): disk=hdd\n")
             let picky = try await a.mesh("apply", try a.config("picky", Self.sleeps, "hosts: [disk=ssd]"))
-            #expect(picky.ending == .exited(1) && picky.error.contains("it isn't disk=ssd"), "\(picky)")
+            #expect(
+                picky.ending == .exited(1) && picky.error.contains("it does not match disk=ssd"), "\(picky)")
             #expect(try await a.mesh("ps").output.contains("default/picky waits for a host"))
             try await a.type("label", name, "disk=ssd")
             try await eventually("both to run") { try await a.launchers().count == 2 }
@@ -126,12 +127,13 @@ struct OneControllerTests {
             let broken = try await a.mesh("apply", try file(a, "echo no config; exit 3"))
             #expect(broken.ending == .exited(1), "\(broken)")
             #expect(
-                broken.error.contains("on b ended with exit code 3: no config; the former version is back"),
+                broken.error.contains(
+                    "on b ended with exit code 3: no config; rolled back to the previous version"),
                 "\(broken)")
             try await eventually("three starts in the log") {
                 try await b.type("logs", "web") == "one\nno config\none\n"
             }
-            #expect(try await a.mesh("ps").output.contains("the former version is back"))
+            #expect(try await a.mesh("ps").output.contains("rolled back to the previous version"))
 
             try await a.cutOff()
             _ = try await a.mesh("apply", try file(a, "echo of a; exec sleep infinity"))
@@ -140,7 +142,7 @@ struct OneControllerTests {
             for host in hosts {
                 try await eventually("\(host.name) to be told", within: .seconds(90)) {
                     try await host.mesh("ps").output.contains(
-                        "and on b at the same time; the change of b holds")
+                        "and on b at the same time; the change from b wins")
                 }
             }
             try await eventually("b's version in the log") {

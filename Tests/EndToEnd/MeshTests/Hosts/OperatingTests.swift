@@ -61,7 +61,7 @@ struct OperatingTests {
             _ = try await b.invite()
             try await eventually("c to accept that", within: .seconds(90)) { try await c.managers() == ["b"] }
             let invited = try await c.mesh("invite")
-            #expect(!invited.isSuccess && invited.error.contains("do it on b"), "\(invited)")
+            #expect(!invited.isSuccess && invited.error.contains("run this command on b"), "\(invited)")
         }
     }
 
@@ -100,7 +100,7 @@ struct OperatingTests {
                 try FileManager.default.copyItem(atPath: from, toPath: to)
             }
             let stopped = try await c.mesh("stop", "w1")
-            #expect(!stopped.isSuccess && stopped.error.contains("no operator's key"), "\(stopped)")
+            #expect(!stopped.isSuccess && stopped.error.contains("no operator key"), "\(stopped)")
             let lock = try await c.mesh("lock", "w1", "--ttl", "5m")
             #expect(!lock.isSuccess && lock.error.contains("the policy revokes it"), "\(lock)")
             #expect(try await placed(a)["default/w1"] == "c")

@@ -81,7 +81,7 @@ struct PlacementTests {
             #expect(drained.isSuccess, "\(drained)")
             #expect(try await places(hosts[1]) == [both[0], both[0]])
             let why = try await hosts[1].mesh("why", "page")
-            #expect(why.output.contains("\(both[1]) may not have it: it is drained"), "\(why)")
+            #expect(why.output.contains("\(both[1]) is not eligible: it is drained"), "\(why)")
             #expect(try await hosts[0].mesh("uncordon", both[1]).isSuccess)
 
             _ = try page(hosts[0], "instances: 2", "hosts: [\(both[1])]")
@@ -89,7 +89,7 @@ struct PlacementTests {
             #expect(moved.output == "default/page: was changed, and runs on \(both[1])\n", "\(moved)")
             // A host without an operator's key can't place anything.
             let refused = try await hosts[1].mesh("rm", "page")
-            #expect(refused.error.contains("no operator's key"), "\(refused)")
+            #expect(refused.error.contains("no operator key"), "\(refused)")
             let back = try await hosts[0].mesh("rollback", "page")
             #expect(back.isSuccess, "\(back)")
             #expect(try await hosts[0].mesh("rm", "page").isSuccess)
@@ -124,7 +124,7 @@ struct PlacementTests {
             let refused = try await hosts[0].mesh("apply", file)
             #expect(refused.ending == .exited(1), "\(refused)")
             #expect(
-                refused.error.contains("MiB left to reserve, of the 943718400 that are needed"), "\(refused)")
+                refused.error.contains("MiB unreserved, 943718400 MiB required"), "\(refused)")
         }
     }
     @Test("a program of an image that must never run twice stays on one host, until that is drained")
@@ -149,7 +149,7 @@ struct PlacementTests {
             #expect(applied.isSuccess, "\(applied)")
             let place = try #require(try await places(hosts[1]).first)
             let why = try await hosts[1].mesh("why", "page")
-            #expect(why.output.contains("it must not run twice, and stays on \(place)"), "\(why)")
+            #expect(why.output.contains("the workload must not run twice, and stays on \(place)"), "\(why)")
             let drained = try await hosts[0].mesh("drain", place)
             #expect(drained.isSuccess, "\(drained)")
             try await eventually("another place") {

@@ -48,7 +48,7 @@ struct ReachTests {
                 #expect(
                     relayed.contains("relayed by ") && relayed.contains(", 203.0.113.1:7400, since"),
                     "\(relayed)")
-                #expect(relayed.contains("nobody can connect to this host"), "\(relayed)")
+                #expect(relayed.contains("this host cannot accept inbound connections"), "\(relayed)")
             }
             let check = try await callee.mesh("check")
             #expect(check.output.contains("which is behind a router at 203.0.113."), "\(check)")

@@ -49,7 +49,7 @@ struct ReleasedOrderTests {
             for host in hosts { try await host.upgrade() }
             if isDomain { try await site.awaitAll() }
             let preview = try await site.type(a, "apply", "--diff")
-            #expect(!preview.contains("started") && !preview.contains("one by one"), "\(preview)")
+            #expect(!preview.contains("started") && !preview.contains("one instance at a time"), "\(preview)")
             #expect(try await site.type(a, "apply").contains("runs on ") == isDomain)
             #expect(try await runs() == before)
             if !isDomain { try await site.type(a, "down") }

@@ -153,7 +153,7 @@ struct SealedOrderTests {
             try await a.does(["apply", try file("db", "first-hush", on: a, "instances: 2")])
             #expect(
                 try await check().contains(
-                    "o runs an earlier release, so every host can read the orders of guest/*"))
+                    "o runs an earlier release, so every host can read the deployment orders of guest/*"))
             let found = try await finds(of: ["first-hush", "guest-hush"], on: o, by: a)
             #expect(found.allSatisfy { $0.hasPrefix("guest-hush ") }, "\(found.sorted())")
             #expect(found.contains { $0.contains("disk/state/data/mesh/hosts") }, "\(found.sorted())")
@@ -170,7 +170,7 @@ struct SealedOrderTests {
                 "sh", "-c", "cp --remove-destination \"$1\"/mesh* \"$2\"", "sh", b.mesh.bin, installed,
             ])
             try await b.type("upgrade", "--local", in: installed)
-            try await eventually("orders to be sealed") { try await check().contains("orders are sealed") }
+            try await eventually("orders to be sealed") { try await check().contains("orders are encrypted") }
             try await g.does(["join", "--host", "g", try await a.invite("--may-run", "guest/*")])
             try await eventually("late to be known on g") { try await g.places("late") == ["b"] }
             #expect(try await finds(of: ["first-hush", "second-hush"], on: g, by: a) == [])

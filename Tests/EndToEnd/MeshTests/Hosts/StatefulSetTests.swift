@@ -49,7 +49,7 @@ struct StatefulSetTests {
             #expect(times.count == 6 && times == times.sorted(), "\(times)")
 
             let bad = try await site.outcome(a, ["apply", try a.mesh.write(manifest("bad"), to: "db.yaml")])
-            #expect(bad.ending == .exited(1) && bad.error.contains("p/db-2 isn't changed"), "\(bad)")
+            #expect(bad.ending == .exited(1) && bad.error.contains("p/db-2 was not changed"), "\(bad)")
             #expect(try await site.inside("db-1", "echo $(busybox ls /db)", from: a) == "one two")
         }
     }

@@ -56,7 +56,7 @@ struct ViewTests {
         #expect(try await a.type("logs", "web", "client", "-n", "2").split(separator: "\n").count == 4)
         #expect(try await a.type("logs", "web", "--since", "2999-01-01") == "")
         #expect(try await a.mesh("logs", "web", "--local").ending == .exited(1))
-        #expect(try await a.mesh("logs", "nobody").error.contains("there is no log of"))
+        #expect(try await a.mesh("logs", "nobody").error.contains("no logs for"))
     }
 
     private func programs(_ a: Host, _ b: Host) async throws {
@@ -87,7 +87,7 @@ struct ViewTests {
             "run", "shop/client", "sh", "-c", "nc -z web 7001; getent hosts web >/dev/null && echo ran")
         #expect(once.output == "ran\n", "\(once)")
         let log = try String(contentsOfFile: b.mesh.state + "/runner.log", encoding: .utf8)
-        #expect(log.contains("runs cat in shop/web by mesh exec"))
+        #expect(log.contains("runs cat in shop/web using mesh exec"))
     }
 
     private func reports(_ a: Host) async throws {
@@ -155,7 +155,7 @@ struct ViewTests {
                 "apply", try a.config("page", "namespace: guest", "hosts: [\(own)]", says + "page]"))
             try await eventually("b lists both") { try await b.mesh("ps").output.contains("guest/page") }
             let keyless = try await b.mesh("logs", "page")
-            #expect(keyless.ending == .exited(1) && keyless.error.contains("no operator's key"), "\(keyless)")
+            #expect(keyless.ending == .exited(1) && keyless.error.contains("no operator key"), "\(keyless)")
             #expect(try await b.mesh("exec", "vault", "true").ending == .exited(125))
 
             let request = b.mesh.work + "/request"

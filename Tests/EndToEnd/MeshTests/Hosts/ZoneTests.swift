@@ -85,7 +85,8 @@ struct ZoneTests {
             }
             try await eventually("one zone") { try await locality() == "zone" }
             let wrong = try await hosts[0].mesh("label", names[0], "zone=not a zone")
-            #expect(wrong.ending == .exited(1) && wrong.error.contains("can't be a zone"), "\(wrong)")
+            #expect(
+                wrong.ending == .exited(1) && wrong.error.contains("is not a valid zone name"), "\(wrong)")
         }
     }
 }

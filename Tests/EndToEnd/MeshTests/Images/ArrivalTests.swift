@@ -140,7 +140,7 @@ struct ArrivalTests {
             #expect(try await type(mesh, "mesh volume list").contains("shop/data"))
             #expect(
                 try await type(mesh, "mesh down -v >/dev/null; mesh volume list")
-                    == "No volume is stored here.")
+                    == "No volumes are stored here.")
         }
     }
 
@@ -172,7 +172,7 @@ struct ArrivalTests {
                 "mkdir data html; echo first >data/rows; echo 1 >html/page; echo 1 >html/old; echo FAR=above >../shared.env"
             )
             let place = home + "/mesh-projects/shop/files/of/shop"
-            #expect(try await type(mesh, laptop + "mesh plan").contains("./data begins as \(place)/data"))
+            #expect(try await type(mesh, laptop + "mesh plan").contains("./data is created as \(place)/data"))
             #expect(!FileManager.default.fileExists(atPath: home + "/mesh-projects/shop"))
 
             try await type(mesh, laptop + "mesh apply")

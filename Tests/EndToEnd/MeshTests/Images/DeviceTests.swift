@@ -59,9 +59,9 @@ struct DeviceTests {
                 described.isSuccess && described.output == "1:5\nthe driver\nthe driver\ndescribed own\n",
                 "\(described)")
             for (flag, device, words) in [
-                ("--device", "/dev/mesh-absent", "the device /dev/mesh-absent isn't there"),
-                ("--volume", "/dev/mesh-absent:/dev/modem", "the device /dev/mesh-absent isn't there"),
-                ("--device", "/etc/passwd", "is no device"),
+                ("--device", "/dev/mesh-absent", "the device /dev/mesh-absent does not exist"),
+                ("--volume", "/dev/mesh-absent:/dev/modem", "the device /dev/mesh-absent does not exist"),
+                ("--device", "/etc/passwd", "is not a device"),
                 ("--device", "vendor.example/gpu=7", "vendor.example/gpu=0"),
             ] {
                 let outcome = try await run(flag, device)

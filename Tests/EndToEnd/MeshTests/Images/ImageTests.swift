@@ -79,7 +79,7 @@ struct ImageTests {
             let inside = try await mesh.host("mesh", "exec", "own", "sh", "-c", "pwd; hostname; ls /data")
             #expect(inside.output == "/srv\nown\nfile\n", "\(inside)")
             let busy = try await mesh.host("mesh", "image", "remove", "small")
-            #expect(busy.ending == .exited(1) && busy.error.contains("a workload runs"), "\(busy)")
+            #expect(busy.ending == .exited(1) && busy.error.contains("is in use by a workload"), "\(busy)")
             try await running.end()
             try checkChangesAreGone(mesh)
             #expect(try await mesh.host("mesh", "image", "remove", "small").isSuccess)
@@ -203,7 +203,7 @@ struct ImageTests {
                     environment: ["TMUX_TMPDIR": sockets],
                     command: ["ls", "/x"])
                 #expect(
-                    refused.ending == .exited(125) && refused.error.contains("can't be a volume"),
+                    refused.ending == .exited(125) && refused.error.contains("as a volume: it would bypass"),
                     "\(refused)")
             }
         }
@@ -226,12 +226,12 @@ struct ImageTests {
         try await Mesh.with(setting) { mesh in
             try await ImageMaker(mesh: mesh).add("small")
             for (options, command, code, reason) in [
-                (["--image", "small"], ["no-such"], 127, "isn't found in the image"),
-                (["--image", "small"], ["/etc/passwd"], 126, "can't be executed in the image"),
+                (["--image", "small"], ["no-such"], 127, "was not found in the image"),
+                (["--image", "small"], ["/etc/passwd"], 126, "is not executable in the image"),
                 (["--image", "small", "--user", "nobody"], ["id"], 125, "the image has no user nobody"),
                 (["--image", "Small"], ["id"], 125, "write small"),
-                (["--image", "small", "--volume", "x:relative"], ["id"], 125, "write a whole path"),
-                (["--volume", "x:/y"], ["id"], 125, "for programs of an image"),
+                (["--image", "small", "--volume", "x:relative"], ["id"], 125, "use an absolute path"),
+                (["--volume", "x:/y"], ["id"], 125, "requires an image"),
             ] as [([String], [String], Int32, String)] {
                 let refused = try await mesh.run(options: options, command: command)
                 #expect(
@@ -240,11 +240,11 @@ struct ImageTests {
             }
             let none = try await mesh.host("mesh-launch", "--image", "small")
             #expect(
-                none.ending == .exited(125) && none.error.contains("has no command of its own"), "\(none)")
+                none.ending == .exited(125) && none.error.contains("has no default command"), "\(none)")
             // A directory that isn't there is made, as docker does.
             let made = try await mesh.run(
                 options: ["--image", "small", "--volume", "./new/deep:/x"], command: ["touch", "/x/file"])
-            #expect(made.isSuccess && made.error.contains("is a new directory now"), "\(made)")
+            #expect(made.isSuccess && made.error.contains("created the missing volume directory"), "\(made)")
             #expect(access(mesh.work + "/new/deep/file", F_OK) == 0)
             try checkChangesAreGone(mesh)
         }

@@ -48,7 +48,7 @@ struct ImageUpdateTests {
             let first = try await a.launchers()
 
             try await registry.push(try await image("broken", a), name)
-            try await wait(for: "exit code 3; the former version is back", in: "ps", on: a)
+            try await wait(for: "exit code 3; rolled back to the previous version", in: "ps", on: a)
             try await eventually("the same instance alone") { try await a.launchers() == first }
             #expect(try await a.type("apply", file).contains("nothing changed"))
 
@@ -77,7 +77,7 @@ struct ImageUpdateTests {
             try await a.type("image", "import", try await image("broken", a), "web")
             let failed = try await a.mesh("apply", file)
             #expect(
-                failed.ending == .exited(1) && failed.error.contains("the former version is back"),
+                failed.ending == .exited(1) && failed.error.contains("rolled back to the previous version"),
                 "\(failed)")
             #expect(try await a.type("exec", "web", "cat", "/run.sh").contains("is-one"))
             try await a.type("rm", "web")
@@ -103,7 +103,8 @@ struct ImageUpdateTests {
             let first = try await b.launchers()
 
             try await registry.push(try await image("broken", a), name)
-            try await wait(for: "on b ended with exit code 3; the former version is back", in: "ps", on: a)
+            try await wait(
+                for: "on b ended with exit code 3; rolled back to the previous version", in: "ps", on: a)
             try await eventually("the same instance alone") { try await b.launchers() == first }
             try await registry.push(try await image("two", a), name)
             try await wait(for: "is-two", in: "logs", "web", on: b)

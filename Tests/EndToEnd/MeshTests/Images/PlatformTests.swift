@@ -94,7 +94,7 @@ struct PlatformTests {
             #expect(try await a.launchers().keys.count { $0.hasPrefix("p/native") } == 2)
             let line = try await site.forecast(losing: a, on: a)["p/native"]
             #expect(
-                line?["text"].text?.contains("its processor is 386, and box:latest is for amd64") == true,
+                line?["text"].text?.contains("the host is 386, but box:latest is built for amd64") == true,
                 "\(String(describing: line))")
         }
     }

@@ -106,7 +106,7 @@ struct RegistryTests {
                     """), as: "silent")
             let port = try await awaited("its port") { Int(silent.output.split(separator: "\n").first ?? "") }
             let slow = try await mesh.host("mesh", "image", "pull", "--patience", "1", "127.0.0.1:\(port)/x")
-            #expect(slow.ending == .exited(1) && slow.error.contains("has sent nothing"), "\(slow)")
+            #expect(slow.ending == .exited(1) && slow.error.contains("timed out after"), "\(slow)")
             // A registry whose blobs are cut short on its disk.
             let (_, registry) = try await Registry(mesh: mesh).start()
             let layout = try await maker.make("small")
@@ -120,7 +120,8 @@ struct RegistryTests {
             #expect(broken.ending == .exited(1) && !broken.error.isEmpty, "\(broken)")
             let launched = try await mesh.host("mesh-launch", "--image", "\(registry)/small:1", "--", "id")
             #expect(
-                launched.ending == .exited(125) && launched.error.contains("can't be pulled"), "\(launched)")
+                launched.ending == .exited(125) && launched.error.contains("cannot pull the image"),
+                "\(launched)")
             for directory in ["coming", "names", "trees"] {
                 let left = try FileManager.default.contentsOfDirectory(
                     atPath: "\(mesh.state)/images/\(directory)")

@@ -105,7 +105,7 @@ struct UpdateAccessTests {
             #expect(try await site.type(a, "apply").contains("updates of 127.0.0.1:5001/private:1 will fail"))
             let moved = try await site.shell(
                 a, "! HTTPS_PROXY=127.0.0.1:9 HTTP_PROXY=127.0.0.1:9 mesh image update p/far 2>&1")
-            #expect(moved.contains("the proxy for registry.test can't be reached"), "\(moved)")
+            #expect(moved.contains("cannot reach the proxy for registry.test"), "\(moved)")
             try await expectLoginForgotten(site, front)
             try await expectLoginKeptBesideSweep(site, front)
         }

@@ -159,7 +159,8 @@ struct VolumeTests {
             #expect(moved.output == "there\n", "\(moved)")
             let keys = try await mesh.run(
                 options: ["--image", "small", "--volume", "keys:/db"], command: ["ls", "/db"])
-            #expect(keys.ending == .exited(125) && keys.error.contains("can't be a volume"), "\(keys)")
+            #expect(
+                keys.ending == .exited(125) && keys.error.contains("as a volume: it would bypass"), "\(keys)")
             guard geteuid() == 0, setting.starter == .root else { return }
             #expect(mknod(volumes + "/db/zero", S_IFCHR | 0o666, 0x105) == 0)
             chmod(volumes + "/db/zero", 0o666)

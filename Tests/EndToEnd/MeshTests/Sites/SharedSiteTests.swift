@@ -112,9 +112,9 @@ struct SharedSiteTests {
         }
         return [
             (sites(", https: 444"), nil), (sites(", https: 8443, http: 8080"), nil), (sites(), nil),
-            (sites(", certificate: \(share)/odd.pem, key: \(share)/odd.key"), "Caddy refuses it"),
+            (sites(", certificate: \(share)/odd.pem, key: \(share)/odd.key"), "Caddy rejected the site"),
             (sites(password: "['bob:old', 'bob:new']"), "several passwords"),
-            ("site: shop.test/ADMIN", "is a site of first/web already"),
+            ("site: shop.test/ADMIN", "is already used by first/web"),
             ("publish: ['443:8080']", "serves the site shop.test of first/web"),
             ("site: {name: other.test, http: 443, https: 80}", "both HTTP and HTTPS"), ("", nil),
         ]
@@ -179,9 +179,9 @@ struct SharedSiteTests {
             let applied = try await apply(
                 "shop", sites(from: "10.79.0.0/24") + "\npublish: ['7000:8080']", on: a)
             #expect(
-                applied.isSuccess && applied.error.contains("port 7000 leads to the program of both.test"),
+                applied.isSuccess && applied.error.contains("port 7000 exposes the program behind both.test"),
                 "\(applied)")
-            #expect(try await a.mesh("check").output.contains("without the site's guard"))
+            #expect(try await a.mesh("check").output.contains("without the site's access control"))
             #expect(try await page("https://both.test/", "-HX-Forwarded-User: ann") == "shop None 200")
             #expect(try await page("http://both.lan/") == "shop None 200")
             #expect(try await page("http://both.test/") == " 308")

@@ -173,7 +173,8 @@ struct SiteTests {
             _ = try await host.certificate("own", for: "DNS:own.example.com", days: days)
             _ = try await host.mesh("apply", file)
             try await eventually("a trouble only for the certificate that ends", within: .seconds(60)) {
-                try await host.mesh("alerts").output.contains("site own.example.com is ending") == (days == 3)
+                try await host.mesh("alerts").output.contains("site own.example.com is expiring")
+                    == (days == 3)
             }
         }
     }
@@ -228,10 +229,10 @@ struct SiteTests {
 
             _ = try await a.certificate("other", for: "DNS:other.example.com")
             for (site, reason) in [
-                ("app.internal", "is a site of default/web already"),
+                ("app.internal", "is already used by default/web"),
                 (
                     "{name: other.example.com, certificate: other.pem, key: own.key}",
-                    "own.key isn't the key of other.pem"
+                    "own.key does not match other.pem"
                 ),
                 (
                     "{name: new.example.com, certificate: other.pem, key: other.key}",

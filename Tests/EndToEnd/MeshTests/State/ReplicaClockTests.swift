@@ -23,7 +23,7 @@ struct ReplicaClockTests {
         sourceLocation: SourceLocation = #_sourceLocation
     ) async throws {
         let words =
-            /the changes of replica (\S+) lie (\d+) ms ahead of this host's clock, of which 300000 ms are/
+            /changes from replica (\S+) are (\d+) ms ahead of this host's clock \(limit 300000 ms\)/
         let found = try await awaited(
             "a refusal of \(other)'s changes in the log", sourceLocation: sourceLocation
         ) {

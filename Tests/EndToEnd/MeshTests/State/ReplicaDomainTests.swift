@@ -26,8 +26,8 @@ struct ReplicaDomainTests {
             #expect(try await ours.ask("sadd who ours") == "1")
             for host in [outsider, one] {
                 try await eventually("a refusal in the log of \(host.name): \(nodeLog(host))") {
-                    nodeLog(host).contains("is of another trust domain, or replays")
-                        && nodeLog(host).contains("closed by the other node before the handshake was done")
+                    nodeLog(host).contains("belongs to another trust domain, or is replaying")
+                        && nodeLog(host).contains("closed by the other node during the handshake")
                 }
             }
             // A replica of the same domain comes in by the same way, and later.

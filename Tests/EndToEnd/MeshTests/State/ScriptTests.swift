@@ -97,7 +97,7 @@ struct ScriptTests {
             #expect(Glibc.kill(pid_t(process), SIGKILL) == 0)
             let outcome = try await running.outcome()
             let lines = outcome.output.split(separator: "\n")
-            #expect(lines.first?.hasPrefix("ERR the script was ended: ") == true, "\(outcome)")
+            #expect(lines.first?.hasPrefix("ERR script aborted: ") == true, "\(outcome)")
             #expect(lines.last == "7", "\(outcome)")
         }
     }

@@ -18,19 +18,20 @@ struct StateCommandTests {
             try Skip.unlessInstalled("redis-cli")
             _ = try await run(mesh, "app", "set a 1\nrpush l x y\n")
             let verdict = try await mesh.host("mesh", "state", "verify", "app")
-            #expect(verdict.isSuccess && verdict.output.contains("whole: "), "\(verdict)")
+            #expect(verdict.isSuccess && verdict.output.contains("intact: "), "\(verdict)")
             // A directory of the workload's name, where the command is typed, isn't what is meant.
             let typed = "mkdir -p app && mesh state verify app && mesh state verify ./app"
             let named = try await mesh.host("sh", "-c", "cd \(mesh.work) && \(typed)")
-            #expect(named.ending == .exited(2) && named.output.contains("whole: "), "\(named)")
+            #expect(named.ending == .exited(2) && named.output.contains("intact: "), "\(named)")
             #expect(named.error.contains("./app holds no state"), "\(named)")
             let export = mesh.work + "/app.export"
             let written = try await mesh.host("mesh", "state", "export", "app", export)
             #expect(written.isSuccess, "\(written)")
             let again = try await mesh.host("mesh", "state", "export", "app", export)
-            #expect(again.error.contains("name a new file"), "\(again)")
+            #expect(again.error.contains("specify a new file"), "\(again)")
             let taken = try await mesh.host("mesh", "state", "import", "app", export)
-            #expect(taken.ending == .exited(2) && taken.error.contains("holds a state already"), "\(taken)")
+            #expect(
+                taken.ending == .exited(2) && taken.error.contains("already contains a state"), "\(taken)")
             let foreign = try await mesh.host("mesh", "state", "import", "other", export)
             #expect(foreign.error.contains("--adopt"), "\(foreign)")
             let adopted = try await mesh.host("mesh", "state", "import", "other", export, "--adopt")
@@ -66,7 +67,7 @@ struct StateCommandTests {
             #expect(refused.ending == .exited(125) && refused.output.isEmpty, "\(refused)")
             #expect(refused.error.contains("is damaged at byte"), "\(refused)")
             let repair = try await mesh.host("mesh", "state", "repair", "app")
-            #expect(repair.isSuccess && repair.output.contains("given up: "), "\(repair)")
+            #expect(repair.isSuccess && repair.output.contains("discarded: "), "\(repair)")
             let found = try await run(mesh, "app", "get k1\nexists k40\n")
             #expect(found.line == "1\n0", "\(found)")
         }

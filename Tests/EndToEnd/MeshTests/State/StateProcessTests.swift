@@ -78,7 +78,7 @@ struct StateProcessTests {
                     #expect(metrics.contains("mesh_state_restarts_total 2\n"))
                     #expect(metrics.contains(/mesh_state_resident_memory_bytes [1-9]/))
                     #expect(metrics.contains("\nmesh_state_cpu_seconds_total "))
-                    #expect(mesh.sidecarLogs.contains("the state's process has crashed or was killed"))
+                    #expect(mesh.sidecarLogs.contains("the state process crashed or was killed"))
                 }
                 #expect(kill(pid_t(victim == "state_pid" ? state : sidecar), SIGKILL) == 0)
                 try await eventually("the next process") { try await process("state_pid", of: app) != state }

@@ -57,7 +57,9 @@ struct UpgradeTests {
             #expect(plan.output.components(separatedBy: "resets 1 open connection\n").count == 3, "\(plan)")
             #expect(try await web.status()["sidecar_pid"].number == before["sidecar_pid"].number)
             let wrong = try await upgrade(mesh, [mesh.work])
-            #expect(wrong.ending == .exited(1) && wrong.error.contains("holds no release"), "\(wrong)")
+            #expect(
+                wrong.ending == .exited(1) && wrong.error.contains("does not contain a mesh release"),
+                "\(wrong)")
 
             let done = try await upgrade(mesh, [next] + Self.patient)
             #expect(done.isSuccess && done.output.contains("mesh-node has restarted"), "\(done)")
@@ -92,16 +94,16 @@ struct UpgradeTests {
                 #expect(FileManager.default.contentsEqual(atPath: mesh.bin + "/mesh-sidecar", andPath: good))
                 return outcome
             }
-            let broken = try await upgrade(by: "exit 3", ending: "so mesh stays as it is")
+            let broken = try await upgrade(by: "exit 3", ending: "so nothing was upgraded")
             #expect(
-                broken.error.contains("can't start a workload") && !broken.output.contains("installed in"))
+                broken.error.contains("cannot start a workload") && !broken.output.contains("installed in"))
             #expect(try await web.status()["sidecar_pid"].number == before["sidecar_pid"].number)
 
             // This sidecar passes the trial, and hangs under the launcher that runs already.
             let launcher = before["launcher_pid"].number ?? 0
             let hung = try await upgrade(
                 by: "[ $PPID = \(launcher) ] && exec sleep 600\nexec \(good) \"$@\"",
-                ending: "former executables run again")
+                ending: "upgrade was rolled back")
             #expect(hung.error.contains("isn't ready after 1 s"), "\(hung)")
             #expect(try await web.status()["workload_pid"].number == before["workload_pid"].number)
             #expect(try await answers(mesh))
@@ -157,7 +159,7 @@ struct UpgradeTests {
                 try await a.receive(Executables.directory.get()),
             ]
             let outsider = try await hosts[2].mesh("upgrade", hosts[2].receive(builds[0]), "--plan")
-            #expect(outsider.ending == .exited(1) && outsider.error.contains("operator's key"), "\(outsider)")
+            #expect(outsider.ending == .exited(1) && outsider.error.contains("operator key"), "\(outsider)")
             try await gateway(of: hosts[1], from: a, to: builds[0], load)
 
             let rounds = Effort.isLong ? 10 : 1
@@ -184,7 +186,7 @@ struct UpgradeTests {
         try await held.says("connected 1")
         let old = try #require(
             try await instances(b).first { $0["workload"].text == "mesh/gateway" }?["sidecar_pid"].number)
-        #expect(try await upgrade(from: a, [build, "--host", "b"]).contains("the old gateway goes on"))
+        #expect(try await upgrade(from: a, [build, "--host", "b"]).contains("the old gateway keeps serving"))
         let new = try a.start(["python3", load.script, "hold", "10.79.0.2", "80"], as: "hold")
         try await new.says("connected 1")
         let echoes = held.output.count

@@ -96,9 +96,9 @@ struct ConfigurationOverridesTests {
     @Test(
         "contradictions are refused",
         arguments: [
-            ("a/b/c", nil, ["x"], "has 3 parts"), ("a/b", "c", ["x"], "contradict each other"),
+            ("a/b/c", nil, ["x"], "has 3 parts"), ("a/b", "c", ["x"], "conflicts with --namespace"),
             ("state", nil, ["x"], "is reserved"), ("UPPER", nil, ["x"], "is not a DNS label"),
-            ("web", nil, [], "there is no command to run"), ("web", nil, [""], "there is no command to run"),
+            ("web", nil, [], "no command specified"), ("web", nil, [""], "no command specified"),
         ] as [(String, String?, [String], String)])
     func refused(name: String, namespace: String?, command: [String], message: String) {
         let failure = #expect(throws: LaunchFailure.self) {
@@ -113,7 +113,7 @@ struct ConfigurationOverridesTests {
             try overrides("--serve=80")
                 .configuration(over: nil, command: ["x"], suffix: "abc123")
         }
-        #expect(failure?.description == "a workload without a name can't serve 80/tcp; add --name NAME")
+        #expect(failure?.description == "serving 80/tcp requires a workload name; add --name NAME")
     }
 
     @Test("an accept needs a port that is served")
@@ -152,7 +152,7 @@ struct ConfigurationOverridesTests {
         let failure = #expect(throws: LaunchFailure.self) {
             try flags.configuration(over: nil, command: ["x"], suffix: "abc123", trustDomain: "else")
         }
-        #expect(failure?.description.contains("names the trust domain \"example.org\"") == true)
+        #expect(failure?.description.contains("is in the trust domain \"example.org\"") == true)
         #expect(try !overrides("--call=shop/db").spellsDomain)
     }
 

@@ -72,31 +72,31 @@ struct LaunchArgumentsTests {
         arguments: [
             (
                 "web.yaml",
-                "\"web.yaml\" isn't an option; name a config file by --config, as in: mesh-launch --config web.yaml"
+                "unexpected argument \"web.yaml\"; pass a config file with --config, as in: mesh-launch --config web.yaml"
             ),
-            ("nginx", "\"nginx\" isn't an option; put the command after --, as in: mesh-launch -- nginx"),
-            ("--calls web", "there is no option --calls; did you mean --call?"),
-            ("--accepts=web", "there is no option --accepts; did you mean --accept?"),
-            ("--serves 80", "there is no option --serves; did you mean --serve?"),
-            ("-p 80:80", "there is no option -p; did you mean --publish?"),
-            ("--health none", "there is no option --health; health is a key of the config file alone"),
-            ("—name web", "\"—name\" begins with a typographic dash; type two hyphens: --name"),
-            ("--bogus 1", "there is no option --bogus"),
-            ("--version 2 -- x", "a workload's version is --workload-version"),
-            ("--name", "--name has no value"), ("--name -- x", "--name has no value"),
+            ("nginx", "unexpected argument \"nginx\"; put the command after --, as in: mesh-launch -- nginx"),
+            ("--calls web", "unknown option --calls; did you mean --call?"),
+            ("--accepts=web", "unknown option --accepts; did you mean --accept?"),
+            ("--serves 80", "unknown option --serves; did you mean --serve?"),
+            ("-p 80:80", "unknown option -p; did you mean --publish?"),
+            ("--health none", "unknown option --health; health can only be set in a config file"),
+            ("—name web", "\"—name\" starts with a typographic dash; type two hyphens: --name"),
+            ("--bogus 1", "unknown option --bogus"),
+            ("--version 2 -- x", "--workload-version to set a workload's version"),
+            ("--name", "--name requires a value"), ("--name -- x", "--name requires a value"),
             ("--join=yes", "--join takes no value"), ("--serve 0", "--serve: \"0\" is not a port"),
             ("--serve 65536", "\"65536\" is not a port"),
-            ("--serve 80/sctp", "protocol \"sctp\" isn't known"),
+            ("--serve 80/sctp", "unknown protocol \"sctp\""),
             ("--serve 80/tcp/x", "is not a port"), ("--datapath tun", "use auto, veth or slirp"),
             ("--consistency raft", "use strong, eventual, witness or none"),
             ("--egress 443", "or public, lan"),
             ("--records must", "use optional or required"),
             ("--otlp localhost:4318", "write http://HOST:PORT"),
             ("--egress web.mesh:80", "is inside the mesh"), ("--namespace A", "is not a DNS label"),
-            ("--namespace v--x", "begins with v--"), ("--user -x", "is not the name of a Unix user"),
+            ("--namespace v--x", "starts with v--"), ("--user -x", "is not the name of a Unix user"),
             ("--socket run/x", "is not the path of a unix socket"),
             ("--listen localhost:1", "is not an address"),
-            ("--advertise 0.0.0.0:1", "nobody can dial"),
+            ("--advertise 0.0.0.0:1", "not a connectable address"),
         ])
     func refused(line: String, message: String) throws {
         let failure = #expect(throws: LaunchFailure.self) { try parse(line) }
@@ -119,7 +119,7 @@ struct LaunchArgumentsTests {
             do throws(LaunchFailure) {
                 _ = try LaunchArguments(parsing: [name])
             } catch {
-                #expect(error.description == "\(name) has no value; see mesh-launch --help")
+                #expect(error.description == "\(name) requires a value; see mesh-launch --help")
             }
         }
         #expect(Usage.text.split(separator: "\n").allSatisfy { $0.count <= 110 })

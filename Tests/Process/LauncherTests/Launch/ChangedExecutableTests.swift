@@ -51,7 +51,7 @@ extension LaunchTests {
                 """
             let finished = try launch(name, during: change)
             #expect(finished.end == .exited(126))
-            #expect(finished.errors.contains("changed while it was being started"), "\(finished.errors)")
+            #expect(finished.errors.contains("changed during startup"), "\(finished.errors)")
         }
     }
 }

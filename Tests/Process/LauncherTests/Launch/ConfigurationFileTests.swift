@@ -57,7 +57,9 @@ extension LaunchTests {
             try bench.write("web.yaml:3: serves is a text\n", to: "bin/complaint")
             let broken = try bench.run(["--config", bench.path("web.yaml"), "--", "true"])
             #expect(broken.end == .exited(125))
-            #expect(broken.errors.hasPrefix("web.yaml:3: serves is a text\nmesh-launch: the config file "))
+            #expect(
+                broken.errors.hasPrefix(
+                    "web.yaml:3: serves is a text\nmesh-launch: cannot load the config file "))
             let absent = try bench.run(["--config", bench.path("absent.yaml"), "--", "true"])
             #expect(absent.end == .exited(125))
             #expect(absent.errors.contains("absent.yaml: No such file"))

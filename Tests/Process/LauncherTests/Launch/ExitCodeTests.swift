@@ -31,14 +31,14 @@ extension LaunchTests {
             let bench = try Bench(caller)
             let missing = try bench.run(["--", "no-such-program-anywhere"])
             #expect(missing.end == .exited(127))
-            #expect(missing.errors.contains("no-such-program-anywhere isn't found"))
+            #expect(missing.errors.contains("no-such-program-anywhere was not found"))
             try bench.write("echo no", to: "plain.txt")
             let plain = try bench.run(["--", bench.path("plain.txt")])
             #expect(plain.end == .exited(126))
             try bench.write("#!/no/such/interpreter\n", to: "orphan", mode: 0o755)
             let orphan = try bench.run(["--", bench.path("orphan")])
             #expect(orphan.end == .exited(127))
-            #expect(orphan.errors.contains("can't execute"))
+            #expect(orphan.errors.contains("cannot execute"))
             #expect(try bench.run(["--", "/"]).end == .exited(126))
             bench.expectNoLeftovers()
         }
@@ -50,7 +50,7 @@ extension LaunchTests {
             #expect(unnamed.end == .exited(125))
             #expect(
                 unnamed.errors
-                    == "mesh-launch: a workload without a name can't serve 8080/tcp; add --name NAME\n")
+                    == "mesh-launch: serving 8080/tcp requires a workload name; add --name NAME\n")
             #expect(try bench.run([]).end == .exited(125))
         }
 

@@ -99,7 +99,7 @@ extension LaunchTests {
             let bench = try Bench(caller)
             let daemon = try bench.script("sleep 100 &")
             #expect(daemon.end == .exited(0))
-            #expect(daemon.errors.contains("a process that sh left behind (sleep) ended with it"))
+            #expect(daemon.errors.contains("killed a process that sh left behind (sleep)"))
             #expect(try bench.script("sleep 0.02 & true").errors.isEmpty)
             #expect(try bench.script("sleep 100 & exit 3").errors.isEmpty)
         }
@@ -110,7 +110,7 @@ extension LaunchTests {
             let launcher = bench.bin("mesh-launch").path(percentEncoded: false)
             let finished = try bench.run(["--", launcher, "--", "true"])
             #expect(finished.end == .exited(125))
-            #expect(finished.errors.contains("inside a workload already"))
+            #expect(finished.errors.contains("inside another workload"))
             #expect(finished.errors.contains("without mesh-launch"))
         }
     }

@@ -44,7 +44,7 @@ extension LaunchTests {
                 admitted.lines == ["deep/wanted connected", "bus FileNotFoundError"], "\(admitted.errors)")
             let absent = try bench.run(["--socket", session + "/absent", "--", "true"])
             #expect(absent.end == .exited(125))
-            #expect(absent.errors.contains("\(session)/absent isn't there"))
+            #expect(absent.errors.contains("\(session)/absent does not exist"))
             withExtendedLifetime(listeners) {}
         }
 

@@ -66,7 +66,7 @@ struct MaskPlanTests {
         let admitted = try plan(["/run/dbus"], sockets: ["/var" + bus, "/srv/app.sock"])
         #expect(admitted.binds == [MaskPlan.Bind(bus, at: bus, isReadOnly: false)])
         let failure = #expect(throws: LaunchFailure.self) { try plan([], sockets: ["/run/absent"]) }
-        #expect(failure?.description.contains("/run/absent isn't there") == true)
+        #expect(failure?.description.contains("/run/absent does not exist") == true)
     }
 
     @Test("the candidates are the design's list")

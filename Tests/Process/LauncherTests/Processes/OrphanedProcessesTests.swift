@@ -13,15 +13,15 @@ struct OrphanedProcessesTests {
     func advice() {
         #expect(
             text("/usr/sbin/nginx", "nginx", "nginx", "nginx")
-                == "3 processes that nginx left behind (nginx) ended with it, since a workload ends with its first "
-                + "process; keep nginx in the foreground: nginx -g 'daemon off;'")
+                == "killed 3 processes that nginx left behind (nginx): a workload stops when its main "
+                + "process exits; keep nginx in the foreground: nginx -g 'daemon off;'")
         #expect(text("start.sh", "sshd").hasSuffix("keep sshd in the foreground: sshd -D"))
         #expect(text("ssh-agent", "ssh-agent").hasSuffix("ssh-agent -D"))
     }
 
     @Test("a shell's job is to be waited for, and an agent isn't missed")
     func others() {
-        #expect(text("sh", "redis-server", isDetached: false).hasSuffix("let sh wait for it"))
+        #expect(text("sh", "redis-server", isDetached: false).hasSuffix("make sh wait for it"))
         #expect(text("gpg", "gpg-agent").isEmpty && text("sh").isEmpty)
     }
 }

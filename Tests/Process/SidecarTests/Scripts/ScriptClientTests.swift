@@ -91,7 +91,7 @@ struct ScriptClientTests {
     func end() {
         let stage = Stage([Self.listen, Self.say(Self.message("D", "+OK\r\n"))])
         let client = ScriptClient(starter: stage) { _, _ in }
-        #expect(run(client).hasPrefix("-ERR the script was ended: "))
+        #expect(run(client).hasPrefix("-ERR script aborted: "))
         #expect(run(client) == "+OK\r\n")
         #expect(stage.startCount == 2)
     }
@@ -115,7 +115,7 @@ struct ScriptClientTests {
     func nonsense(bytes: [UInt8]) {
         let stage = Stage([Self.say(bytes)])
         let client = ScriptClient(starter: stage) { _, _ in }
-        #expect(run(client).hasPrefix("-ERR the script was ended: "))
+        #expect(run(client).hasPrefix("-ERR script aborted: "))
         #expect(stage.endCount == 1)
     }
 
@@ -129,13 +129,13 @@ struct ScriptClientTests {
             }
         ])
         let client = ScriptClient(starter: stage, timeout: .milliseconds(10)) { _, _ in }
-        #expect(run(client) == "-ERR the script was ended: it isn't done after 0.01 s\r\n")
+        #expect(run(client) == "-ERR script aborted: timed out after 0.01 s\r\n")
         #expect(stage.endCount == 1)
     }
 
     @Test("without a process there is an error")
     func noProcess() {
         let client = ScriptClient(starter: Stage([])) { _, _ in }
-        #expect(run(client) == "-ERR the script was ended: no process: No such file or directory\r\n")
+        #expect(run(client) == "-ERR script aborted: no process: No such file or directory\r\n")
     }
 }

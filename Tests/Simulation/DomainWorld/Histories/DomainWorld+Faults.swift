@@ -189,7 +189,7 @@ extension DomainWorld {
         forgetLineages(on: host)
     }
 
-    /// As `Runner.standDown` at the first contact, and `mesh join --leave` some seconds later. Volumes, copies and their records stay.
+    /// As `Runner.handleDismissal` at the first contact, and `mesh join --leave` some seconds later. Volumes, copies and their records stay.
     private func rejoin(_ host: DomainMachine) {
         trace(host, "hears of its removal")
         kill(host, seconds: 1 + number(below: 12))

@@ -21,7 +21,7 @@ extension DomainWorld {
         var jobs: VolumeJobs = host.memory.jobs
         let wanted: [AgentJob]? = try? onHost(host) {
             let domain: DomainHosts? = DomainHosts.ofVolumes(DomainWorld.paths)
-            return jobs.wanted(for: try domain?.groups() ?? [], domain, try domain?.volumeView())
+            return jobs.desiredJobs(for: try domain?.groups() ?? [], domain, try domain?.volumeView())
         }
         host.memory.jobs = jobs
         for job in wanted ?? [] { start(job, on: host) }

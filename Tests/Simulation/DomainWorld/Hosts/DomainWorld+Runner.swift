@@ -1,4 +1,4 @@
-// A host's runner and its programs. Follows `Runner.settle`, `Runner+Volumes` and `Runner+Leases`.
+// A host's runner and its programs. Follows `Runner.converge`, `VolumeAdmission` and `LeaseEnforcer`.
 
 import Glibc
 import HostClient
@@ -106,7 +106,7 @@ extension DomainWorld {
         return file.flatMap { try? LineageRecord(try CBOR(canonical: $0.current.content)) }
     }
 
-    /// As `Placing.noteLineages`.
+    /// As `Placing.refreshLineages`.
     private func noteLineages(of host: DomainMachine) {
         var lineages: [String: LineageRecord] = [:]
         for volume in volumes { lineages[volume] = lineageRecord(of: volume, on: host) }

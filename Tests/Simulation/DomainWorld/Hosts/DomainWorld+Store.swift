@@ -70,7 +70,7 @@ extension DomainWorld {
         return .done
     }
 
-    /// As `Placing.follow`.
+    /// As `Placing.apply`.
     private func follow(_ given: PlacementOrder, _ bytes: [UInt8], on host: DomainMachine, isNew: Bool) {
         var (order, bytes): (PlacementOrder, [UInt8]) = (given, bytes)
         if defect == .dropsGroups, case .run(var spec, let isStopped, let turn) = order.subject {

@@ -31,11 +31,11 @@ struct ReplicaRefusalTests {
         let said = fact("crdt_clocks_ahead", of: one).split(separator: ":")
         #expect(said.count == 2 && said[0] == name, "\(said)")
         #expect((3_560_000...3_600_000).contains(Int(said.last ?? "") ?? 0), "\(said)")
-        func lines() -> [String] { one.logged.filter { $0.contains("the changes of replica \(name) lie ") } }
+        func lines() -> [String] { one.logged.filter { $0.contains("changes from replica \(name) are ") } }
         #expect(lines().count == 1, "\(lines())")
-        #expect(lines()[0].contains("ms ahead of this host's clock, of which 300000 ms are"))
+        #expect(lines()[0].contains("ms ahead of this host's clock (limit 300000 ms)"))
         replicas.carryMessages(seconds: 40)
-        #expect(lines().count == 2 && lines()[1].contains("more times since"), "\(lines())")
+        #expect(lines().count == 2 && lines()[1].contains("more times)"), "\(lines())")
         #expect(one.ask("GET", "far") == "$-1\r\n")
 
         one.now.wall = one.now.wall + .seconds(3300)
@@ -78,8 +78,8 @@ struct ReplicaRefusalTests {
         #expect(one.ask("GET", "k") == "$-1\r\n")
         #expect(fact("crdt_refused_by", of: other) == fact("crdt_replica", of: one))
         #expect((Int(fact("crdt_refused", of: one)) ?? 0) > 5)
-        let said = other.logged.filter { $0.contains("refuses this one, \(name)") }
-        #expect(said.count == 1 && said[0].contains("what is written here stays here"), "\(other.logged)")
+        let said = other.logged.filter { $0.contains("refuses this replica, \(name)") }
+        #expect(said.count == 1 && said[0].contains("local writes are not replicated"), "\(other.logged)")
     }
 
     @Test("under `conditional: warn` each command that decides here alone is named once")

@@ -141,7 +141,7 @@ struct StateLogCrashTests {
 
     @Test(
         "a lack of rights, memory or descriptors is no damage, and each has its own advice",
-        arguments: [(DiskFailure.Kind.barred, "chown"), (.exhausted, "Raise the limit")])
+        arguments: [(DiskFailure.Kind.barred, "chown"), (.exhausted, "Raise the memory or open file limit")])
     func hindered(kind: DiskFailure.Kind, advice: String) throws {
         var log = StateLogTests.opened()
         log.append([1])

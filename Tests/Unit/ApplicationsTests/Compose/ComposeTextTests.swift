@@ -36,7 +36,7 @@ import Workloads
     @Test("a variable that has to be set says its message")
     func required() {
         let error = #expect(throws: ConfigurationError.self) { try expand("${NO:?a name}") }
-        #expect(error?.what == "the variable NO has to be set: a name")
+        #expect(error?.what == "the variable NO must be set: a name")
         #expect(throws: ConfigurationError.self) { try expand("${EMPTY:?}") }
     }
 
@@ -94,7 +94,7 @@ import Workloads
     @Test("a value that goes on behind its closing quote is refused")
     func behindQuote() {
         let error = #expect(throws: FileNote.self) { try DotEnv.read(#"A="x" "y""#, outer: { _ in nil }) }
-        #expect(error?.error.what == #""y" stands behind a closing quote"#)
+        #expect(error?.error.what == #"unexpected "y" after a closing quote"#)
     }
 
     @Test(

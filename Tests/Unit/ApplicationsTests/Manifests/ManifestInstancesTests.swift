@@ -64,7 +64,9 @@ import Workloads
         #expect(
             told(plan, "HorizontalPodAutoscaler/web.metrics").contains { $0.contains("requests_per_second") })
         #expect(
-            told(plan, "Deployment/web.replicas") == ["HorizontalPodAutoscaler/web says how many there are"])
+            told(plan, "Deployment/web.replicas") == [
+                "HorizontalPodAutoscaler/web sets the number of instances"
+            ])
     }
 
     @Test("one of version 1, and one that says no metric")
@@ -102,7 +104,7 @@ import Workloads
         let queue = "{type: External, external: {metric: {name: queue}, target: {type: Value, value: 3}}}"
         for (more, object, word) in [
             ("", scaler("Deployment", "web", cpu), "resources.requests"),
-            (Self.requests, scaler("Deployment", "web", queue), "nothing else is measured"),
+            (Self.requests, scaler("Deployment", "web", queue), "no supported metric"),
             (Self.requests, scaler("Deployment", "wbe", cpu), "no Deployment wbe"),
         ] {
             let plan = try ManifestFixture.plan(Self.deployment("web", more) + object)

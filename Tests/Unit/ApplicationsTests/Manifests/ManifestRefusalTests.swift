@@ -22,14 +22,14 @@ import Workloads
     @Test(
         "is refused by line, with the reason and what to do",
         arguments: [
-            (pod("comand: [a]"), 9, "no manifest has the field comand here", "did you mean command?"),
+            (pod("comand: [a]"), 9, "unknown field comand", "did you mean command?"),
             (
                 "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: a}\nspec:\n  containers: [{image: a}]\n  template: {spec: {containers: [{name: a, image: a}]}}",
-                5, "no manifest has the field containers here", "it belongs in spec.template.spec"
+                5, "unknown field containers", "it belongs in spec.template.spec"
             ),
             (
                 pod("envFrom: [{configMapRef: {name: settings}}]"), 9,
-                "ConfigMap/settings is in none of the files", "name its file, too"
+                "ConfigMap/settings isn't defined in these files", "apply its file too"
             ),
             (
                 pod("volumeMounts: [{name: data, mountPath: /data}]"), 9, "the Pod has no volume data",
@@ -41,23 +41,26 @@ import Workloads
                 "{name: web, containerPort: …}"
             ),
             (
-                pod("securityContext: {privileged: true}"), 9, "no program gets the host's own rights",
+                pod("securityContext: {privileged: true}"), 9, "privileged mode isn't supported",
                 "capabilities"
             ),
             (pod("resources: {limits: {nvidia.com/gpu: 1}}"), 9, "nvidia.com/gpu", "devices:"),
-            (pod("resources: {requests: {memory: 1 GB}}"), 9, "\"1 GB\" is no quantity", "512Mi"),
-            (pod("args: []", "hostNetwork: true"), 5, "a network and processes of its own", "hostPort"),
+            (pod("resources: {requests: {memory: 1 GB}}"), 9, "\"1 GB\" is not a valid quantity", "512Mi"),
+            (
+                pod("args: []", "hostNetwork: true"), 5, "can't share the host's network or processes",
+                "hostPort"
+            ),
             (
                 pod("args: []", "volumes: [{name: d, nfs: {server: a, path: /}}]"), 5,
-                "only the host can attach such a disk", "hostPath"
+                "only the host can attach this type of volume", "hostPath"
             ),
             (
                 pod("args: []", "volumes: [{name: d, hostPath: {path: /var/run/docker.sock}}]"), 5,
-                "no container engine is here", "mesh ps"
+                "there is no container engine", "mesh ps"
             ),
             (
                 "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: a}\nspec:\n  selector: {matchLabels: {app: a}}\n  template: {metadata: {labels: {app: b}}, spec: {containers: [{name: a, image: a}]}}",
-                5, "aren't those that the selector wants: app=a", "template.metadata.labels"
+                5, "don't match the selector: app=a", "template.metadata.labels"
             ),
             (pod("imagePullPolicy: \"{{ .Values.policy }}\""), 9, "this is a template", "helm template"),
             (
@@ -65,26 +68,26 @@ import Workloads
                 "write apiVersion: apps/v1"
             ),
             (
-                "apiVersion: apps/v1\nkind: Deploymnt\nmetadata: {name: a}", 2, "there is no kind Deploymnt",
+                "apiVersion: apps/v1\nkind: Deploymnt\nmetadata: {name: a}", 2, "unknown kind Deploymnt",
                 "did you mean Deployment?"
             ),
             (
                 "apiVersion: cert-manager.io/v1\nkind: Certificate\nmetadata: {name: a}", 2,
-                "a custom resource of cert-manager.io", "the objects that its operator would make"
+                "a custom resource of cert-manager.io", "the objects that its operator would create"
             ),
             (
                 "apiVersion: batch/v1\nkind: CronJob\nmetadata: {name: a}\nspec:\n  schedule: \"0 24 * * *\"",
-                5, "\"24\" is no hour", "0 to 23"
+                5, "\"24\" is not a valid hour", "0 to 23"
             ),
             (
                 "apiVersion: batch/v1\nkind: CronJob\nmetadata: {name: a}\nspec: {jobTemplate: {}}", 2,
-                "has no times", "schedule:"
+                "has no schedule", "schedule:"
             ),
             ("apiVersion: v1\nkind: Pod\nspec: {}", 1, "the object has no name", "add metadata: {name: …}"),
             ("services: {}", 1, "the document has no kind", "add its kind"),
             (
                 pod("") + "\n---\n" + pod(""), 12, "Pod/web is also in /srv/app.yaml, line 2",
-                "keep one of them"
+                "remove or rename one of them"
             ),
             (
                 "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\ndata: {key: \"not base64!\"}", 4,
@@ -92,7 +95,7 @@ import Workloads
             ),
             (
                 "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: a}\nspec: {ingress: [{from: [{}]}]}",
-                4, "a peer names nobody", "podSelector"
+                4, "a peer is empty", "podSelector"
             ),
         ] as [(String, Int, String, String)])
     func refused(text: String, line: Int, what: String, fix: String) throws {
@@ -122,7 +125,7 @@ import Workloads
             plan.findings.first { $0.key == "Service/web.selector" && $0.fate != .asWritten })
         #expect(found.line == 15 && plan.workloads.count == 1)
         guard case .otherwise(let how) = found.fate else { return #expect(Bool(false), "\(found)") }
-        #expect(how.contains("no workload of these files has app=web"))
+        #expect(how.contains("no workload in these files has app=web"))
     }
 
     @Test("helm's templates are known before YAML is, and those of other tools are left alone")

@@ -143,12 +143,12 @@ struct MountRolesTests {
         let refused: [([MountRoles.Service], String)] = [
             (
                 [try service("db", ["./a:/a"]) { $0.data.exceptions.local = ["/b"] }],
-                "where nothing is mounted"
+                "nothing is mounted at"
             ),
             ([marked, try service("web", ["/mnt/nas:/n"]) { $0.data.exceptions.local = ["/n"] }], "is both"),
             (
                 [try service("db", ["./a:/a", "./a/tmp:/t"]) { $0.data.exceptions.scratch = ["/t"] }],
-                "lies within"
+                "but is inside"
             ),
         ]
         for (services, reason) in refused {

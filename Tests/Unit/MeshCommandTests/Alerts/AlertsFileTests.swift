@@ -53,12 +53,13 @@ struct AlertsFileTests {
     @Test(
         "a mistake is named, and no secret with it",
         arguments: [
-            ("file:///s3cret", "no URL"), ("ntfy.sh/s3cret", "no URL"), ("'http://a:99999/s3cret'", "no URL"),
+            ("file:///s3cret", "not a valid server URL"), ("ntfy.sh/s3cret", "not a valid server URL"),
+            ("'http://a:99999/s3cret'", "not a valid server URL"),
             ("{slak: 'https://a/s3cret'}", "did you mean \"slack\""), ("'${NONE}'", "NONE isn't set"),
-            ("{mail: a@b, password: s3cret}", "needs a server"),
+            ("{mail: a@b, password: s3cret}", "requires a server"),
             ("{mail: a@b, server: m, password: s3cret}", "user and password"),
             ("{hook: 'https://a', token: \"s3cret\\nurl = x\"}", "several lines"),
-            ("{hook: 'https://a', only: lost}", "no kind"),
+            ("{hook: 'https://a', only: lost}", "unknown alert kind"),
             ("'https://a/s3cret', 'https://a/s3cret'", "more than once"),
             (
                 (0...Limits.alertReceiversMaximum).map { "'https://a/\($0)'" }.joined(separator: ", "),

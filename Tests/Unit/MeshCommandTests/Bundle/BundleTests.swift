@@ -44,7 +44,7 @@ import Testing
         )
         let path = mesh.directory + "/out.tar.gz"
         let answer = try mesh.answer("bundle", "--output", path)
-        #expect(answer.exitCode == 0 && answer.text.contains("2 values taken out"), "\(answer)")
+        #expect(answer.exitCode == 0 && answer.text.contains("2 values redacted"), "\(answer)")
         let names = try run("/bin/tar", ["-tzf", path]).split(separator: "\n").map(String.init)
         for name in ["versions.txt", "check.txt", "status.txt", "MANIFEST"] {
             #expect(names.contains("mesh-bundle/" + name), "\(names)")

@@ -19,7 +19,8 @@ import Testing
             #expect(line.hasPrefix("ok") || line.contains("; "), "\(line)")
         }
         #expect(lines.contains { $0.hasPrefix("ok") && $0.contains("default/web (3f9a01c2)  ") })
-        #expect(lines.contains { $0.hasPrefix("bad") && $0.contains("its certificate ended at 2001-01-01") })
+        #expect(
+            lines.contains { $0.hasPrefix("bad") && $0.contains("its certificate expired at 2001-01-01") })
         #expect(lines.contains { $0.contains("default/web (3f9a01c2) peers") && $0.contains("1 connected") })
         let json = try #require(JSON(parsing: Array(try mesh.answer("check", "--json").text.utf8)))
         #expect(json["findings"].list.count == lines.count)
@@ -75,6 +76,6 @@ import Testing
         #expect(
             DirectoryChecks.directory("runtime folder", mesh.directory).fix == "chmod 0700 \(mesh.directory)")
         let file = try mesh.write("", to: "file")
-        #expect(DirectoryChecks.directory("runtime folder", file).text == "\(file) is no directory")
+        #expect(DirectoryChecks.directory("runtime folder", file).text == "\(file) is not a directory")
     }
 }

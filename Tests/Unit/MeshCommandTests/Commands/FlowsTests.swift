@@ -29,7 +29,7 @@ import Testing
                 "client", "web:8080/tcp", "12", "B", "1.2", "MB", "1m01s", "00112233", "default/web",
             ])
         for words in [["--workload", "client"], ["client"]] {
-            #expect(try mesh.answer(["flows"] + words).text == "No flow is open.\n")
+            #expect(try mesh.answer(["flows"] + words).text == "No open flows.\n")
         }
         #expect(throws: (any Error).self) { try Mesh.parseAsRoot(["flows", "web", "--workload", "client"]) }
         let json = try mesh.answer("flows", "--json").text
@@ -115,7 +115,7 @@ import Testing
         mesh.start("default/web", status: "no JSON")
         let answer = try mesh.answer("flows")
         #expect(answer.exitCode == 1)
-        #expect(answer.warning.contains("doesn't answer"))
+        #expect(answer.warning.contains("is not responding"))
     }
 }
 

@@ -69,7 +69,7 @@ import Testing
                 "/identity": .init(200, Self.report(failures: 1)),
             ])
         let refused = try mesh.answer("identity", "renew", "db")
-        #expect(refused.exitCode == 1 && refused.warning.contains("isn't renewed: no issuer"), "\(refused)")
+        #expect(refused.exitCode == 1 && refused.warning.contains("was not renewed: no issuer"), "\(refused)")
     }
 
     // MARK: Rehearsals
@@ -84,7 +84,7 @@ import Testing
     func roots() throws {
         #expect(try rehearse(.roots(["aa"]), Self.report()).problems.isEmpty)
         let both = try rehearse(.roots(["bb"]), Self.report()).problems.map(\.text)
-        #expect(both.count == 2 && both[0] == "its certificate rests on the root aa")
+        #expect(both.count == 2 && both[0] == "its certificate depends on the root aa")
         #expect(both[1].contains("peer spiffe://local-1/ns/default/w/db"))
         #expect(try rehearse(.roots(["bb"]), Self.report(issuerRoot: "bb")).problems.count == 1)
         #expect(try rehearse(.roots(["bb"]), Self.report(issuerRoot: "bb", peerRoot: "bb")).problems.isEmpty)
@@ -156,7 +156,7 @@ import Testing
         #expect(throws: CommandError.self) { try host.answer("trust", "install", last) }
         try grant(2)
         let shown = try host.answer("trust", "show").text
-        #expect(shown.contains("number 3") && shown.contains("none under way"), "\(shown)")
+        #expect(shown.contains("number 3") && shown.contains("none in progress"), "\(shown)")
         #expect(throws: CommandError.self) { try rotate("remove", out: last + "x") }
     }
 }

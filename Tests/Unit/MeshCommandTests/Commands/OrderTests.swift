@@ -34,7 +34,7 @@ import Workloads
         let failure = #expect(throws: ConfigurationFailure.self) {
             try mesh.answer("reload", "web", "--config", path)
         }
-        #expect(failure?.description == "\(path):3: calls names default/a twice; keep one of them")
+        #expect(failure?.description == "\(path):3: calls lists default/a twice; keep one of them")
         #expect(sidecar.asked == ["GET /status"])
     }
 
@@ -51,11 +51,12 @@ import Workloads
         #expect(failure?.what == "\(other) is the configuration of default/api, not of default/web")
         #expect(failure?.exitCode == 2)
         failure = #expect(throws: CommandError.self) { try mesh.answer("reload", "web") }
-        #expect(failure?.fix == "give one by --config FILE")
+        #expect(failure?.fix == "specify the file with --config FILE")
         let answer = try mesh.answer("reload", "web", "--config", own)
         #expect(answer.exitCode == 1)
         #expect(
-            answer.warning.contains("refused the configuration: datapath can't change; the old one stays"))
+            answer.warning.contains(
+                "refused the configuration: datapath can't change; the old configuration stays in effect"))
     }
 
     @Test("a workload that --name renamed takes its file over, and keeps its name")
@@ -110,6 +111,6 @@ import Workloads
         #expect(other.asked == ["GET /status"])
         let answer = try mesh.answer("shutdown", "api", "--json")
         #expect(answer.exitCode == 1)
-        #expect(answer.text.contains(#""done":false,"error":"refused to end: there is no /shutdown\n""#))
+        #expect(answer.text.contains(#""done":false,"error":"refused to stop: there is no /shutdown\n""#))
     }
 }

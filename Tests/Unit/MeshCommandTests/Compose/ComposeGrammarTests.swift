@@ -50,7 +50,7 @@ import Testing
     @Test(
         "a wrong line names its cause",
         arguments: [
-            ("up -f a.yaml", "before the verb"), ("up --watch", "--watch isn't supported"),
+            ("up -f a.yaml", "before the subcommand"), ("up --watch", "--watch isn't supported"),
             ("run -P web", "-P isn't supported"),
             ("pause", "use mesh compose stop"), ("stop -t", "-t needs a value"), ("stop -t soon", "soon"),
             ("scale web", "SERVICE=COUNT"),

@@ -19,7 +19,7 @@ import Workloads
             most.refusals == [] && most.workloads[0].configuration.publish.count == Limits.composePortsMaximum
         )
         let more = try ComposeFiles.plan(service("ports: [\"10000-\(last + 1):10000-\(last + 1)\"]"))
-        #expect(more.refusals.first?.contains("may have \(Limits.composePortsMaximum)") == true)
+        #expect(more.refusals.first?.contains("the maximum is \(Limits.composePortsMaximum)") == true)
     }
 
     @Test("a network has so many services")

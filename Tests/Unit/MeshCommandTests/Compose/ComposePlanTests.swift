@@ -67,29 +67,31 @@ struct ComposePlanTests {
     @Test(
         "what can't be had is refused at its line, with what to do",
         arguments: [
-            ("privileged: true", "host's own rights"),
-            ("network_mode: host", "name its ports"), ("devices: [ttyUSB0]", "is no device"),
+            ("privileged: true", "privileged mode"),
+            ("network_mode: host", "list its ports"), ("devices: [ttyUSB0]", "is not a valid device"),
             ("pid: host", "processes"),
             ("restrat: always", "did you mean restart?"), ("ports: [80:a]", "\"a\" is not a port"),
-            ("volumes: [data:/x]", "isn't below volumes"), ("networks: [x]", "isn't below networks"),
-            ("depends_on: [x]", "there is no service x"), ("restart: sometimes", "isn't known"),
-            ("x-mesh: {egres: [public]}", "did you mean egress?"), ("command: \"a 'b\"", "never closed"),
-            ("env_file: missing.env", "can't be read"), ("gpus: some", "no number of devices"),
-            ("ulimits: {x: 1}", "no limit x"),
-            ("environment: [\"=x\"]", "is no variable"), ("deploy: {mode: all}", "replicated or global"),
-            ("healthcheck: {test: x, interval: soon}", "length of time"), ("user: -x", "user"),
-            ("hostname: \"a\\tb\"", "can't be a host's name"),
+            ("volumes: [data:/x]", "top-level volumes"), ("networks: [x]", "top-level networks"),
+            ("depends_on: [x]", "there is no service x"), ("restart: sometimes", "unknown restart policy"),
+            ("x-mesh: {egres: [public]}", "did you mean egress?"),
+            ("command: \"a 'b\"", "unterminated quote"),
+            ("env_file: missing.env", "cannot read"), ("gpus: some", "not a valid device count"),
+            ("ulimits: {x: 1}", "unknown ulimit x"),
+            ("environment: [\"=x\"]", "not a valid environment variable"),
+            ("deploy: {mode: all}", "replicated or global"),
+            ("healthcheck: {test: x, interval: soon}", "not a valid duration"), ("user: -x", "user"),
+            ("hostname: \"a\\tb\"", "not a valid hostname"),
             // After a colon and a blank, YAML reads a mapping.
             ("environment: [PASSWORD: secret]", "write PASSWORD=…"),
             ("environment: [DEBUG: ]", "write DEBUG=…"),
             ("networks: [default: ]", "write default, without a colon"),
-            ("depends_on: [cache: {condition: service_healthy}]", "take the dashes"),
+            ("depends_on: [cache: {condition: service_healthy}]", "remove the dashes"),
             ("extra_hosts: [a: 10.0.0.1]", "write a=…"), ("expose: [80: 80]", "in quotes"),
             ("labels: [a: b]", "write a=…"),
             ("ports: [8080: 80]", "write 8080:…"), ("volumes: [data: /data]", "write data:…"),
-            ("command: [echo, a: b]", "in quotes"), ("deploy: [replicas: 2]", "take its dashes away"),
+            ("command: [echo, a: b]", "in quotes"), ("deploy: [replicas: 2]", "remove the dashes"),
             ("x-mesh: {environment: [A: b]}", "write A=…"), ("x-mesh: {calls: [db: 80]}", "write db:…"),
-            ("x-mesh: [accepts: []]", "take its dashes away"),
+            ("x-mesh: [accepts: []]", "remove the dashes"),
         ])
     func refusals(line: String, words: String) throws {
         let plan = try ComposeFiles.plan("services:\n  web:\n    image: a\n    \(line)\n")
@@ -127,7 +129,7 @@ struct ComposePlanTests {
         #expect(plan.fate("services.a.mem_limit") == .asWritten)
         let bad = try ComposeFiles.plan("services:\n  web:\n    image: a\n    mem_limit: 1m\n")
         #expect(
-            bad.refusals.count == 1 && bad.refusals[0].contains("allow 6 MiB at least"), "\(bad.refusals)")
+            bad.refusals.count == 1 && bad.refusals[0].contains("use at least 6 MiB"), "\(bad.refusals)")
     }
 
     @Test("what is done otherwise, or not at all, is said")

@@ -160,7 +160,7 @@ import Workloads
         }
         #expect(error?.error.what.contains("\(Limits.composeValuesMaximum) values") == true)
         let key = #expect(throws: FileNote.self) { try ComposeFiles.plan(bomb + "? *a12\n: 1\n") }
-        #expect(key?.error.what.contains("key is more than a text") == true)
+        #expect(key?.error.what.contains("complex keys are not allowed") == true)
     }
 
     @Test("a project is called as it says, as COMPOSE_PROJECT_NAME says, or as its directory is")
@@ -189,7 +189,8 @@ import Workloads
         let file = [
             "compose.yaml": "services: {a: {image: a, profiles: [x]}, b: {image: b, depends_on: [a]}}"
         ]
-        #expect(try ComposeFiles.plan(file).refusals.first?.contains("choose one by --profile") == true)
+        #expect(
+            try ComposeFiles.plan(file).refusals.first?.contains("enable a profile with --profile") == true)
         for profiles in [["x"], ["*"]] as [Set<String>] {
             #expect(try ComposeFiles.plan(file, profiles: profiles).workloads.count == 2)
         }

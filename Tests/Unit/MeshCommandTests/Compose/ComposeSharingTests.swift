@@ -64,7 +64,7 @@ struct ComposeSharingTests {
         "a shared network that can't be had is refused with its reason",
         arguments: [
             ("", ", ports: [80]", "move it to a"), ("", ", scale: 2", "once in each"),
-            (", cap_add: [NET_ADMIN]", "", "tunnel"), (", network_mode: 'service:b'", "", "from itself"),
+            (", cap_add: [NET_ADMIN]", "", "tunnel"), (", network_mode: 'service:b'", "", "forms a cycle"),
         ])
     func refusals(_ owner: String, _ guest: String, _ words: String) throws {
         let plan = try ComposeFiles.plan(

@@ -69,7 +69,7 @@ struct SavedEncoding: CustomTestStringConvertible, Sendable {
         let failure = #expect(throws: ConfigurationFailure.self) {
             try ConfigurationCompiler.compile(Array(bytes), file: "w")
         }
-        #expect(failure?.description.contains("begins as UTF-16 and doesn't go on") == true)
+        #expect(failure?.description.contains("starts as UTF-16, but is not valid") == true)
     }
 
     @Test(
@@ -107,7 +107,7 @@ struct SavedEncoding: CustomTestStringConvertible, Sendable {
         let failure = #expect(throws: ConfigurationFailure.self) {
             try ConfigurationCompiler.compile(Array(text.utf8), file: "w")
         }
-        #expect(failure?.description.contains("the line holds ```") == true)
-        #expect(failure?.description.contains("remove the lines of ```") == true)
+        #expect(failure?.description.contains("a Markdown code fence (```)") == true)
+        #expect(failure?.description.contains("remove the ``` lines") == true)
     }
 }

@@ -138,7 +138,7 @@ import Testing
                 == "default/client default/web 8080/tcp 1 1 1.2 kB 5 B 0 0 2026-01-01T00:00:00.000Z")
         let json = JSON(parsing: Array(try mesh.answer("edges", "--json").text.utf8))
         #expect(json?["edges"].list.first?["bytes_to_callee"].integer == 1234)
-        #expect(try mesh.answer("edges", "--workload", "api").text == "No flow is on record.\n")
+        #expect(try mesh.answer("edges", "--workload", "api").text == "No flows recorded.\n")
         #expect(try mesh.answer("edges", "--dot").text.hasPrefix("digraph"))
         #expect(throws: (any Error).self) { try Mesh.parseAsRoot(["edges", "--dot", "--json"]) }
     }

@@ -24,7 +24,7 @@ import Testing
             (
                 #"{"session":{},"verdicts":[{"port":5432,"protocol":"tcp","verdict":"deny","#
                     + #""rule":"callee: no rule in accepts"}]}"#,
-                "default/jo is refused db:5432: no rule in accepts; add --accept jo to db"
+                "default/jo is denied access to db:5432: no rule in accepts; add --accept jo to db"
             ),
             (
                 #"{"session":{},"verdicts":[{"port":5432,"protocol":"tcp","verdict":"down","rule":"x"}]}"#,
@@ -33,7 +33,7 @@ import Testing
             (#"{"session":null,"announced_at":[]}"#, "db isn't running; "),
             (
                 #"{"session":null,"announced_at":["192.0.2.1:1"],"problem":"timeout"}"#,
-                "can't be reached: timeout"
+                "cannot connect to db:5432: timeout"
             ),
         ])
     func refused(told: String, text: String) throws {

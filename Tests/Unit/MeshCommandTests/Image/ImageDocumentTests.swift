@@ -31,9 +31,9 @@ import Workloads
         arguments: [
             ("reading manifest 1 in x: manifest unknown", "has no"),
             ("unauthorized: authentication required", "--login USER"),
-            ("no image found in manifest list for architecture amd64", "this host's processor"),
+            ("no image found in manifest list for architecture amd64", "this host's architecture"),
             ("write /x: no space left on device", "mesh image remove"),
-            ("dial tcp: lookup r.example: no such host", "isn't known"),
+            ("dial tcp: lookup r.example: no such host", "cannot resolve"),
             ("toomanyrequests: You have reached your pull rate limit", "log in"),
             (
                 "pinging: Get \\\"https://r/v2/\\\": dial tcp 1.2.3.4:443: connect: connection refused",

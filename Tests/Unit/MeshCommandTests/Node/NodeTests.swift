@@ -66,28 +66,28 @@ private func framed(_ message: NodeMessage) -> [UInt8] {
         let mesh = FakeMesh()
         #expect(try mesh.answer("node", "status").exitCode == 1)
         #expect(try mesh.answer("node", "status", "--json").text == "{\"running\":false}\n")
-        #expect(try mesh.answer("node", "stop") == CommandOutput(text: "no node ran\n"))
+        #expect(try mesh.answer("node", "stop") == CommandOutput(text: "no node was running\n"))
     }
 
     @Test("reload waits for the node's word, past what else it says, and quotes a refusal")
     func reloads() throws {
         let mesh = FakeMesh()
-        #expect(try mesh.answer("node", "reload").text == "no node runs\n")
+        #expect(try mesh.answer("node", "reload").text == "no node is running\n")
         try startNode(mesh) {
             $0 == .reload ? framed(.announcement([1])) + framed(.status(NodeTests.status)) : nil
         }
-        #expect(try mesh.answer("node", "reload").text == "the node has taken its config file over\n")
+        #expect(try mesh.answer("node", "reload").text == "the node reloaded its config file\n")
         let other = FakeMesh()
         try startNode(other) { _ in framed(.refused("node.yaml:2: wrong")) }
         let failure = #expect(throws: CommandError.self) { try other.answer("node", "reload") }
-        #expect(failure?.what == "the node refuses: node.yaml:2: wrong")
+        #expect(failure?.what == "the node rejected the configuration: node.yaml:2: wrong")
     }
 
     @Test("stop waits until the node has closed, past what else it says")
     func stops() throws {
         let mesh = FakeMesh()
         try startNode(mesh) { $0 == .stop ? nil : framed(.status(NodeTests.status)) }
-        #expect(try mesh.answer("node", "stop").text == "the node has ended\n")
+        #expect(try mesh.answer("node", "stop").text == "the node has stopped\n")
     }
 
     @Test("a node that refuses to stop is quoted")
@@ -95,7 +95,7 @@ private func framed(_ message: NodeMessage) -> [UInt8] {
         let mesh = FakeMesh()
         try startNode(mesh) { _ in framed(.refused("only user 0 may")) }
         let failure = #expect(throws: CommandError.self) { try mesh.answer("node", "stop") }
-        #expect(failure?.what == "the node refuses to end: only user 0 may")
+        #expect(failure?.what == "the node refused to stop: only user 0 may")
     }
 
     @Test(

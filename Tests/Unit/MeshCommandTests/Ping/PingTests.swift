@@ -88,7 +88,7 @@ import Testing
         #expect(try ping(.init(200, denied), "default/web").exitCode == 3)
         let silent = #"{"state":"not announced","announced_at":[],"accepts":[]}"#
         let answer = try ping(.init(200, silent), "web")
-        #expect(answer.exitCode == 1 && answer.text.contains("it doesn't announce itself"))
+        #expect(answer.exitCode == 1 && answer.text.contains("the workload has not announced itself"))
         #expect(throws: CommandError.self) { try ping(.init(404, "neither"), "web") }
         #expect(try ping(.init(404, "neither"), "web", "--from", "client").exitCode == 1)
         #expect(throws: CommandError.self) { try ping(.init(200, denied), "client") }

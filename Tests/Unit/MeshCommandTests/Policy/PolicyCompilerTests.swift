@@ -90,45 +90,48 @@ import Workloads
     @Test(
         "every complaint has its line, the value and what to do",
         arguments: [
-            ("mode: enforce\n", "p.yaml:1: the file doesn't begin with its schema; make"),
-            ("mesh-policy: 2\n", "p.yaml:1: the schema mesh-policy: \"2\" isn't known; write"),
+            ("mode: enforce\n", "p.yaml:1: the file doesn't start with a schema version; make"),
+            ("mesh-policy: 2\n", "p.yaml:1: unknown schema version mesh-policy: \"2\"; write"),
             ("mesh-policy: 1\nmod: audit\n", "p.yaml:2: a policy has no key \"mod\"; did you mean \"mode\"?"),
             (
                 "mesh-policy: 1\nmode: enforced\n",
-                "p.yaml:2: mode \"enforced\" isn't known; did you mean \"enforce\"?"
+                "p.yaml:2: unknown mode value \"enforced\"; did you mean \"enforce\"?"
             ),
             (
                 "mesh-policy: 1\nrules:\n  - {deny: {form: a/b}}\n",
                 "p.yaml:3: deny has no key \"form\"; did you mean \"from\"?"
             ),
-            ("mesh-policy: 1\nrules:\n  - {name: x}\n", "p.yaml:3: a rule neither allows nor denies"),
+            (
+                "mesh-policy: 1\nrules:\n  - {name: x}\n",
+                "p.yaml:3: a rule must have exactly one of allow and deny"
+            ),
             (
                 "mesh-policy: 1\nrules:\n  - {deny: {from: web}}\n",
-                "p.yaml:3: \"web\" has no namespace, and a policy is of all of them; write default/web"
+                "p.yaml:3: \"web\" has no namespace, which a policy requires; write default/web"
             ),
             (
                 "mesh-policy: 1\nrules:\n  - deny:\n      from: other.org/a/b\n",
-                "p.yaml:4: \"other.org/a/b\" names the trust domain"
+                "p.yaml:4: \"other.org/a/b\" is in the trust domain"
             ),
             ("mesh-policy: 1\nrules:\n  - {deny: {ports: [70000]}}\n", "p.yaml:3: \"70000\" is not a port"),
             (
                 "mesh-policy: 1\nrules:\n  - {deny: {digest: abc}}\n",
-                "p.yaml:3: digest holds \"abc\", which isn't a SHA-256"
+                "p.yaml:3: digest contains \"abc\", which isn't a SHA-256"
             ),
             (
                 "mesh-policy: 1\nrules:\n  - {deny: {channels: orders, ports: [6379]}}\n",
-                "p.yaml:3: a rule names channels and ports"
+                "p.yaml:3: a rule has both channels and ports"
             ),
             (
                 "mesh-policy: 1\nrules:\n  - {deny: {channels: orders@shop}}\n",
-                "p.yaml:3: \"orders@shop\" names a workload"
+                "p.yaml:3: the channel \"orders@shop\" includes a workload name"
             ),
             (
                 "mesh-policy: 1\nrules:\n  - {deny: {channels: a}}\n  - {deny: {from: b/c}}\n  - {deny: {channels: a}}\n",
-                "p.yaml:5: channels deny[1] \"rule-3\" says the same as rule 0"
+                "p.yaml:5: channels deny[1] \"rule-3\" duplicates rule 0"
             ),
-            ("mesh-policy: 1\nrules:\n  - {deny: {self: true}}\n", "p.yaml:3: self stands without a digest"),
-            ("mesh-policy: 1\nrules:\n  - {deny: {window: {daily: 25:00-26:00}}}\n", "p.yaml:3: daily holds"),
+            ("mesh-policy: 1\nrules:\n  - {deny: {self: true}}\n", "p.yaml:3: self requires a digest"),
+            ("mesh-policy: 1\nrules:\n  - {deny: {window: {daily: 25:00-26:00}}}\n", "p.yaml:3: daily is"),
             (
                 "mesh-policy: 1\nrules:\n  - {deny: {window: {until: \"2001-01-01T00:00:00Z\"}}}\n",
                 "p.yaml:3: deny[0] \"rule-1\" can never match"
@@ -143,7 +146,7 @@ import Workloads
             ),
             (
                 "mesh-policy: 1\nlocks:\n  - {identity: a/b, ttl: 10}\n",
-                "p.yaml:3: \"10\" is not a length of time"
+                "p.yaml:3: \"10\" is not a valid duration"
             ),
             (
                 "mesh-policy: 1\nrevoke:\n  - {identity: a/*}\n",
@@ -151,9 +154,12 @@ import Workloads
             ),
             (
                 "mesh-policy: 1\nrevoke:\n  - {identity: a/b, serial: 1}\n",
-                "p.yaml:3: an entry of revoke names several things"
+                "p.yaml:3: an entry of revoke specifies several things"
             ),
-            ("mesh-policy: 1\nfreshness: {keys: [abc]}\n", "p.yaml:2: keys holds \"abc\", which isn't a key"),
+            (
+                "mesh-policy: 1\nfreshness: {keys: [abc]}\n",
+                "p.yaml:2: keys contains \"abc\", which isn't a key"
+            ),
             ("mesh-policy: 1\nmode: audit\nmode: audit\n", "appears more than once"),
         ])
     func printsErrors(_ text: String, _ said: String) {

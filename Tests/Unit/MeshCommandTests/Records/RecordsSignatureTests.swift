@@ -211,7 +211,7 @@ private struct SignedSeries {
         let mesh = FakeMesh()
         _ = try mesh.write(RecordFixture.file(SignedSeries.whole().lines), to: RecordsVerifyTests.name)
         let answer = try mesh.answer("records", "verify", "web")
-        #expect(answer.exitCode == 0 && answer.text.contains("the signer isn't proved"))
+        #expect(answer.exitCode == 0 && answer.text.contains("cannot verify the signer"))
     }
 
     @Test("a gap and signatures are no flows, and no garbage")

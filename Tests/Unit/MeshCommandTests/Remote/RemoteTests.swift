@@ -36,7 +36,7 @@ struct RemoteTests {
         arguments: ["-oProxyCommand=x", "a b", "root@", "root@-x", "a;b", "$(x)", "a:0", "a:x", "", "ssh://"])
     func refused(text: String) {
         let failure = #expect(throws: (any Error).self) { try SSHHost(text) }
-        #expect("\(failure as Any)".contains("names no machine"))
+        #expect("\(failure as Any)".contains("is not a valid SSH destination"))
     }
 }
 

@@ -44,11 +44,11 @@ import Workloads
         arguments: [
             ("a.org:8080", "port: 8080"), ("{name: a.org, from: []}", "from"),
             ("{name: a.org, pasword: 'a:b'}", "no key pasword"),
-            ("{name: a.org, allow: a@b.org}", "needs a login"), ("'*.a.org'", "only by DNS"),
-            ("'a.org/{env.X}'", "no path"),
+            ("{name: a.org, allow: a@b.org}", "requires login"), ("'*.a.org'", "requires a DNS challenge"),
+            ("'a.org/{env.X}'", "not a valid site path"),
             ("{name: a.org, dns: exec}", "other than exec"),
-            ("{name: a.org, dns: ovh, LD_PRELOAD: /x}", "files of the hosts"),
-            ("{name: a.org, dns: ovh, OVH_KEY_FILE: /x}", "files of the hosts"), ("bücher.de", "Punycode"),
+            ("{name: a.org, dns: ovh, LD_PRELOAD: /x}", "files on the hosts"),
+            ("{name: a.org, dns: ovh, OVH_KEY_FILE: /x}", "files on the hosts"), ("bücher.de", "Punycode"),
             ("false", "none for no site"),
         ])
     func refused(_ text: String, _ reason: String) throws {
@@ -159,8 +159,8 @@ import Workloads
     @Test(
         "an authority's refusal is told by its type",
         arguments: [
-            ("rateLimited", "limit is reached"), ("unauthorized", "leads to another server"),
-            ("dns", "no address"),
+            ("rateLimited", "rate limit"), ("unauthorized", "points to another server"),
+            ("dns", "no DNS address"),
         ])
     func refusal(_ type: String, _ words: String) throws {
         let order = try #require(CertificateOrder("a.org", in: SitePlan([try route("a", "a.org")])))

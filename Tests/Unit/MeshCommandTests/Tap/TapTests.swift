@@ -33,7 +33,7 @@ import Testing
         #expect(
             lines.first == """
                 2026-01-01T00:00:00.000Z  open     default/client -> default/web 8080/tcp  \
-                calls[0] default/web  flow 001122334455  told by default/web
+                calls[0] default/web  flow 001122334455  reported by default/web
                 """)
         #expect(lines[1].contains("denied") && lines[1].contains("no rule in accepts"))
         #expect(lines[2].contains("sent 1.2 kB, received 5 B in 5ms  finished"))

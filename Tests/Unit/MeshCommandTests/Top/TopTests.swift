@@ -39,7 +39,7 @@ import Testing
         let json = try #require(JSON(parsing: Array(try mesh.answer("top", "--json").text.utf8)))
         #expect(json["instances"].list[0]["flows_opened"].integer == 100)
         #expect(json["instances"].list[0]["records_lost"].integer == 5)
-        #expect(try FakeMesh().answer("top", "--once").text == "No workload runs here.\n")
+        #expect(try FakeMesh().answer("top", "--once").text == "No workloads are running here.\n")
     }
 
     @Test("rates are those since the last drawing, unless the sidecar was replaced")

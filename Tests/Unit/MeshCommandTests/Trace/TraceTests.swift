@@ -33,7 +33,7 @@ import Testing
         let text = answer.text
         #expect(text.hasPrefix("flow \(RecordFixture.id): default/client -> default/web 8080/tcp\n"))
         #expect(text.contains("accepts[0] default/client") && text.contains("calls[0] default/web"))
-        #expect(text.hasSuffix("Both ends say the same.\n"))
+        #expect(text.hasSuffix("Both ends agree.\n"))
         let json = try #require(
             JSON(parsing: Array(try mesh.answer("trace", RecordFixture.id, "--json").text.utf8)))
         #expect(
@@ -63,7 +63,7 @@ import Testing
         let mesh = FakeMesh()
         try write(flow("outbound", sent: 1, received: 2), TraceTests.caller, mesh)
         let answer = try mesh.answer("trace", "0011")
-        #expect(answer.exitCode == 3 && answer.text.contains("The callee's records aren't among those here"))
+        #expect(answer.exitCode == 3 && answer.text.contains("The callee's records were not found"))
         try write(flow("inbound", sent: 2, received: 1), "copy/default/web/3f9a01c2.jsonl", mesh)
         #expect(try mesh.answer("trace", "0011", "--records", mesh.directory + "/copy").exitCode == 0)
     }
@@ -89,7 +89,7 @@ import Testing
         other.id = "0011ffffffffffffffffffffffffffff"
         try write([RecordFixture(), other], TraceTests.caller, mesh)
         let two = #expect(throws: CommandError.self) { try mesh.answer("trace", "0011") }
-        #expect(two?.exitCode == 1 && two?.what.contains("2 flows begin with 0011") == true)
+        #expect(two?.exitCode == 1 && two?.what.contains("2 flow IDs start with 0011") == true)
         #expect(try mesh.answer("trace", "0011F").exitCode == 3)
         #expect(#expect(throws: CommandError.self) { try mesh.answer("trace", "abcd") }?.exitCode == 1)
         for wrong in ["001", "xyz1", RecordFixture.id + "0"] {

@@ -82,12 +82,12 @@ import Workloads
         let wrongKey = #expect(throws: CommandError.self) {
             try other.answer("trust", "policy-key", "--install", grant)
         }
-        #expect(wrongKey?.what.contains("it is another key's") == true)
+        #expect(wrongKey?.what.contains("it is for a different key") == true)
         // The name is the same, the domain isn't.
         sign.directory = otherRoot
         sign.out = mesh.directory + "/other"
         let wrongRoot = #expect(throws: CommandError.self) { try sign.answer() }
-        #expect(wrongRoot?.what.contains("asks for the domain") == true)
+        #expect(wrongRoot?.what.contains("is for the domain") == true)
     }
 
     @Test("a root at hand certifies at once; another domain's doesn't")

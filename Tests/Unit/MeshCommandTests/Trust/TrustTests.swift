@@ -39,7 +39,7 @@ import Testing
         let answer = try mesh.answer("trust", "show")
         #expect(answer.exitCode == 0)
         for part in [
-            "trust domain  example.org\n", "a domain of this host alone", "until 2099-01-01T00:00:00Z",
+            "trust domain  example.org\n", "a single-host domain", "until 2099-01-01T00:00:00Z",
             "issuer        spiffe://example.org/host/here for */* until",
         ] { #expect(answer.text.contains(part), "\(part) is not in:\n\(answer.text)") }
         let json = try #require(JSON(parsing: Array(try mesh.answer("trust", "show", "--json").text.utf8)))
@@ -54,7 +54,7 @@ import Testing
         #expect(try mesh.answer("trust", "show").exitCode == 1)
         _ = try mesh.write("no bundle", to: "state/trust/bundle")
         let failure = #expect(throws: CommandError.self) { try mesh.answer("trust", "show") }
-        #expect(failure?.what.contains("isn't a trust bundle") == true)
+        #expect(failure?.what.contains("not a valid trust bundle") == true)
     }
 
     @Test("check names the domain, and says when it has ended")
@@ -62,7 +62,8 @@ import Testing
         let mesh = FakeMesh()
         try write(mesh, rootKey: false)
         #expect(
-            try mesh.answer("check").text.contains("example.org (its root is elsewhere), valid until 2099"))
+            try mesh.answer("check").text.contains(
+                "example.org (root key stored elsewhere), valid until 2099"))
         try write(mesh, until: 2001)
         #expect(try mesh.answer("check").text.contains("a root or the issuer of example.org"))
     }
@@ -77,6 +78,8 @@ import Testing
         let failure = #expect(throws: ConfigurationFailure.self) {
             try ConfigurationSource.compiled(file, TrustFiles.ownDomain(mesh.paths))
         }
-        #expect(failure?.description.contains("\"other.org\", but one's own is \"example.org\"") == true)
+        #expect(
+            failure?.description.contains("\"other.org\", but the local trust domain is \"example.org\"")
+                == true)
     }
 }

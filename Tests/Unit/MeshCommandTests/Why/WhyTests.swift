@@ -104,17 +104,17 @@ import Workloads
         refusal.port = 52_838
         #expect(advice().hasPrefix("add --serve any to web"))
         refusal.flowProtocol = .tcp
-        #expect(!advice().contains("add") && advice().contains("didn't listen"))
+        #expect(!advice().contains("add") && advice().contains("wasn't listening"))
         refusal.rule = Remedy.noEgress
         refusal.destination = nil
         refusal.address = "[2001:db8::1]:443"
-        #expect(advice().hasPrefix("no line of egress can allow it"))
+        #expect(advice().hasPrefix("no egress rule can allow it"))
     }
 
     @Test("nothing refused is no error; a name that nothing has had is, with a suggestion")
     func none() throws {
         let mesh = FakeMesh()
-        #expect(try mesh.answer("why").text == "No refusal is on record.\n")
+        #expect(try mesh.answer("why").text == "No refused connections recorded.\n")
         mesh.start("default/web")
         #expect(try mesh.answer("why", "web").exitCode == 0)
         let failure = #expect(throws: CommandError.self) { try mesh.answer("why", "wbe") }

@@ -185,10 +185,10 @@ struct AccessTests {
         #expect(state.call("acl setuser ann ~" + String(repeating: "k", count: room), admin) == "+OK")
         #expect(
             state.call("acl setuser bob ~" + String(repeating: "k", count: room + 1), admin).contains(
-                "at most"))
+                "cannot exceed"))
         state.apply(
             (2..<Limits.stateUsersMaximum).map { .setString(Catalog.key(.user, ByteString("u\($0)")), "") })
         #expect(state.call("acl setuser last", admin) == "+OK")
-        #expect(state.call("acl setuser more", admin).hasPrefix("-ERR there are 4096 users"))
+        #expect(state.call("acl setuser more", admin).hasPrefix("-ERR too many users (limit 4096)"))
     }
 }

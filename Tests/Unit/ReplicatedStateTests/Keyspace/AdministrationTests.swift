@@ -69,7 +69,7 @@ struct AdministrationTests {
         #expect(state.call("fcall f0 0", client) == "-ERR Function not found")
         let most = Limits.stateLibrariesMaximum
         #expect(state.call(["function", "restore", payload(0..<most), "flush"], client) == "+OK")
-        #expect(load("more", "g - ping").hasPrefix("-ERR there are 1024 libraries"))
+        #expect(load("more", "g - ping").hasPrefix("-ERR too many libraries (limit 1024)"))
     }
 
     @Test("a pause holds writes, with what follows them, until its time is over")

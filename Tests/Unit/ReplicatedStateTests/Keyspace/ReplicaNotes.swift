@@ -31,14 +31,14 @@ enum ReplicaNotes {
     /// `ReplicaConsumerTests` verifies this text.
     static let streams = """
         Under `strong` a consumer group works as Redis's, from any replica. Under `eventual` it delivers each entry **at least
-        once**, and a job has to bear running twice:
+        once**, and a job must be safe to run twice:
 
-        | at two replicas that haven't heard of each other | afterwards |
+        | concurrently at two replicas | afterwards |
         | --- | --- |
         | both deliver an entry | two consumers have it, and it is pending at the later one. Without a partition this happens too, when both read at the same moment |
         | one adds an entry with a lower id than the other has delivered | `>` delivers it, out of the order of the ids. A plain `XREAD` misses it |
         | one acknowledges, the other delivers or claims | it stays acknowledged |
-        | both create the group, or set its id | the lower id counts |
+        | both create the group, or set its id | the lower id wins |
         | one destroys the group or deletes the key, the other reads | the group is gone; an empty stream may stay |
         | both give an id to different entries | both are delivered, one of them under a new id |
 
@@ -48,7 +48,7 @@ enum ReplicaNotes {
 
         - Under `eventual`, `XADD *` gives ids such as `1798097691502-6865`: the last part is the replica's own, so that no two
           make the same id. `lag` is the number of entries that `>` would deliver, and `entries-read` is `entries-added` less
-          that. Where two replicas remove entries at once, `entries-added` counts the removals of one.
+          that. If two replicas remove entries at once, `entries-added` counts the removals of one.
         - `MAXLEN ~` and `MINID ~` trim `stream-node-max-entries` at a time (100; under `strong` the leader's setting), whatever
           their size. `radix-tree-keys` and `radix-tree-nodes` follow from the length.
         - `XTRIM … MINID` goes by the ids. After an `XSETID` back behind deleted entries Redis keeps later ones behind those,

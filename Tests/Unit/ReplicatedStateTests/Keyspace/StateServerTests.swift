@@ -34,7 +34,7 @@ struct StateServerTests {
         #expect(state.call("config rewrite", client) == "-ERR The server is running without a config file")
         #expect(
             state.call("acl users", client) == "*1 $7 default" && state.call("module list", client) == "*0")
-        #expect(state.call("bgsave", client) == "-ERR this state is kept on no disk")
+        #expect(state.call("bgsave", client) == "-ERR this state is not stored on disk")
         #expect(state.call("lastsave", client) == ":1700000000")
         #expect(
             state.call("command getkeysandflags smove a b x", client)

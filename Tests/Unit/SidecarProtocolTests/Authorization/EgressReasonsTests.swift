@@ -13,8 +13,8 @@ import Workloads
             ("[::1]:5432", "is the workload itself"), ("0.0.0.0:80", "is the workload itself"),
             ("[2001:db8::7]:443", "only IPv4 leaves the mesh"),
             ("[fe80::1]:443", "only IPv4 leaves the mesh"),
-            ("198.18.3.4:80", "inside the mesh"), ("239.1.1.1:5353", "no host's address"),
-            ("255.255.255.255:67", "no host's address"),
+            ("198.18.3.4:80", "inside the mesh"), ("239.1.1.1:5353", "not a host address"),
+            ("255.255.255.255:67", "not a host address"),
         ])
     func futile(text: String, says: String) throws {
         let error = try #require(try WorkloadConfiguration.Egress(parsing: text).futility)

@@ -65,12 +65,12 @@ struct CutDrillTests {
     mutating func timeout() throws {
         var drill = CutDrill(samples: 1, at: now)
         let never = drill.next(isPermitted: false, at: now + Limits.drillTimeout)
-        #expect(never == .fail("the canary flows were not permitted for 5000 ms"))
+        #expect(never == .fail("the canary flows were not permitted within 5000 ms"))
         drill = CutDrill(samples: 1, at: now)
         try flow(&drill, 1)
         drill.withdrew(at: now)
         let open = drill.next(isPermitted: true, at: now + Limits.drillTimeout)
-        #expect(open == .fail("the canary flows were not cut at both ends for 5000 ms"))
+        #expect(open == .fail("the canary flows were not cut at both ends within 5000 ms"))
     }
 
     @Test("a flow that was refused before it moved is opened again")

@@ -87,7 +87,7 @@ struct IssuerPolicyTests {
                 Issue.record("issued")
                 continue
             }
-            #expect(reason.contains("isn't valid at this time"))
+            #expect(reason.contains("isn't valid at the current time"))
         }
     }
 

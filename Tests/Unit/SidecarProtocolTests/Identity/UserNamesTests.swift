@@ -59,11 +59,11 @@ struct UserNamesTests {
         let web = try WorkloadName(namespace: "default", name: "web")
         #expect(
             names.refusal(of: web, userID: 1001)
-                == "user ann may not be default/web on this host: call it ann/web, or have root add the line"
+                == "user ann may not run as default/web on this host: name it ann/web, or have root add the line"
                 + " `ann default/web` to /etc/mesh/users")
         #expect(
             names.refusal(of: web, userID: 7)
-                == "user 7 may not be default/web on this host: have root add the line `7 default/web` to"
+                == "user 7 may not run as default/web on this host: have root add the line `7 default/web` to"
                 + " /etc/mesh/users")
     }
 }

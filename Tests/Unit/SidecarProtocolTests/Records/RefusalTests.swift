@@ -80,14 +80,17 @@ struct RefusalTests {
             ("no rule in accepts", 80, "add --accept client to web, or accepts: [client] to the file of web"),
             (
                 "not in serves", 81,
-                "add --serve 81 to web, or serves: [81] to the file of web; if it has no serves, its program didn't listen there"
+                "add --serve 81 to web, or serves: [81] to the file of web; if serves isn't set, the program wasn't listening on that port"
             ),
             (Remedy.notRunning, 5432, "start web, with --name web --serve 5432 --accept client"),
             (
                 "policy 3 no rule allows it", 80,
                 "add {allow: {from: default/client, to: default/web, ports: [80]}} to the policy's rules, and run mesh policy apply"
             ),
-            ("policy 3 locks[0] default/web: a leak", 80, "end the lock by mesh policy unlock 'default/web'"),
+            (
+                "policy 3 locks[0] default/web: a leak", 80,
+                "remove the lock with mesh policy unlock 'default/web'"
+            ),
         ])
     func remedies(_ rule: String, _ port: UInt16, _ wanted: String) {
         var refused = record("web.mesh", rule: rule)

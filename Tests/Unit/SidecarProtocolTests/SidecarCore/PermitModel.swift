@@ -136,7 +136,7 @@ struct PermitState {
         // the depth of the exploration goes into what matters.
         case .send(_, .bundle): break
         // Nor on the answer of a peer that is asked whether its path lives.
-        case .send(let link, .calls) where ends[end].core.links[link]?.hearing.isAsked == true: break
+        case .send(let link, .calls) where ends[end].core.links[link]?.liveness.isAsked == true: break
         case .send(_, let frame): if ends[end].link != nil { queues[other].append(.frame(frame)) }
         case .openStream(let flow, let link, let open, let permit),
             .offerStream(let flow, let link, let open, let permit):

@@ -131,7 +131,7 @@ struct TopicTableRefusalTests {
                 .neighbourSaid(neighbour, .announcement(registration.announcements[0])))
             let hash = SHA256.hash(registration.leaf).prefix(8).hex
             let waits = TopicTable.Effect.log(
-                .debug, "an announcement waits for certificate \(hash)")
+                .debug, "an announcement is waiting for certificate \(hash)")
             #expect(effects.contains(waits) == (seed <= 2))
         }
         let first = registrations[0]

@@ -118,7 +118,7 @@ struct TopicTableTests {
         let late = fixture.send(.register(old), from: first)
         #expect(
             late.refusals == [
-                "registration refused: incarnation 2 of the instance has taken its place"
+                "registration refused: superseded by incarnation 2 of the instance"
             ])
     }
 

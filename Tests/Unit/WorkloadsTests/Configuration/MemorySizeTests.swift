@@ -19,10 +19,12 @@ import Workloads
     @Test("what is no amount, or one that no state can have, is refused by its reason")
     func refused() {
         for (text, reason) in [
-            ("", "no amount"), ("MiB", "no amount"), ("-1GiB", "no amount"), ("1.2.3GiB", "no amount"),
-            (".5GiB", "no amount"), ("1 0MiB", "no amount"), ("1GiBs", "no amount"), ("1e9", "no amount"),
-            ("0x100000000", "no amount"), ("inf", "no amount"),
-            ("\(Limits.stateMemoryMinimum - 1)", "too little"), ("1048577TiB", "more memory than"),
+            ("", "not a valid"), ("MiB", "not a valid"), ("-1GiB", "not a valid"),
+            ("1.2.3GiB", "not a valid"),
+            (".5GiB", "not a valid"), ("1 0MiB", "not a valid"), ("1GiBs", "not a valid"),
+            ("1e9", "not a valid"),
+            ("0x100000000", "not a valid"), ("inf", "not a valid"),
+            ("\(Limits.stateMemoryMinimum - 1)", "too little"), ("1048577TiB", "too much memory"),
         ] {
             let error = #expect(throws: ConfigurationError.self) { try ConfigurationGrammar.memory(text) }
             #expect(error?.description.contains(reason) == true, "\(text): \(error.map { "\($0)" } ?? "")")

@@ -46,9 +46,9 @@ import Testing
         "what is no name is refused with its reason",
         arguments: [
             ("", "it is empty"), ("Nginx", "write nginx"), ("a b", "a-z, 0-9"), ("a//b", "a-z, 0-9"),
-            ("x:", "can't be its tag"), ("x:-a", "can't be its tag"), ("x@sha256:12", "is no digest"),
-            ("https://hub.docker.com/_/nginx", "the address of a page"), ("-x", "a-z, 0-9"),
-            ("a..b/c", "can't be a registry"), ("Shop/web", "write shop/web"),
+            ("x:", "invalid tag"), ("x:-a", "invalid tag"), ("x@sha256:12", "invalid digest"),
+            ("https://hub.docker.com/_/nginx", "it is a URL"), ("-x", "a-z, 0-9"),
+            ("a..b/c", "invalid registry"), ("Shop/web", "write shop/web"),
         ])
     func refuses(text: String, reason: String) {
         let error = #expect(throws: ConfigurationError.self) { try ImageName(parsing: text) }

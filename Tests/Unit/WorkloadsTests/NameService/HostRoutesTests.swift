@@ -22,7 +22,7 @@ import Workloads
             "[fd00::1]:80",
         ]
         let withBridge: String = try #require(try warning(lines, routes: Self.bridge))
-        #expect(withBridge.hasPrefix("egress to public, example.org:443, 10.0.0.0/8 has no way out"))
+        #expect(withBridge.hasPrefix("egress to public, example.org:443, 10.0.0.0/8 has no route"))
         #expect(try warning(["lan"], routes: "")?.hasPrefix("egress to lan has") == true)
         #expect(try warning([], routes: "") == nil)
     }

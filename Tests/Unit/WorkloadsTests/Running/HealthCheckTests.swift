@@ -39,7 +39,7 @@ import Testing
     @Test(
         "what can't be checked is refused with what to write",
         arguments: [
-            ("https://localhost/", "curl, -fsk"), ("http://db.mesh:5432/", "write localhost"),
+            ("https://localhost/", "curl, -fsk"), ("http://db.mesh:5432/", "use localhost"),
             ("tcp://localhost", "tcp://localhost:5432"), ("tcp://localhost:80/x", "write http://"),
             ("http://localhost:99999/", "1 to 65535"), ("http://localhost/ü", "%20"),
         ])

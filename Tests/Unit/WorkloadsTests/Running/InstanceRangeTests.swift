@@ -42,9 +42,9 @@ import Testing
 
     @Test("a range needs an end, an aim, and what a share is of")
     func contradictions() throws {
-        #expect(try place("least=2", "processor=70%").contradiction?.what.contains("no most") == true)
+        #expect(try place("least=2", "processor=70%").contradiction?.what.contains("no max") == true)
         #expect(try place("least=5", "most=4", "processor=70%").contradiction != nil)
-        #expect(try place("most=4").contradiction?.fix.contains("processor") == true)
+        #expect(try place("most=4").contradiction?.fix.contains("cpu") == true)
         var none = try place("most=4", "processor=70%")
         #expect(none.contradiction == nil)
         none.reserve = PlacementSettings.Reserve()

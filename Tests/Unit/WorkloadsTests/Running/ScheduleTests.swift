@@ -65,12 +65,14 @@ import Testing
         "what is no schedule is refused with what to write",
         arguments: [
             ("0 3 * *", "has 4 fields", "minute, hour, day"), ("10 0 3 * * *", "6 fields", "@every 10s"),
-            ("*/90 * * * *", "only 60", "@every 90m"), ("60 * * * *", "\"60\" is no minute", "0 to 59"),
-            ("0 3 L * *", "\"L\" is no day", "1 to 31"), ("0 22-2 * * *", "backwards", "22-23,0-2"),
-            ("0 0 31 2 *", "never comes", "a day that the month has"),
-            ("@reboot", "names no time", "restart: never"), ("@every 1ms", "no pause", "@every 1s"),
-            ("* * * * funday", "day of the week", "mon"), ("overlap=maybe", "isn't known", "replace"),
-            ("zone=Berlin time", "can't be a time zone", "Europe/Berlin"), ("when=now", "no when", "at:"),
+            ("*/90 * * * *", "only 60", "@every 90m"),
+            ("60 * * * *", "\"60\" is not a valid minute", "0 to 59"),
+            ("0 3 L * *", "\"L\" is not a valid day", "1 to 31"), ("0 22-2 * * *", "reversed", "22-23,0-2"),
+            ("0 0 31 2 *", "never matches", "a day that exists in that month"),
+            ("@reboot", "unsupported schedule", "restart: never"), ("@every 1ms", "too short", "@every 1s"),
+            ("* * * * funday", "day of the week", "mon"), ("overlap=maybe", "unknown overlap", "replace"),
+            ("zone=Berlin time", "not a valid time zone", "Europe/Berlin"),
+            ("when=now", "no key when", "at:"),
         ])
     func refused(text: String, what: String, fix: String) throws {
         var schedule = Schedule()

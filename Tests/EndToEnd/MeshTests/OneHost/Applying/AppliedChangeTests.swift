@@ -68,7 +68,8 @@ struct AppliedChangeTests {
             #expect(try await !apply(project("one", first), mesh, "--diff").contains("would"))
             let said = try await apply(project("two", second), mesh, "--diff")
             #expect(
-                said.contains("restarted, for its files") && said.contains("take over publish"), "\(said)")
+                said.contains("restarted to update its files") && said.contains("would update publish"),
+                "\(said)")
             try await apply(project("two", second), mesh)
             #expect(try await output(of: "cat /text", in: "shop/reader", mesh) == "two")
             let copy = mesh.state + "/volumes/shop/secrets.key.reader"

@@ -56,7 +56,7 @@ struct ApplyTests {
             #expect(again.output == "default/web: runs, and nothing changed\n", "\(again)")
             _ = try config(mesh, "web", command, "accepts: [client, other]")
             let plan = try await mesh.host("mesh", "apply", "--diff", file)
-            #expect(plan.output == "default/web: would take over accepts while it runs\n", "\(plan)")
+            #expect(plan.output == "default/web: would update accepts without a restart\n", "\(plan)")
             let live = try await mesh.host("mesh", "apply", file)
             #expect(live.output == "default/web: took over accepts\n", "\(live)")
             #expect(try await process("web", mesh) == first)
@@ -120,8 +120,8 @@ struct ApplyTests {
             let missing = try config(mesh, "missing", "command: [no-such-program]")
             let twin = try mesh.write("mesh: 1\nworkload: bad\ncommand: [sleep, \"1\"]\n", to: "twin.yaml")
             for (files, reason) in [
-                ([silent], "has no command"), ([missing], "no-such-program isn't on the PATH"),
-                ([bad, twin], "both name the workload default/bad"), ([mesh.work + "/none"], "can't be read"),
+                ([silent], "has no command"), ([missing], "no-such-program was not found in PATH"),
+                ([bad, twin], "both define the workload default/bad"), ([mesh.work + "/none"], "cannot read"),
             ] {
                 let refused = try await mesh.start(["mesh", "apply"] + files, as: "apply").outcome()
                 #expect(refused.ending == .exited(2) && refused.error.contains(reason), "\(refused)")

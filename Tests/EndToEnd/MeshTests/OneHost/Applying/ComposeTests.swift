@@ -129,7 +129,7 @@ struct ComposeTests {
         let backup = try await mesh.host("mesh", "volume", "backup", "shop/pg", "pg.tar.gz")
         #expect(backup.isSuccess, "\(backup)")
         #expect(try await mesh.host("mesh", "volume", "remove", "pg", "cache").isSuccess)
-        #expect(try await mesh.host("mesh", "volume", "list").output == "No volume is stored here.\n")
+        #expect(try await mesh.host("mesh", "volume", "list").output == "No volumes are stored here.\n")
         let restored = try await mesh.host("mesh", "volume", "restore", "shop/pg", "pg.tar.gz")
         #expect(restored.isSuccess, "\(restored)")
         let listed = try await mesh.host(

@@ -32,7 +32,7 @@ struct InstancesTests {
                 try await kept(mesh, "busy").count == 3
             }
             let said = try await mesh.host("mesh", "ps").output
-            #expect(said.contains("default/busy: 3 instances, of 1 to 3: they use "), "\(said)")
+            #expect(said.contains("default/busy: 3 instances (min 1, max 3): using "), "\(said)")
             // Applied again, it has as many as before.
             #expect(
                 try await mesh.host("mesh", "apply", file).output
@@ -139,7 +139,7 @@ struct InstancesTests {
             let broken = try await apply("[sh, -c, echo no config; sleep 1; exit 3]")
             #expect(
                 broken.ending == .exited(1) && broken.error.contains("exit code 3: no config"), "\(broken)")
-            #expect(broken.error.contains("the former version is back"), "\(broken)")
+            #expect(broken.error.contains("rolled back to the previous version"), "\(broken)")
             #expect(try await launchers().count == 2)
             #expect(try await pages() == ["two"])
             #expect(try await apply("[python3, server.py, three]").isSuccess)

@@ -65,7 +65,7 @@ struct SecretSourceTests {
             let plan = try await mesh.host("mesh", "plan", file, environment: keys)
             #expect(
                 plan.output.contains("takes asked from ./store") && !"\(plan)".contains("hush-"), "\(plan)")
-            #expect(plan.error.contains("the values of A count literally"), "\(plan)")
+            #expect(plan.error.contains("the values of A are used literally"), "\(plan)")
             #expect(read(mesh.work + "/shop/runs").isEmpty)
             let first = try await apply()
             try #require(first.isSuccess, "\(first)")
@@ -135,7 +135,7 @@ struct SecretSourceTests {
             }
             let locked = try await mesh.host(
                 "mesh", "apply", "pod.yaml", environment: keys.filter { $0.key == "PATH" })
-            #expect(locked.error.contains("sops has failed with exit code"), "\(locked)")
+            #expect(locked.error.contains("sops failed with exit code"), "\(locked)")
             let bare = try await mesh.host("env", "PATH=" + mesh.bin, "mesh", "apply", "own.yaml")
             #expect(bare.error.contains("needs the program sops"), "\(bare)")
         }

@@ -88,7 +88,7 @@ struct UnnoticedChangeTests {
             #expect(try await mesh.host("mesh", "apply", try file("v1", "[sleep, infinity]")).isSuccess)
             let first = try await launchers()
             let failed = try await mesh.host("mesh", "apply", try file("v2", "[\"false\"]"))
-            #expect(failed.ending == .exited(1) && failed.error.contains("is back"), "\(failed)")
+            #expect(failed.ending == .exited(1) && failed.error.contains("rolled back"), "\(failed)")
             #expect(try await launchers() == first)
 
             let change = try mesh.start(["mesh", "apply", try file("v3", "[sleep, infinity]")], as: "apply")

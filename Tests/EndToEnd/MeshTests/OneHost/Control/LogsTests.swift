@@ -100,7 +100,7 @@ struct LogsTests {
                 mesh-launch --name full --log 10mb -- sh -c '
                     echo begun; head -c 300000 /dev/zero | tr "\\0" x; echo; read line; echo after; exit 4' < go 2> told &
                 exec 3> go
-                until grep -q "output is lost" told; do sleep 0.1; done
+                until grep -q "discarding output" told; do sleep 0.1; done
                 rm "$MESH_STATE_DIR/logs/filler"
                 echo go >&3
                 wait $!

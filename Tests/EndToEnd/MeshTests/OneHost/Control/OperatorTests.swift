@@ -25,7 +25,7 @@ struct OperatorTests {
             #expect(denied.ending == .exited(3), "\(denied)")
             #expect(denied.output.contains("8080/tcp deny (callee: no rule in accepts)"), "\(denied)")
             let nobody = try await mesh.host("mesh", "ping", "nobody", "--count", "1")
-            #expect(nobody.ending == .exited(1) && nobody.output.contains("doesn't announce itself"))
+            #expect(nobody.ending == .exited(1) && nobody.output.contains("has not announced itself"))
             // From the callee's side, over the same sessions.
             let back = try await mesh.host("mesh", "ping", "client")
             #expect(back.isSuccess && back.output.contains("dialled by the other side"), "\(back)")

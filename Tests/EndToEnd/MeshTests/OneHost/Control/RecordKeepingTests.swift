@@ -65,7 +65,7 @@ struct RecordKeepingTests {
             #expect(told["reason"].text == "unrecorded", "\(told)")
             let log = try String(
                 contentsOfFile: await web.instanceDirectory() + "/sidecar.log", encoding: .utf8)
-            #expect(log.contains("no flow opens until they can"), "\(log)")
+            #expect(log.contains("config requires: refusing new connections"), "\(log)")
             unlink(place)
             try await eventually("a page once the records are kept again") {
                 try await mesh.run(

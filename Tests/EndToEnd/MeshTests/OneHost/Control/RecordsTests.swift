@@ -78,7 +78,7 @@ struct RecordsTests {
             _ = try await mesh.run("client", calls: ["web"], command: Curl.page("http://web.mesh:8080/"))
             let (caller, _) = try await mesh.closedFlow(from: "client", to: "web")
             let trace = try await mesh.host("mesh", "trace", caller["flow_id"].text ?? "")
-            #expect(trace.isSuccess && trace.output.contains("Both ends say the same."), "\(trace)")
+            #expect(trace.isSuccess && trace.output.contains("Both ends agree."), "\(trace)")
         }
     }
 

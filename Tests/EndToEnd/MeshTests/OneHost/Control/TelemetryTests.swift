@@ -103,7 +103,7 @@ struct TelemetryTests {
             #expect(page.isSuccess, "\(page)")
             try await eventually("a warning") {
                 let log = try await web.instanceDirectory() + "/sidecar.log"
-                return try String(contentsOfFile: log, encoding: .utf8).contains("spans aren't taken")
+                return try String(contentsOfFile: log, encoding: .utf8).contains("cannot export spans")
             }
             #expect(try await web.metrics().contains("mesh_spans_sent_total 0\n"))
         }

@@ -85,8 +85,11 @@ struct ForwardTests {
                 options: ["--config", try config("jo")], command: ["python3", "-m", "http.server", "8080"])
             try await web.listens(on: 8080)
             for (words, code, reason) in [
-                (["web:8080", "--as", "eve"], 3, "default/eve is refused web:8080: no rule in accepts"),
-                (["web:8082", "--as", "jo"], 3, "default/jo is refused web:8082: not in serves"),
+                (
+                    ["web:8080", "--as", "eve"], 3,
+                    "default/eve is denied access to web:8080: no rule in accepts"
+                ),
+                (["web:8082", "--as", "jo"], 3, "default/jo is denied access to web:8082: not in serves"),
                 (["wep:8080", "--as", "jo"], 1, "did you mean web?"), (["web"], 64, "write db:5432"),
                 (["80:web:8080", "--as", "jo"], 1, "only root may open ports below 1024"),
             ] as [([String], Int32, String)] {

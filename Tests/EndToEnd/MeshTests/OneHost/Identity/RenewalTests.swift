@@ -78,7 +78,7 @@ struct RenewalTests {
             let directory = try await client.instanceDirectory()
             try await eventually("a warning in the log") {
                 let log = (try? String(contentsOfFile: directory + "/sidecar.log", encoding: .utf8)) ?? ""
-                return log.contains("of its life, and everything is cut at its end")
+                return log.contains("of its lifetime; all connections close when it expires")
             }
             let outcome = try await client.outcome()
             #expect(
@@ -122,7 +122,7 @@ struct RenewalTests {
                 #expect(refused.output.contains("would be cut: default/client"), "\(refused)")
                 #expect(refused.output.contains("its peer spiffe://"), "\(refused)")
             }
-            #expect(try await mesh.order("trust", "show").contains("the old root leaves (remove)"))
+            #expect(try await mesh.order("trust", "show").contains("remove the old root (remove)"))
             #expect(try await client.identity()["bundle"].number == 2)
             try await mesh.order("identity", "renew", "client")
             try await mesh.order("trust", "rotate", "remove")

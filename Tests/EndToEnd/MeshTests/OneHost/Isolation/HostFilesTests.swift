@@ -26,7 +26,8 @@ struct HostFilesTests {
             }
             try await shell.type("cd data; rm public; mkdir public; ln -sf \(secret)/note web.env")
             let refused = try await shell.run("mesh up -d")
-            #expect(refused.ending == .exited(2) && refused.error.contains("web.env is a link"), "\(refused)")
+            #expect(
+                refused.ending == .exited(2) && refused.error.contains("web.env is a symlink"), "\(refused)")
         }
     }
 

@@ -52,8 +52,9 @@ struct ExecTests {
             #expect(killed.ending == .killed(SIGTERM), "\(killed)")
 
             for (words, code, reason) in [
-                (["no-such-program"], 127, "isn't found there"), ([file], 126, "can't be executed there"),
-                (["a program"], 127, "words of their own"),
+                (["no-such-program"], 127, "was not found in the workload"),
+                ([file], 126, "is not executable in the workload"),
+                (["a program"], 127, "pass each argument separately"),
             ] as [([String], Int32, String)] {
                 let refused = try await mesh.start(["mesh", "exec", "web"] + words, as: "exec").outcome()
                 #expect(refused.ending == .exited(code) && refused.error.contains(reason), "\(refused)")
@@ -119,7 +120,7 @@ struct ExecTests {
                 ["mesh", "exec", "-it", "web", "sh"], as: "piped",
                 input: open("/dev/null", O_RDONLY | O_CLOEXEC)
             ).outcome()
-            #expect(piped.ending == .exited(125) && piped.error.contains("leave -t out"), "\(piped)")
+            #expect(piped.ending == .exited(125) && piped.error.contains("use -i without -t"), "\(piped)")
         }
     }
 
@@ -143,7 +144,7 @@ struct ExecTests {
             try await long.says("begun")
             try await first.end()
             let ended = try await long.outcome()
-            #expect(ended.ending == .exited(137) && ended.error.contains("workload has ended"), "\(ended)")
+            #expect(ended.ending == .exited(137) && ended.error.contains("workload exited"), "\(ended)")
             #expect(try await mesh.host("mesh", "exec", "web", "true").isSuccess)
             let none = try await mesh.host("mesh", "exec", "wbe", "true")
             #expect(none.ending == .exited(125) && none.error.contains("did you mean web?"), "\(none)")

@@ -120,7 +120,7 @@ struct ProgramsTests {
             let outside = try await mesh.host("mesh", "exec", "shop", "cat", "/two")
             #expect(!outside.isSuccess, "\(outside)")
             let unknown = try await mesh.host("mesh", "exec", "-c", "three", "shop", "true")
-            #expect(unknown.error.contains("there are fill, idle, web"), "\(unknown)")
+            #expect(unknown.error.contains("use one of: fill, idle, web"), "\(unknown)")
             #expect(try await mesh.host("mesh", "rm", "shop").isSuccess)
         }
     }
