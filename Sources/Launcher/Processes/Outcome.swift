@@ -2,10 +2,10 @@ import Glibc
 
 /// How a launch ended.
 enum Outcome {
-    /// The program's wait status, with the reason where it couldn't be executed.
+    /// The program's wait status, with the reason if it couldn't be executed.
     case workload(waitStatus: Int32, failure: LaunchFailure?)
     case failure(LaunchFailure)
-    /// A signal, before there was a program to give it to.
+    /// A terminating signal arrived while there was no program to forward it to.
     case signal(Int32)
 }
 
@@ -13,9 +13,9 @@ extension LaunchFailure {
     /// The workload's process has reported that its program can't be executed.
     init(executing command: SystemText, code: Int32) {
         self.init(
-            "can't execute \(command): \(denialText(code))",
+            "cannot execute \(command): \(denialText(code))",
             fix: code == ENOENT
-                ? "its interpreter or the file itself isn't there for the workload"
-                : code == ESTALE ? "it was changed while it was being started; start it again" : "")
+                ? "the file or its interpreter does not exist inside the workload"
+                : code == ESTALE ? "the file changed during startup; try again" : "")
     }
 }

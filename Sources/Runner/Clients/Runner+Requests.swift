@@ -1,4 +1,4 @@
-// The runner's answers to `mesh`.
+// Handles requests from `mesh`.
 
 import Glibc
 import Identity
@@ -15,22 +15,25 @@ extension Runner {
             case .keep(let bytes, let restarts):
                 guard let spec = try? WorkloadSpec(canonical: bytes) else {
                     throw RunnerFailure(
-                        "the spec is of another version", fix: "install mesh and mesh-runner together")
+                        "the workload spec is from a different mesh version",
+                        fix: "install the same version of mesh and mesh-runner")
                 }
-                try keep(spec, restarts: restarts)
+                try runSystemWorkload(spec, restarts: restarts)
             case .forget(let name): try order(.remove(name))
             case .restart(let slot):
                 guard supervisor.kept[slot]?.isWanted == true else {
-                    throw RunnerFailure("\(slot) doesn't run on this host", fix: "see mesh ps")
+                    throw RunnerFailure("\(slot) is not running on this host", fix: "run mesh ps")
                 }
-                carryOut(supervisor.restart(slot, at: MonotonicTime.current()))
-            case .takePart: if placing == nil { try takePart() }
+                execute(supervisor.restart(slot, at: MonotonicTime.current()))
+            case .takePart: if placing == nil { try joinDomain() }
             case .own(let request): return try answer(request, own)
-            // The host takes no part in a domain.
+            // The host isn't in a domain.
             case .placed where placing == nil: return .done
             default:
                 guard let placing else {
-                    throw RunnerFailure("this host decides for itself alone", fix: "invite another one first")
+                    throw RunnerFailure(
+                        "this host is not part of a multi-host domain",
+                        fix: "add a host with mesh invite first")
                 }
                 return try answer(request, placing)
             }
@@ -49,7 +52,8 @@ extension Runner {
             return placing.order(after: key).map { .tell(key: $0.key, value: $0.value) } ?? .done
         case .hosts: return .hosts(placing.hosts(at: now))
         case .placed: return .placed(placing.placed(at: now))
-        default: throw RunnerFailure("unknown request", fix: "install mesh and mesh-runner together")
+        default:
+            throw RunnerFailure("unknown request", fix: "install the same version of mesh and mesh-runner")
         }
         return .done
     }
@@ -58,8 +62,8 @@ extension Runner {
 
     /// Runs one of mesh's own workloads on this host.
     ///
-    /// - Parameter restarts: a program that runs by an earlier spec is started again; else it takes this one over.
-    func keep(_ spec: WorkloadSpec, restarts: Bool) throws(RunnerFailure) {
+    /// - Parameter restarts: whether a running program is restarted, instead of updated in place.
+    func runSystemWorkload(_ spec: WorkloadSpec, restarts: Bool) throws(RunnerFailure) {
         var (spec, turn) = (spec, UInt64(0))
         if case .run(let former, _, let last)? = own.order(of: spec.workload)?.subject {
             spec.statedLaunchVersion = former.launchVersion
@@ -71,39 +75,5 @@ extension Runner {
     private func order(_ subject: PlacementOrder.Subject) throws(RunnerFailure) {
         try accept(
             PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: subject).unsigned(), own)
-    }
-
-    // MARK: The domain
-
-    /// Starts the workload whose state all hosts share, and keeps it from now on.
-    private func takePart() throws(RunnerFailure) {
-        try refuseIfDismissed()
-        let domain = try Placing(domain: files.paths, log: log)
-        let configuration = """
-            mesh: 1
-            workload: \(WorkloadName.domainStore.name)
-            namespace: \(WorkloadName.domainStore.namespace)
-            command: ["\(try RunnerProgram.ownPath())", "place", "\(files.paths.runnerSocket)"]
-            sockets: ["\(files.paths.runnerSocket)"]
-            consistency: eventual
-            memory: 64MiB
-
-            """
-        var spec = WorkloadSpec(
-            workload: WorkloadName.domainStore, configuration: Array(configuration.utf8), source: "mesh",
-            directory: "/")
-        spec.keepsLog = true
-        try keep(spec, restarts: true)
-        placing = domain
-    }
-
-    /// The host has left its domain, and may take part in another one.
-    func leaveDomain() {
-        placing = nil
-        gateway = GatewayWatch()
-        for entry in supervisor.kept.values
-        where entry.placement.scope == .domain && entry.phase.process == nil {
-            end(entry, isStop: false, at: MonotonicTime.current())
-        }
     }
 }

@@ -7,10 +7,10 @@ import Primitives
 import Workloads
 
 extension Runner {
-    /// Frees a slot for another version where its instance may serve on meanwhile.
+    /// Frees a slot for a new version if the current instance may keep serving meanwhile.
     ///
-    /// - Returns: true where that version was the predecessor's, which has the slot again.
-    func makeWay(
+    /// - Returns: true if this is a rollback, and the predecessor has got its slot back.
+    func vacateSlot(
         in slot: Slot, for spec: WorkloadSpec, by placement: InstanceSupervisor.Placement, _ placing: Placing,
         at now: MonotonicTime
     ) throws(RunnerFailure) -> Bool {
@@ -22,19 +22,19 @@ extension Runner {
                 placing.placer.hasRoomBeside(slot.workload), mayRun(spec, beside: entry.spec),
                 move(slot, to: spare)
             {
-                log("\(slot) serves on while its next version starts")
+                log("\(slot) keeps serving while the new version starts")
             }
             return false
         }
         guard predecessor.placement.version == placement.version else {
-            if !mayRun(spec, beside: predecessor.spec) { end(predecessor, isStop: false, at: now) }
+            if !mayRun(spec, beside: predecessor.spec) { stop(predecessor, isStop: false, at: now) }
             return false
         }
         guard move(slot, to: spare), let failed = supervisor.kept[spare] else { return false }
-        end(failed, isStop: false, at: now)
+        stop(failed, isStop: false, at: now)
         guard move(predecessor.slot, to: slot) else { return false }
         try store(spec, as: slot.number, by: placement)
-        carryOut(supervisor.update(slot, to: spec, by: placement, at: now))
+        execute(supervisor.update(slot, to: spec, by: placement, at: now))
         return true
     }
 
@@ -53,13 +53,14 @@ extension Runner {
     /// Gives an instance another number, with its files. Its program doesn't notice.
     private func move(_ slot: Slot, to other: Slot) -> Bool {
         let name = slot.workload
-        guard reloads[slot] == nil,
+        guard !reloads.slots.contains(slot),
             rename(files.at(slot.number).directory(name), files.at(other.number).directory(name)) == 0
         else { return false }
         let changes = files.paths.managedChangesDirectory(name)
         rename("\(changes)/\(slot.number)", "\(changes)/\(other.number)")
         supervisor.renumber(slot, to: other)
-        follow(slot, to: other)
+        launchWatcher.renumber(slot, to: other)
+        checks.renumber(slot, to: other)
         return true
     }
 }

@@ -12,32 +12,35 @@ extension Placing {
         -> HostPlacer.Facts
     {
         if let due = store?.nextCheckAt, due <= now {
-            look(at: now)
-            markFrozenDirectories(supervisor)
-            for name in Set(supervisor.kept.keys.map(\.workload)) { noteVolumes(of: name, supervisor) }
+            refreshFacts(at: now)
+            frozenReaders.markDirectories(supervisor, self)
+            for name in Set(supervisor.kept.keys.map(\.workload)) {
+                refreshVolumeWriters(of: name, supervisor)
+            }
         }
         var facts = facts
         if isShuttingDown { facts.duty = .drained }
-        for name in ownNames { facts.obstacles[name] = "it runs one of its own by that name" }
+        for name in ownNames { facts.obstacles[name] = "the host runs a local workload with the same name" }
         facts.details.own = ownNames.filter { !IdentityPattern.meshOwn.matches($0) }
-        // A volume is there with the first start of its workload.
+        // A volume counts as present from the first start of its workload.
         for entry in supervisor.kept.values where entry.placement.scope == .domain && entry.isWanted {
             facts.volumes.formUnion(entry.spec.volumes)
         }
         let running = supervisor.kept.values.filter { $0.phase.process != nil }
         facts.details.volumeTimes = uses.times(
             of: facts.volumes, inUse: Set(running.flatMap(\.spec.volumes)))
-        // Others hear at once of its instances, and that it lives; it decides once it has heard them.
-        facts.isNewcomer = !isHeard(at: now)
+        // A new host reports its instances at once, but decides nothing until it has the other hosts'
+        // statuses.
+        facts.isNewcomer = !isSynced(at: now)
         return facts
     }
 
-    /// Programs may have been installed or removed.
-    private func look(at now: MonotonicTime) {
+    /// Rescans volumes, keys, images and programs, which may have been installed or removed.
+    private func refreshFacts(at now: MonotonicTime) {
         store?.nextCheckAt = now + Limits.obstacleDuration
         facts.details.operates = Placing.operatedNames(paths.withDomain)
         VolumeUses.survey(paths, into: &facts)
-        noteLineages()
+        refreshLineages()
         (facts.details.imagesOf, facts.details.needsRegistry) = ([], [])
         let specs: [WorkloadSpec] = orders.values.compactMap(\.order.spec)
         for spec in specs {
@@ -56,63 +59,12 @@ extension Placing {
         facts.details.filesOf = namespacesWithFiles(specs)
     }
 
-    func noteVolumes(of name: WorkloadName, _ supervisor: InstanceSupervisor) {
+    func refreshVolumeWriters(of name: WorkloadName, _ supervisor: InstanceSupervisor) {
         if supervisor.instances(of: name).contains(where: { $0.spec.writesVolumes(paths) }) {
             facts.volumeWriters.insert(name)
         } else {
             facts.volumeWriters.remove(name)
         }
-    }
-
-    /// Reads the pressure, and notices changes of the volumes' records.
-    func measure(at now: MonotonicTime) {
-        guard store != nil, measuresAt <= now else { return }
-        measuresAt = now + Limits.heartbeatInterval / 2
-        if case let stamp = VolumeUses.watchedPaths(paths).map(ChangeStamp.init), stamp != volumesStamp {
-            volumesStamp = stamp
-            store?.nextCheckAt = now
-            isOutdated = true
-        }
-        pressure.note(PressureWatch.Reading(of: paths), at: now)
-        if facts.details.pressure != pressure.pressure {
-            facts.details.pressure = pressure.pressure
-            isOutdated = true
-        }
-    }
-
-    /// Why this host can't run the spec, whatever room it has.
-    func obstacle(to spec: WorkloadSpec) -> String? {
-        guard names.contains(where: { $0.matches(spec.workload) }) else {
-            return "it wasn't invited to run \(spec.workload) (mesh invite --may-run)"
-        }
-        guard !spec.isOutline else { return "it has no key to its secrets yet" }
-        if let obstacle = obstacle(ofUntied: spec) ?? obstacle(ofMounts: spec) ?? obstacle(ofInherited: spec)
-            ?? obstacle(ofProjectFiles: spec) ?? spec.obstacleOfPlatform
-        {
-            return obstacle
-        }
-        for path in spec.paths where spec.needs(path: path) {
-            if case .described? = try? Device(parsing: path) {
-                if let obstacle = devices.obstacle(to: path, paths) { return obstacle }
-            } else if access(path.hasPrefix("/") ? path : "\(spec.directory)/\(path)", F_OK) != 0 {
-                return "\(path) isn't there"
-            }
-        }
-        if let address = PublishedAddresses.missing(for: spec) { return "it has no address \(address)" }
-        // mesh's own programs lie beside this one.
-        guard !spec.programs.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload) else { return nil }
-        guard access(spec.directory, X_OK) == 0 else { return "the directory \(spec.directory) isn't there" }
-        let search = spec.inheritedEnvironment.last { $0.hasPrefix("PATH=") }?.dropFirst(5) ?? "/usr/bin:/bin"
-        for program in spec.programs {
-            let places =
-                program.contains("/")
-                ? [program.hasPrefix("/") ? program : "\(spec.directory)/\(program)"]
-                : search.split(separator: ":").map { "\($0)/\(program)" }
-            guard places.contains(where: { access($0, X_OK) == 0 }) else {
-                return "the program \(program) isn't there"
-            }
-        }
-        return nil
     }
 
     /// Names that an operator's key on this host may place.
@@ -128,9 +80,64 @@ extension Placing {
         else { return [] }
         return certificate.contents.names.map(\.description)
     }
+
+    /// Reads this host's lineage records into its status. A home host that is waiting for its data releases
+    /// its lease.
+    func refreshLineages() {
+        let lineages: [String: LineageRecord] = VolumeUses.lineages(paths)
+        guard lineages != facts.details.lineages else { return }
+        facts.details.lineages = lineages
+        isOutdated = true
+        let held = Set(lineages.filter { $0.value.hold != nil }.keys)
+        if held != leases.heldVolumes { (leases.heldVolumes, leases.isOutdated) = (held, true) }
+    }
+
+    /// The homes of a spec's untied volumes, as other orders name them.
+    func homes(ofUntied spec: WorkloadSpec) -> [String: Set<String>] {
+        let owners = works.values.filter {
+            !$0.home.isEmpty && $0.workload.namespace == spec.workload.namespace
+                && $0.workload != spec.workload
+        }
+        guard !owners.isEmpty else { return [:] }
+        var homes: [String: Set<String>] = [:]
+        for volume in spec.untiedVolumes {
+            for owner in owners where owner.volumes.contains(volume) {
+                homes[volume, default: []].insert(owner.home)
+            }
+        }
+        return homes
+    }
+
+    /// Whether the order is about a removed host that had this host's name.
+    func isAboutPredecessor(_ order: PlacementOrder) -> Bool {
+        Placing.issuerCertificate(paths).map { order.isAboutPredecessor(of: $0.signingKey.keyID) } ?? false
+    }
+
+    // MARK: Project files, which the agent fetches (`ProjectTransfer`)
+
+    /// Whether this host mounts the user's own directory. After its removal the applied content serves here too.
+    func hasLive(_ files: ProjectDirectory) -> Bool {
+        files.host == host && !FileBytes.names(in: files.path).isEmpty
+    }
+
+    func refreshLiveFiles(of spec: WorkloadSpec) {
+        if spec.projectDirectories.contains(where: hasLive) {
+            facts.withLiveFiles.insert(spec.workload)
+        } else {
+            facts.withLiveFiles.remove(spec.workload)
+        }
+    }
+
+    /// The namespaces whose most recently applied files are on this host.
+    func namespacesWithFiles(_ specs: [WorkloadSpec]) -> Set<String> {
+        Set(
+            AppliedSource.latest(of: specs).filter {
+                access(paths.projectArchive($0.value.digest), F_OK) == 0
+            }.keys)
+    }
 }
 
 extension Limits {
-    /// How often a host looks whether it has the programs and files that specs name.
+    /// How often a host checks for the programs and files that specs require.
     static let obstacleDuration = MonotonicTime.Duration.seconds(10)
 }

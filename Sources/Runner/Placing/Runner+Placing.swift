@@ -8,40 +8,45 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    /// Has the placers decide, and the supervisor follow, until nothing more is to be done now.
-    func settle() {
-        reviewDismissal(isUrgent: placing?.isOutdated == true)
+    /// Runs the placers and the supervisor until neither has anything left to do.
+    func converge() {
+        checkDismissal(isUrgent: placing?.isOutdated == true)
         supervisor.lasting.formIntersection(supervisor.begun.keys)
-        // An order that can't be followed comes again and again.
+        // The loop is bounded, because an order that can't be executed is repeated.
         for _ in 0..<4 {
             let now = MonotonicTime.current()
             for entry in supervisor.kept.values {
                 guard case .running(let process, let since) = entry.phase else { continue }
-                noteBegin(process)
-                guard confirmBegin(process, since: since, at: now) else { continue }
-                noteVolumes(of: entry, .use)
+                detectProgramStart(process)
+                guard confirmProgramStart(process, since: since, at: now) else { continue }
+                admission.enqueueExamination(of: entry, .use)
                 supervisor.checkHealthNow(of: entry.slot, at: now)
             }
-            if dismissal.current == nil { keepGateway(at: now) }
-            tendLeases(at: now)
-            tendRuns(at: now)
+            if dismissal.current == nil { gateway.reconcile(supervisor, own, placing, at: now) }
+            leases.enforce(supervisor, placing, at: now, restart: restart)
+            syncRuns(at: now)
             var hasActed = place(own, at: now)
             if let placing {
                 placing.ownNames = Set(own.works.keys)
-                tellPorts(placing, at: now)
-                showInstances(placing, at: now)
+                gateway.reportPorts(supervisor, placing, at: now)
+                publishInstances(placing, at: now)
                 hasActed = place(placing, at: now) || hasActed
                 own.meetNeeds(by: placing)
-                tellStore(placing, at: now)
-                restartStoreIfAhead(placing, at: now)
+                relay.flush(placing, at: now)
+                if relay.resetStoreIfAhead(placing, at: now) {
+                    execute(supervisor.restart(Slot(WorkloadName.domainStore), at: now))
+                }
             }
             let moment = MonotonicTime.current()
-            // A slot that has just come here may have had its run.
-            if hasActed { tendRuns(at: moment) }
+            // A job that has just moved here may already have run.
+            if hasActed { syncRuns(at: moment) }
             supervisor.held = own.placer.held.union(placing?.placer.held ?? [])
-            supervisor.held.formUnion(slotsWithoutVolumes(at: moment) + slotsWithoutLease(at: now))
+            let blocked: [Slot] =
+                admission.blockedSlots(supervisor, at: moment)
+                + leases.blockedSlots(supervisor, placing, at: now)
+            supervisor.held.formUnion(blocked)
             let orders = supervisor.orders(at: moment)
-            carryOut(orders)
+            execute(orders)
             guard hasActed || !orders.isEmpty || own.isOutdated else { return }
         }
     }
@@ -50,66 +55,49 @@ extension Runner {
         placing.fallBack(supervisor, at: now, log)
         let changed = placing.changed
         placing.changed = []
-        if !changed.isEmpty { gateway.isOutdated = true }
+        if !changed.isEmpty { gateway.invalidate() }
         for name in changed {
-            takeOver(name, placing, at: now)
+            updateInPlace(name, placing, at: now)
             if let order = placing.order(of: name) {
                 supervisor.takeStopTimeout(of: order, in: placing.scope, at: now)
             }
         }
         for name in changed where placing.placer.specs[name]?.isRemoved == true {
-            removed[name] = supervisor.instances(of: name).first { $0.placement.scope == placing.scope }
+            let instance = supervisor.instances(of: name).first { $0.placement.scope == placing.scope }
+            admission.beginRemoval(of: name, instance: instance)
         }
         if placing.scope == .domain {
-            claimMarkedChanges(placing, at: now)
-            noteMissingImages(of: changed, placing)
-            for name in changed { placing.noteVolumes(of: name, supervisor) }
+            if !shutdown.isActive { strandedChanges.claimMarked(supervisor, placing, at: now) }
+            prefetcher.updateMissingImages(of: changed, supervisor, placing)
+            for name in changed { placing.refreshVolumeWriters(of: name, supervisor) }
         }
-        carryOut(supervisor.endPredecessors(at: now))
+        execute(supervisor.endPredecessors(at: now))
         let launches = supervisor.launches(
-            in: placing.scope, reloading: Set(reloads.keys), recording: recordedWorkloads, at: now)
+            in: placing.scope, reloading: reloads.slots, recording: admission.recordedWorkloads, at: now)
         let orders = placing.decide(launches, supervisor, volumeUses, at: now)
         for order in orders {
             switch order {
             case .start(let slot, let epoch, let version):
-                hold(
+                assign(
                     slot, InstanceSupervisor.Placement(placing.scope, epoch: epoch, version: version),
                     placing,
                     at: now)
-            case .end(let slot, let why): end(slot, because: why, placing, at: now)
+            case .end(let slot, let why): stop(slot, because: why, placing, at: now)
             }
         }
-        if placing.isHeard(at: now) { forgetStopped(placing, at: now) }
+        if placing.isSynced(at: now) { removeStopped(placing, at: now) }
         if placing.scope == .domain {
-            fetchImages(placing, at: now)
+            prefetcher.fetchImages(placing, at: now)
             restartFrozenReaders(placing, at: now)
-            if placing.isHeard(at: now) { giveUpStrandedChanges(placing) }
+            if placing.isSynced(at: now) { strandedChanges.discardUnclaimed(supervisor, own, placing) }
         }
-        if !changed.isEmpty { removeUncarriedVolumes() }
-        if handsOverUntil == nil { startUpdates(placing, at: now) }
+        if !changed.isEmpty { carriedVolumes.removeUnused(supervisor, own, self.placing) }
+        if !shutdown.isActive { placing.updates.startDue(placing, launch, poller, at: now) }
         return !orders.isEmpty
     }
 
-    func tellStore(_ placing: Placing, at now: MonotonicTime) {
-        guard let relay, case .client(let client)? = sources[relay] else { return }
-        if placing.isHeard(at: now) { nodeNotice.tell(placing.zone, files.paths) }
-        // While the relay is behind, updates wait here, where newer ones replace them.
-        isRelayBehind = placing.store?.hasUpdates == true && !client.hasRoom
-        guard !isRelayBehind else { return }
-        let updates = placing.takeUpdates()
-        if updates.contains(where: { !SharedStore.isMessage($0.key) }) {
-            storeClock.noteWrite(at: WallTime.current())
-        }
-        // A relay that doesn't listen ends, and the next one hears all again.
-        if !client.send(
-            updates.map { .tell(key: $0.key, value: $0.value) }, waiting: Limits.relayWaitMilliseconds)
-        {
-            shutdown(client.socket, Int32(SHUT_RDWR))
-        }
-    }
-
-    /// Notes when a launch's program runs, and not only the steps before it, such as the fetching of an image.
-    private func noteBegin(_ process: pid_t) {
+    /// Records when a launch's program starts, as opposed to preparation such as pulling an image.
+    private func detectProgramStart(_ process: pid_t) {
         guard supervisor.begun[process] == nil,
             PreparationRun.hasBegun(below: process) || instances.isOpenGateway(process),
             instances.orders(of: process) != nil
@@ -117,10 +105,11 @@ extension Runner {
         supervisor.begun[process] = MonotonicTime.current()
     }
 
-    /// A launcher outlives its program, by seconds on a busy host. That time mustn't count as a good start.
+    /// Confirms that a program has stayed up. On a busy host a launcher outlives its program by seconds,
+    /// which must not count.
     ///
-    /// - Returns: true once, when the program has lasted.
-    private func confirmBegin(_ process: pid_t, since: MonotonicTime, at now: MonotonicTime) -> Bool {
+    /// - Returns: true once, when the start is confirmed.
+    private func confirmProgramStart(_ process: pid_t, since: MonotonicTime, at now: MonotonicTime) -> Bool {
         guard let begun = supervisor.begun[process], begun + Limits.startedDuration <= now,
             !supervisor.lasting.contains(process)
         else { return false }
@@ -136,39 +125,48 @@ extension Runner {
         return supervisor.lasting.insert(process).inserted
     }
 
+    /// A program keeps its mounted directory even after the real volume has moved to this host.
+    private func restartFrozenReaders(_ placing: Placing, at now: MonotonicTime) {
+        placing.frozenReaders.removeOutdated(placing) { slot, volume in
+            guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
+            log("restarting \(slot): volume \(volume) has moved to this host")
+            execute(supervisor.restart(slot, at: now))
+        }
+    }
+
     // MARK: Starts
 
-    private func hold(
+    private func assign(
         _ slot: Slot, _ placement: InstanceSupervisor.Placement, _ placing: Placing, at now: MonotonicTime
     ) {
         let entry = supervisor.kept[slot]
         guard placing.works[slot.workload]?.version == placement.version,
             case .run(let spec, _, let turn)? = placing.order(of: slot.workload)?.subject, !spec.isOutline,
             entry?.placement != placement || entry?.isWanted == false,
-            // The other placer's instance of that name goes first.
+            // The other placer's instance with this name has to exit first.
             entry == nil || entry?.placement.scope == placement.scope
                 || entry?.isWanted == false && entry?.phase.process == nil
         else { return }
         do throws(RunnerFailure) {
-            guard try !makeWay(in: slot, for: spec, by: placement, placing, at: now) else { return }
+            guard try !vacateSlot(in: slot, for: spec, by: placement, placing, at: now) else { return }
             try store(spec, as: slot.number, by: placement)
         } catch {
-            log("\(slot) can't be saved: \(error)")
+            log("cannot save \(slot): \(error)")
             return placing.refuse(slot.workload, because: error.description)
         }
         if placing.scope == .host { placing.facts.obstacles[slot.workload] = nil }
-        log("\(slot) runs here from now on")
-        if entry?.isWanted != true { recordArrival(of: slot, placing, at: now) }
+        log("\(slot) assigned to this host")
+        if entry?.isWanted != true { history.recordArrival(of: slot, placing, at: now) }
         let isRestart = entry?.spec.launchVersion == spec.launchVersion
-        explainEnd(of: supervisor.kept[slot], isRestart ? "it is restarted" : "it was changed")
-        carryOut(supervisor.keep(spec, as: slot.number, by: placement, at: now))
+        history.setStopReason(of: supervisor.kept[slot], isRestart ? "it was restarted" : "it was changed")
+        execute(supervisor.keep(spec, as: slot.number, by: placement, at: now))
         schedule(spec)
-        // `mesh restart` runs a scheduled one at once.
-        if spec.schedule.isSet, entry?.isOfTurn(turn) == false { carryOut(supervisor.restart(slot, at: now)) }
+        // `mesh restart` runs a scheduled workload immediately.
+        if spec.schedule.isSet, entry?.isOfTurn(turn) == false { execute(supervisor.restart(slot, at: now)) }
     }
 
-    /// Has instances follow a new order where that needs no new start.
-    private func takeOver(_ name: WorkloadName, _ placing: Placing, at now: MonotonicTime) {
+    /// Applies a new order to the instances that need no restart for it.
+    private func updateInPlace(_ name: WorkloadName, _ placing: Placing, at now: MonotonicTime) {
         guard case .run(let spec, _, let turn)? = placing.order(of: name)?.subject, !spec.isOutline,
             let version = placing.works[name]?.version
         else { return }
@@ -181,15 +179,15 @@ extension Runner {
             var placement = entry.placement
             placement.version = version
             // Reload before storing the spec: if the runner is killed in between, the next one does it.
-            let follows = reload(entry, to: spec)
+            let follows = reloads.reload(entry, to: spec)
             do throws(RunnerFailure) { try store(spec, as: entry.slot.number, by: placement) } catch {
-                log("\(entry.slot) has changed, which isn't on the disk: \(error)")
+                log("cannot save the change to \(entry.slot): \(error)")
             }
-            carryOut(supervisor.update(entry.slot, to: spec, by: placement, at: now))
+            execute(supervisor.update(entry.slot, to: spec, by: placement, at: now))
             if entry.isRunning, entry.spec.volumes != spec.volumes {
-                noteVolumes(of: supervisor.kept[entry.slot], .use)
+                admission.enqueueExamination(of: supervisor.kept[entry.slot], .use)
             }
-            if !follows { carryOut(supervisor.restart(entry.slot, at: now)) }
+            if !follows { execute(supervisor.restart(entry.slot, at: now)) }
             schedule(spec)
         }
     }
@@ -197,36 +195,36 @@ extension Runner {
     func store(_ spec: WorkloadSpec, as number: UInt32, by placement: InstanceSupervisor.Placement)
         throws(RunnerFailure)
     {
-        try putFiles(of: spec)
+        try carriedVolumes.writeFiles(of: spec, own, placing)
         try files.at(number).save(spec, isWanted: true, by: placement)
         CompiledFile.keep(spec, files.at(number))
     }
 
-    // MARK: Ends
+    // MARK: Stops
 
-    private func end(_ slot: Slot, because why: String, _ placing: Placing, at now: MonotonicTime) {
+    private func stop(_ slot: Slot, because why: String, _ placing: Placing, at now: MonotonicTime) {
         guard let entry = supervisor.kept[slot], entry.isWanted, entry.placement.scope == placing.scope else {
             return
         }
-        log("\(slot) ends here: \(why)")
+        log("stopping \(slot) on this host: \(why)")
         let isStop = placing.works[slot.workload]?.isWanted == false
         let isRemoved = placing.works[slot.workload] == nil
-        explainEnd(of: entry, isStop ? "it was stopped" : isRemoved ? "it was removed" : why)
-        end(entry, isStop: isStop, at: now)
-        // Predecessors, and runs beside others by a schedule, go with the last of them.
+        history.setStopReason(of: entry, isStop ? "it was stopped" : isRemoved ? "it was removed" : why)
+        stop(entry, isStop: isStop, at: now)
+        // Predecessors and overlapping scheduled runs stop with the last regular instance.
         let entries = supervisor.instances(of: slot.workload).filter(\.isWanted)
         guard entries.allSatisfy(\.isExtra) else { return }
-        for entry in entries { end(entry, isStop: false, at: now) }
+        for entry in entries { stop(entry, isStop: false, at: now) }
     }
 
-    func end(_ entry: InstanceSupervisor.Kept, isStop: Bool, at now: MonotonicTime) {
-        // Should the runner end before the program does, the next one goes on ending it.
+    func stop(_ entry: InstanceSupervisor.Kept, isStop: Bool, at now: MonotonicTime) {
+        // If the runner exits before the program, the next runner finishes the stop.
         try? files.at(entry.slot.number).save(entry.spec, isWanted: false, by: entry.placement)
-        carryOut(isStop ? supervisor.stop(entry.slot, at: now) : supervisor.forget(entry.slot, at: now))
+        execute(isStop ? supervisor.stop(entry.slot, at: now) : supervisor.forget(entry.slot, at: now))
     }
 
-    /// A stopped instance goes once its workload is removed, or runs again without it.
-    private func forgetStopped(_ placing: Placing, at now: MonotonicTime) {
+    /// Removes stopped instances whose workload was removed, or is running again without them.
+    private func removeStopped(_ placing: Placing, at now: MonotonicTime) {
         for entry in supervisor.kept.values
         where !entry.isWanted && !entry.isForgotten && entry.placement.scope == placing.scope {
             let name = entry.slot.workload
@@ -235,7 +233,30 @@ extension Runner {
             else {
                 continue
             }
-            carryOut(supervisor.forget(entry.slot, at: now))
+            execute(supervisor.forget(entry.slot, at: now))
+        }
+    }
+
+    // MARK: Status
+
+    /// Lists the instances in the host status, for `mesh ps` on other hosts.
+    private func publishInstances(_ placing: Placing, at now: MonotonicTime) {
+        let shown = placing.facts.details.instances
+        let former = Dictionary((shown ?? []).map { ($0.slot, $0) }) { $1 }
+        let wall = WallTime.current()
+        let entries = supervisor.kept.values.filter {
+            !$0.isForgotten && !IdentityPattern.meshOwn.matches($0.slot.workload)
+        }
+        let instances = entries.sorted { $0.slot < $1.slot }.prefix(Limits.shownInstancesMaximum).map {
+            entry in
+            var report = entry.report(at: now)
+            report.lastEnd = entry.lastEnd?.withoutOutput ?? ""
+            if report.state != .stopped { report.nextRun = timetable.next(of: report.workload) }
+            return InstanceStatus(report, at: wall, after: former[entry.slot])
+        }
+        if instances != shown {
+            placing.facts.details.instances = instances
+            placing.isOutdated = true
         }
     }
 }
@@ -245,9 +266,18 @@ extension InstanceSupervisor.Kept {
     fileprivate func isOfTurn(_ turn: UInt64) -> Bool { spec.version(turn: turn) == placement.version }
 }
 
-extension Launch {
-    /// The launch of the instance with this number.
-    func at(_ number: UInt32) -> Launch {
-        Launch(files: files.at(number), program: program, environment: environment, lock: lock)
+extension ProcessEnd {
+    /// The description without the output of the program or its health check.
+    fileprivate var withoutOutput: String {
+        switch self {
+        case .exited(let code, _): ProcessEnd.exited(code: code, said: "").text
+        case .unhealthy: "stopped as unhealthy"
+        case .killed, .unseen, .notStarted, .exceeded, .expired, .lost: text
+        }
     }
+}
+
+extension Limits {
+    /// The most instances shown in one host's status. For further ones, other hosts know only the assignments.
+    static let shownInstancesMaximum = 500
 }

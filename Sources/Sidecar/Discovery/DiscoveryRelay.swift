@@ -140,7 +140,8 @@ final class DiscoveryRelay {
                 try driver.sockets.take(SocketKind(location: .workload, use: .datagrams)),
                 events: driver.socketEvents,
                 prepare: {
-                    Socket.bind($0, to: Endpoint(driver.substitutes.address(for: asker.address), 0)) == 0
+                    Socket.bind($0, to: Endpoint(driver.ports.substitutes.address(for: asker.address), 0))
+                        == 0
                 },
                 received: { [unowned self] data, _ in
                     guard let member = members[membership], driver.core.mayLeave, outward.take(at: now) else {
@@ -169,7 +170,7 @@ final class DiscoveryRelay {
             {
                 searches.removeValue(forKey: oldest.key)?.close()
             }
-            do { searches[asker] = try make() } catch { logOnce("a search isn't relayed: \(error)") }
+            do { searches[asker] = try make() } catch { logOnce("cannot relay a search: \(error)") }
         }
         searches[asker]?.lastUse = now
         return searches[asker]
@@ -186,10 +187,10 @@ final class DiscoveryRelay {
         for membership in wanted where members[membership] == nil {
             do { members[membership] = try join(membership) } catch {
                 logOnce(
-                    "\(membership.group.endpoint) isn't relayed at \(membership.network.addresses): \(error)")
+                    "cannot relay \(membership.group.endpoint) on \(membership.network.addresses): \(error)")
             }
         }
-        if wanted.isEmpty { logOnce("the host is in no private network with multicast") }
+        if wanted.isEmpty { logOnce("this host has no private network that supports multicast") }
         for (asker, socket) in searches where now - socket.lastUse >= DiscoveryRelay.searchLife {
             searches.removeValue(forKey: asker)?.close()
         }
@@ -234,14 +235,5 @@ final class DiscoveryRelay {
 
     private func logOnce(_ text: String) {
         if loggedErrors.insert(text).inserted { driver.logger.warning("lan: discover: \(text)") }
-    }
-}
-
-extension Driver {
-    func startDiscovery() {
-        guard core.configuration.network.discovers, network != nil, let own = core.ownAddress else { return }
-        do { discovery = try DiscoveryRelay(self, own: own) } catch {
-            logger.error("lan: discover has no effect: \(error)")
-        }
     }
 }

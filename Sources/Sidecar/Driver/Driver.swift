@@ -1,29 +1,29 @@
-// The driver: it owns the sidecar's core, feeds it what happens and carries out what it decides.
+// The driver owns the sidecar's core, feeds it inputs, and performs its effects.
 //
 // Theory of operation
 //
 //       launcher ─▶┐                         ┌▶ name service, listeners, deliveries
-//        issuer ──▶│   feed ─▶ SidecarCore ─▶   │▶ links to peers
+//        issuer ──▶│ feed ─▶ SidecarCore ─▶  │▶ links to peers
 //          node ──▶│        (the core)       │▶ node, issuer
 //      workload ──▶│                         │▶ records, addresses, log
-//         peers ──▶┘                         └▶ the end
+//         peers ──▶┘                         └▶ exit
 //
 //   All of it runs on one event loop, the process's main thread. An effect may cause an input while the
 //   effects before it are still being carried out; such inputs wait until all of them are done, so that
-//   the core sees one thing after the other and effects keep their order.
+//   the core sees one input at a time and effects keep their order.
 //
-//   A flow's bytes don't come by here: FlowSocket and PeerLink pass them to each other.
+//   Each part owns its state, and reaches the core and the other parts through the driver. The driver and its
+//   parts live until the process exits, so their references to each other are strong.
+//
+//   A flow's bytes bypass the driver: FlowSocket and PeerLink pass them to each other.
 
-import CLinuxShims
 import Glibc
 import Identity
 import Logging
 import NIOCore
 import Primitives
-import ReplicatedState
 import SidecarLogic
 import SidecarProtocol
-import StateFiles
 import SystemIO
 import Transport
 import Workloads
@@ -33,182 +33,61 @@ final class Driver {
     let launch: SidecarStart
     let paths: MeshPaths
     let workload: WorkloadName
+    /// Whether the launch has no program.
+    let isGateway: Bool
     let logger: Logger
-    let records: RecordWriter
-    /// This driver, once it has begun: the record writer's thread reports to it.
-    let recordsOwner: NIOLoopBoundBox<Driver?>
     let startedAt = Now.current()
 
     var core: SidecarCore
-    /// Inputs that came while another was being handled.
+    /// Inputs that arrived while another input was being handled.
     private var inputs: [SidecarCore.Input] = []
     private var effects: [SidecarCore.Effect] = []
     private var isHandling = false
+    /// The inbound stream that the core is currently authorizing.
+    private(set) var opening: (flow: FlowHandle, link: LinkID, stream: StreamID, lendsSocket: Bool)?
     private var timer: Scheduled<Void>?
     private var timerDeadline: MonotonicTime?
 
     // MARK: Parts
 
-    /// The thread's stock of sockets; set before anything can ask for it.
+    /// Supplies sockets from the workload's namespaces. Set before `start()`.
     var sockets: NamespaceThread!
-    lazy var names = NameService(loop: loop) { [unowned self] query, question in
-        guard credentials != nil else { return earlyQueries.append(.nameQuery(query, question)) }
-        feed(.nameQuery(query, question))
-    }
-    /// The workload's sockets on this event loop; set as `sockets` is.
+    /// Polls the workload's sockets on this event loop. Set before `start()`.
     var socketEvents: SocketEvents!
-    lazy var meshListeners = MeshListeners(sockets: sockets, loop: loop) { [unowned self] in
-        tellLauncher($0, $1)
-    }
-    lazy var listeners = Listeners(events: socketEvents, sockets: meshListeners) { [unowned self] in
-        dialled($0, local: $1, remote: $2)
-    }
-    /// The workload's dials that found no listener, held until their callee has been asked.
-    var heldDials: [HeldDialID: () -> Void] = [:]
-    var lastHeldDial: UInt64 = 0
-    /// Whether the kernel holds such dials in M.
-    var holdsDials = false
-    var datagramListeners: [Endpoint: DatagramListener] = [:]
-    lazy var callerPorts = CallerPorts { [unowned self] in datagramListeners[$0] != nil }
-    lazy var ownPorts = OwnPorts(sockets: sockets, events: socketEvents)
     /// Nil without `lan: discover`.
-    var discovery: DiscoveryRelay?
-    /// The flows that are UDP associations.
-    var associations: Set<FlowHandle> = []
-    var isSweepScheduled = false
-    var associationsClearedAt = MonotonicTime(nanoseconds: 0)
-    /// Sockets for ICMP port unreachable; made at their first use.
-    var errorSockets: [SocketKind: Int32] = [:]
-    var peerListener: PeerListener?
-    /// This host's zone, as its node reports it.
-    var zone: Zone?
-    var admin: AdminSocket?
-    var hostNameServersReadAt = MonotonicTime(nanoseconds: 0)
-    var credentials: CredentialSource?
-    var isAskingIssuer = false
-    var isNodeConnected = false
-    var search = NodeSearch()
-    lazy var issuer = IssuerClient(path: paths.issuerSocket, eventLoop: loop)
-    lazy var topics = NodeClient(
-        path: paths.topicsSocket, instanceDirectory: instanceDirectory,
-        launcherProcessID: Driver.launcherProcessID, eventLoop: loop
-    ) { [unowned self] in handle($0) }
+    private var discovery: DiscoveryRelay?
+    let launcher: LauncherLink
+    let recorder: FlowRecorder
+    let cuts = CutTracker()
+    private(set) lazy var channels = ChannelHub(self)
+    private(set) lazy var node = NodeLink(self)
+    private(set) lazy var identity = CredentialRenewer(self)
+    private(set) lazy var sessions = PeerSessions(self)
+    private(set) lazy var router = FlowRouter(self)
+    private(set) lazy var datagrams = DatagramRouter(self)
+    private(set) lazy var tap = TAPNetwork(self)
+    private(set) lazy var dns = WorkloadDNS(self)
+    private(set) lazy var dials = DialInterceptor(self)
+    private lazy var calleeWait = CalleeWait(self)
+    private(set) lazy var program = ProgramSockets(self)
+    private(set) lazy var ports = PortPublisher(self)
+    private(set) lazy var replica = LocalReplica(self)
+    private(set) lazy var drainer = Drainer(self)
+    private(set) lazy var files = RecoveryFiles(self)
+    private(set) lazy var admin = AdminServer(self)
 
-    // MARK: The TAP
+    // MARK: Life cycle
 
-    var tap: Int32?
-    var stack: StackClient?
-    var stackCounters = StackCounters()
-    /// A process that carried connections is gone.
-    var hasLostStack = false
-    /// Endpoints that were allowed before the stack existed.
-    var earlyAllowances: [(Endpoint, MonotonicTime?)] = []
-    var earlyRanges: [(EgressRange, MonotonicTime?)] = []
-    /// Peers' ports that the workload may dial, on `slirp`.
-    var stackListeners: Set<StackListener> = []
-    /// The flows whose sockets lead to the stack.
-    var stackFlows: [StackQuestionID: FlowSocket] = [:]
-    var stackDatagrams: [Endpoint: DatagramListener] = [:]
-    lazy var resolver = HostResolver(loop: loop)
-
-    /// Asks the kernel where the workload listens; made at its first use.
-    var diagnosis: Int32?
-
-    // MARK: Published ports
-
-    var portProxy: PortProxy?
-    var publishedSockets: [Int32] = []
-    /// The TCP listeners that were shut down at the program's exit. The port proxy knows its connections' rules by them.
-    var closedPorts: [(line: Publication, socket: Int32)] = []
-    let substitutes = SharedSubstituteAddresses()
-    /// Whether the launch has no program.
-    let isGateway: Bool
-    var gatewaySockets = GatewaySockets()
-    /// The UDP sockets of lines that lead to callees.
-    var publishedDatagrams: [Int32: PublishedDatagrams] = [:]
-    /// The flows of clients from outside to callees.
-    var clients: [FlowHandle: OutsideClient] = [:]
-
-    // MARK: State
-
-    var stateSlot: StateSlot?
-    /// How a strong state's group begins.
-    var stateFounding: GroupFile.Beginning?
-    var leadsState = false
-    var stateTrouble: GroupTrouble?
-    var state: StateService?
-    lazy var channels = ChannelHub(self)
-    /// True until the state has read its files, or the launch stops waiting for that.
-    var isStateAwaited = false
-    /// Since when the program's start has waited for callees alone.
-    var calleesAwaitedSince: NIODeadline?
-    var calleesTimer: Scheduled<Void>?
-
-    // MARK: Flows and links
-
-    var links: [LinkID: PeerLink] = [:]
-    var acceptedLinkCount: UInt64 = 0
-    /// Links that wait for a callee to connect back.
-    var awaitedCalls: [CallNumber: (link: LinkID, target: DialTarget)] = [:]
-    var handshakes = HandshakeSlots<LinkID>()
-    /// Before this time, a failed handshake is counted and not logged.
-    var nextHandshakeWarning = MonotonicTime(nanoseconds: 0)
-    var isCipherPrepared = false
-    var flows: [FlowHandle: any WorkloadFlow] = [:]
-    /// The number of flows that have borrowed the caller's connection.
-    var borrowedCount = 0
-    /// The number of sockets that still deliver the bytes of an ended flow.
-    var closingCount = 0
-    /// Whether peers were told that this sidecar borrows connections.
-    var isBorrowing = true
-    var deliveries: [FlowHandle: Delivery] = [:]
-    /// Flows that an instance of their callee was asked for, and hasn't taken yet.
-    var offers: [FlowHandle: Offer] = [:]
-    private var lastFlow: UInt64 = 0
-    /// The stream whose opening the core is deciding on.
-    var opening: (flow: FlowHandle, link: LinkID, stream: StreamID, lendsSocket: Bool)?
-    /// The first certificate waits for the namespaces. With it peers come, and until then the sidecar can neither see
-    /// which ports are open nor deliver a flow.
-    var earlyCredential: Credential?
-    /// A running program's name queries wait for the first certificate, without which the core knows no callee.
-    var earlyQueries: [SidecarCore.Input] = []
-
-    // MARK: Life
-
-    var stage = Stage.starting
-    var network: SidecarNetwork?
-    var workloadProcess: Int32?
-    /// Until then a port that has never been up is one that the workload is about to open.
-    var startTimeout = NIODeadline.distantFuture
-    var portsSeenUp: Set<ServicePort> = []
-    var isOrphan = false
-    /// `LaunchProtocolLevel`; 0 for a launcher that hasn't said it.
-    var launcherSpeech: UInt64 = 0
-    /// This sidecar is making way for the next one.
-    var isReplaced = false
-    var isTrimScheduled = false
-    lazy var idleMemory = IdleMemory(eventLoop: loop)
-    var metrics = FlowMetrics()
-    /// Nil where the config names no collector.
-    var spans: SpanExporter?
-    /// At most one at a time.
-    var drill: DrillRun?
+    private(set) var stage = Stage.starting
+    private(set) var network: SidecarNetwork?
+    private var isOrphan = false
+    private lazy var idleMemory = IdleMemory(eventLoop: loop)
     var counters = SidecarCounters()
-    var cutLatencies = CutLatencies()
-    /// The change to the policy in force; nil while that is the first policy this sidecar has known.
-    var policyChange: PolicyChange?
-    /// Flows that peers ended for want of permission, since the last change of policy, oldest first.
-    var recentCuts: [(flow: FlowID?, time: MonotonicTime)] = []
-    /// When the current input came, or was due: cuts are measured from then.
-    var handledSince = MonotonicTime(nanoseconds: 0)
-    /// A peer's reset of a flow is being handled.
-    var isHandlingReset = false
 
     enum Stage { case starting, ready, stopping }
-    /// Set once the program has exited.
-    var drain: DrainState?
-    /// Whether this sidecar has started to end, with its program or for its successor.
-    var isEnding: Bool { drain != nil || stage == .stopping }
+
+    /// Whether this sidecar is shutting down, because its program exited or it is being replaced.
+    var isShuttingDown: Bool { drainer.isDraining || stage == .stopping }
 
     init(launch: SidecarStart, configuration: WorkloadConfiguration, loop: any EventLoop, logger: Logger) {
         self.launch = launch
@@ -237,28 +116,13 @@ final class Driver {
         core.searchDomains = SearchDomains.read(
             FileBytes.read(directory + "/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? [],
             host: FileBytes.read("/proc/sys/kernel/hostname", limit: Limits.smallFileBytesMaximum) ?? [])
-        let owner = NIOLoopBoundBox<Driver?>.makeEmptyBox(eventLoop: loop)
-        recordsOwner = owner
-        records = RecordWriter(
-            path: paths.recordsFile(configuration.workload, launch.instance),
-            fileBytes: configuration.recordBound.fileBytes,
-            sweeper: RecordSweeper(
-                paths: paths, workload: configuration.workload, instance: launch.instance,
-                bound: configuration.recordBound, rights: configuration.rights),
-            signer: RecordSigner(instance: launch.instance, incarnation: launch.incarnation),
-            warn: { logger.error("\($0)") },
-            pressed: { isPressed in
-                loop.execute { owner.value?.feed(.recordsPressed(isPressed)) }
-            })
+        launcher = LauncherLink(logger: logger)
+        recorder = FlowRecorder(configuration, launch: launch, paths: paths, loop: loop, logger: logger)
     }
 
     var range: MeshRange { core.ranges.own }
-    var instanceDirectory: String { paths.instanceDirectory(launch.instance) }
 
-    func nextFlow() -> FlowHandle {
-        lastFlow += 1
-        return FlowHandle(number: lastFlow)
-    }
+    var instanceDirectory: String { paths.instanceDirectory(launch.instance) }
 
     // MARK: Inputs and time
 
@@ -275,27 +139,28 @@ final class Driver {
         inputs.removeAll(keepingCapacity: inputs.capacity <= 64)
         isHandling = false
         armTimer()
-        checkCallees()
+        calleeWait.recheck()
     }
 
     private func handle(_ input: SidecarCore.Input) {
         let now = Now.current()
-        isHandlingReset = false
+        var isReset = false
         switch input {
         case .inboundOpen(let flow, let link, let stream, let open):
             opening = (flow, link, stream, open.lendsSocket)
-        case .frame(_, .reset): isHandlingReset = true
+        case .frame(_, .reset): isReset = true
         default: break
         }
-        // The moment at which this input ends permissions: a deadline's own time, else now.
-        handledSince = now.monotonic
-        if case .deadline = input, let due = core.nextDeadline { handledSince = min(due, now.monotonic) }
+        // Cut latency is measured from when a deadline was due, or else from now.
+        var since = now.monotonic
+        if case .deadline = input, let due = core.nextDeadline { since = min(due, now.monotonic) }
+        cuts.startInput(at: since, isReset: isReset)
         var effects: [SidecarCore.Effect] = []
         swap(&effects, &self.effects)
         if mayChangePolicy(input) {
             let before = core.signedPolicy?.head
             core.handle(input, at: now, effects: &effects)
-            if let head = core.signedPolicy?.head, head != before { begin(head) }
+            if let head = core.signedPolicy?.head, head != before { cuts.startPolicyChange(head) }
         } else {
             core.handle(input, at: now, effects: &effects)
         }
@@ -305,7 +170,16 @@ final class Driver {
         opening = nil
     }
 
-    /// A timer that is due earlier than needed stays: it finds nothing to do and sets itself again.
+    /// Whether the input may change the signed policy.
+    private func mayChangePolicy(_ input: SidecarCore.Input) -> Bool {
+        switch input {
+        case .policy, .policyRead, .nodePolicy, .credential, .frame(_, .policy): true
+        default: false
+        }
+    }
+
+    /// Schedules the core's next deadline. An earlier timer is left running, because it re-arms when it
+    /// fires.
     private func armTimer() {
         guard let deadline = core.nextDeadline else { return }
         if let timerDeadline, timerDeadline <= deadline { return }
@@ -321,6 +195,176 @@ final class Driver {
         timer = nil
         timerDeadline = nil
         feed(.deadline)
-        if flows.isEmpty { idleMemory.worked() }
+        if router.flows.isEmpty { idleMemory.worked() }
+    }
+
+    // MARK: Startup
+
+    /// Starts everything that doesn't need the namespaces, which the launcher builds meanwhile.
+    func start() {
+        recorder.watchPressure { [self] in feed(.recordsPressed($0)) }
+        recorder.configureSpans(for: core.configuration)
+        do {
+            try replica.acquireSlot()
+            // Request the certificate early, so that the issuer works in parallel with the rest of the
+            // startup.
+            identity.requestCredential()
+            try sockets.start(hasNetwork: !isGateway)
+            Confinement.stayOnHost()
+            try sessions.startListening()
+        } catch {
+            return fail("\(error)")
+        }
+        files.restorePolicy()
+        sessions.reportEndpoints()
+        node.client.start()
+    }
+
+    func handle(_ event: NamespaceEvent) {
+        switch event {
+        case .message(.start, _): logger.warning("ignoring a duplicate start message from mesh-launch")
+        case .message(.network(let network), let device): attachNetwork(network, tap: device)
+        case .message(.published, let socket): ports.addLauncherSocket(socket)
+        case .message(.speaks(let version), _):
+            launcher.setProtocolLevel(version)
+            if version >= LaunchProtocolLevel.keeping { dials.meshListeners.beginKeeping() }
+        case .message(.kept(let name), let socket): dials.meshListeners.take(name, socket)
+        case .message(.dials, _): dials.enableKernelHolding()
+        case .message(.leave, _): sessions.leave { [self] in launcher.send(.left) }
+        case .message(.port(let line, let failure), let socket):
+            ports.handlePortResponse(line, socket, failure: failure)
+        case .message(.packets, _), .message(.unknown, _): break
+        case .message(.workload(let process), _):
+            program.handleStart(of: process)
+            ports.portProxy?.programRuns(timeout: MonotonicTime.current() + Limits.startTimeout)
+        case .message(.finish, _): drainer.start()
+        case .launcherEnded:
+            isOrphan = stage != .stopping
+            drainer.start()
+            drainer.interrupt()
+        case .message(.stopDraining, _): drainer.interrupt()
+        case .message(.rewriteFiles, _): rewriteFiles()
+        case .clockStepped: feed(.clockStepped)
+        case .seesRefusedDials: feed(.seesRefusedDials)
+        case .dialsRefused(let batch): dials.handleRefused(batch)
+        case .dialsHeld(let batch): dials.handleHeld(batch)
+        case .packetsHeld(let packets): dials.filter(packets)
+        case .failed(let why): fail(why)
+        }
+    }
+
+    private func attachNetwork(_ network: SidecarNetwork, tap device: Int32?) {
+        self.network = network
+        tap.attach(device)
+        do {
+            for case let range? in [range, core.ranges.alias] where network.datapath == .veth {
+                try dns.server.open(dials.meshListeners, at: range.nameService)
+            }
+        } catch {
+            return fail("cannot start the DNS server: \(error)")
+        }
+        // This isn't fatal, because a running program may already have bound the address.
+        do { try dns.server.openLoopback(core.configuration, sockets: sockets) } catch {
+            logger.warning("\(error)")
+        }
+        if network.hasIPv6 { feed(.hasIPv6) }
+        for port in core.configuration.servesNamed.sorted() where port.protocol == .tcp {
+            program.probe(port)
+        }
+        identity.adoptPendingCredential()
+    }
+
+    /// Reports readiness to the launcher once names resolve, the configured listeners are open, sessions with
+    /// peers are possible, and the state, if any, has loaded.
+    func becomeReadyIfPossible() {
+        guard stage == .starting, network != nil || isGateway, identity.credentials != nil,
+            !replica.isLoading,
+            !calleeWait.waitIfNeeded()
+        else { return }
+        stage = .ready
+        idleMemory.worked()
+        tap.startStack()
+        startDiscovery()
+        // `mesh forward` queries a gateway as soon as it is ready, whereas a program shouldn't wait for the
+        // admin socket.
+        if isGateway { admin.open() }
+        launcher.send(.ready)
+        if !isGateway { admin.open() }
+        logger.info(
+            "\(workload) ready \(network.map { "on \($0.datapath.rawValue)" } ?? "without a program")")
+        if SecretMemory.pages.unlocked > 0 {
+            logger.warning("keys may be swapped out: raise the limit of locked memory (ulimit -l) to 64 KiB")
+        }
+    }
+
+    private func startDiscovery() {
+        guard core.configuration.network.discovers, network != nil, let own = core.ownAddress else { return }
+        do { discovery = try DiscoveryRelay(self, own: own) } catch {
+            logger.error("lan: discover has no effect: \(error)")
+        }
+    }
+
+    /// Repopulates a recreated instance directory. Local peers find no socket there, and fall back to TCP.
+    private func rewriteFiles() {
+        guard stage == .ready else { return }
+        if !launch.logsToStandardError {
+            let path: String = instanceDirectory + "/" + MeshPaths.sidecarLogName
+            let log: Int32 = Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
+            if log >= 0 {
+                dup2(log, STDERR_FILENO)
+                close(log)
+            }
+        }
+        logger.warning("\(instanceDirectory) was removed; recreating it")
+        files.saveConfiguration(core.configuration)
+        if let addresses = core.savedAddresses { files.saveAddresses(addresses) }
+        if let policy = core.signedPolicy { files.save(policy: policy.encoded) }
+        admin.close()
+        admin.open()
+    }
+
+    // MARK: Shutdown
+
+    /// Logs an error. During startup, also fails the launch and exits.
+    func fail(_ why: String) {
+        logger.error("\(why)")
+        guard stage == .starting else { return }
+        launcher.send(.failed(why))
+        exit(1)
+    }
+
+    func markStopping() { stage = .stopping }
+
+    /// Resets the flows that are left, and closes sessions and records.
+    func stopImmediately() {
+        stage = .stopping
+        sessions.stopListening()
+        let bound = NIOLoopBound(self, eventLoop: loop)
+        loop.scheduleTask(in: .milliseconds(1500)) { bound.value.terminate() }
+        feed(.stop)
+    }
+
+    /// Exits after the queued tasks have written their output and the last spans have been exported.
+    func flushAndExit() {
+        let bound = NIOLoopBound(self, eventLoop: loop)
+        loop.execute {
+            bound.value.loop.execute {
+                guard let spans = bound.value.recorder.spans else { return bound.value.terminateAfterSpans() }
+                spans.drain(atMost: .milliseconds(500)) { bound.value.terminateAfterSpans() }
+            }
+        }
+    }
+
+    private func terminateAfterSpans() { terminate() }
+
+    private func terminate() -> Never {
+        replica.close()
+        if !recorder.writer.close(atMost: .milliseconds(500)) {
+            logger.error("timed out writing flow records to disk; some records are lost")
+        }
+        admin.close()
+        tap.stack?.stop()
+        if isOrphan { _ = try? removeTree(instanceDirectory) }
+        exit(0)
     }
 }

@@ -1,0 +1,174 @@
+// Updates the alert ledger from the domain's problems, and starts a `mesh` process to deliver each alert.
+
+import CLinuxShims
+import Glibc
+import Placement
+import Primitives
+import SystemIO
+
+final class AlertDispatcher {
+    private let launch: Launch
+    private let poller: EventPoller
+    private let history: HistoryRecorder
+    private var alerting: Alerting
+
+    init(launch: Launch, poller: EventPoller, history: HistoryRecorder) {
+        self.launch = launch
+        self.poller = poller
+        self.history = history
+        alerting = Alerting(launch.files.paths)
+    }
+
+    var isOn: Bool { alerting.isOn }
+    var next: MonotonicTime? { alerting.next }
+    var receivers: [AlertReceiver] { alerting.settings.receivers }
+    var troubles: [Trouble] { alerting.status.troubles }
+
+    /// Returns whether `mesh apply` has written new settings.
+    func readSettings() -> Bool { alerting.readSettings() }
+
+    func merge(_ record: ManagerRecord, _ key: ManagerKey) { alerting.merge(record, key) }
+
+    /// Makes the next call of `share` publish this host's record.
+    func markUnshared() { alerting.isUnshared = true }
+
+    func stayAwake(at now: MonotonicTime) { alerting.view.stayAwake(at: now) }
+
+    func clearTroubles() { alerting.status.troubles = [] }
+
+    /// Cancels the timer and saves the state. A dismissed host calls this instead of `update`.
+    func suspend() {
+        alerting.next = nil
+        alerting.save()
+    }
+
+    func update(
+        _ mine: [Trouble], on hostName: String, _ placing: Placing?, _ managers: DomainManagerKeys,
+        at now: MonotonicTime
+    ) {
+        defer { alerting.save() }
+        let isManager = placing == nil || managers.own != nil
+        placing?.reports.own = HostReport(revision: isManager ? alerting.status.revision : 0, troubles: mine)
+        let isBusy = alerting.isOn && (!mine.isEmpty || !alerting.status.ledger.incidents.isEmpty)
+        alerting.next = isBusy ? now + .milliseconds(500) : nil
+        var view = AlertLedger.View(host: hostName)
+        view.living[hostName] = 0
+        if let placing {
+            let open = alerting.status.ledger.incidents.filter { $0.end == nil }
+            guard let seen = alerting.view.look(placing, managers, open: open, at: now) else {
+                return
+            }
+            view = seen
+            history.recordLosses(
+                Set(view.troubles.filter { $0.kind == .hostLost }.map(\.host)), view, placing)
+        }
+        view.troubles = mine + view.troubles
+        updateStatus(view, isManager: isManager)
+        let before = alerting.status.ledger
+        reapDeliveries(view, at: now)
+        if isManager, alerting.isOn || !before.incidents.isEmpty, placing == nil || alerting.view.isSettled {
+            var reviewed = view
+            if !alerting.isOn {
+                reviewed.troubles = []
+                reviewed.unknown = []
+            }
+            alerting.status.ledger.review(reviewed, for: alerting.settings.receivers, at: WallTime.current())
+            for receiver in alerting.settings.receivers { deliver(to: receiver, view, at: now) }
+        }
+        if alerting.status.ledger != before { alerting.isUnshared = true }
+    }
+
+    private func updateStatus(_ view: AlertLedger.View, isManager: Bool) {
+        let managers = view.managers.filter { $0 != view.host || isManager }
+        let time = alerting.settings.time
+        let behind = managers.filter { $0 != view.host && isManager && alerting.settingsTimes[$0] != time }
+        alerting.status.senders = managers.filter { !behind.contains($0) }
+        alerting.status.behind = behind
+        alerting.status.troubles = view.troubles
+    }
+
+    func share(_ placing: Placing, _ managers: DomainManagerKeys) {
+        guard alerting.isUnshared, let key = managers.own else { return }
+        let revision = max(alerting.status.revision + 1, UInt64(clamping: WallTime.current().milliseconds))
+        alerting.isUnshared = false
+        alerting.status.revision = revision
+        let record = ManagerRecord.signed(
+            by: key, on: placing.host, revision: revision, alerting.settings, alerting.status.ledger,
+            for: managers.readers, seed: Sealer.random())
+        placing.store?.publish(DomainReports.message(record, of: placing.host))
+        placing.store?.write(ManagerRecord.keyPrefix + placing.host, record)
+    }
+
+    // MARK: Deliveries
+
+    private func deliver(to receiver: AlertReceiver, _ view: AlertLedger.View, at now: MonotonicTime) {
+        var channel = alerting.channels[receiver.id] ?? Alerting.Channel()
+        guard channel.running == nil, channel.waitsUntil <= now,
+            var message = alerting.status.ledger.next(for: receiver, view)
+        else { return }
+        // If the receiver is reachable again, the hosts that seemed lost may be too.
+        message.isProbe =
+            channel.wasUnreachable && message.incident.suspectedRunnerStart != nil
+            && message.incident.end == nil
+        let variables = [
+            "PATH=/usr/local/bin:/usr/bin:/bin", "\(AlertMessage.variable)=\(message.encoded().hex)",
+        ]
+        if let process = launch.run(mesh: [AlertMessage.subcommand], with: variables) {
+            channel.running = (process, message)
+            let pidfd = mesh_pidfd_open(process)
+            if pidfd >= 0 { poller.watch(pidfd, as: .delivery(pidfd: pidfd)) }
+        } else {
+            channel.waitsUntil = now + Limits.alertPauseMaximum
+        }
+        alerting.channels[receiver.id] = channel
+    }
+
+    private func reapDeliveries(_ view: AlertLedger.View, at now: MonotonicTime) {
+        for (id, var channel) in alerting.channels {
+            guard let (process, message) = channel.running, let status = ChildProcess.reapIfEnded(process)
+            else {
+                continue
+            }
+            channel.running = nil
+            if status != 0 {
+                let (failure, pause) = DeliveryFailure.read(
+                    exitCode: status >> 8 & 0xFF, failures: channel.failures + 1)
+                if alerting.status.failures.updateValue(failure.text, forKey: id) != failure.text {
+                    history.record(
+                        .alert, "cannot deliver alerts to \(message.receiver.label): \(failure.text)")
+                }
+                // Attempts during an outage must not lengthen the backoff after a later rejection.
+                channel.failures =
+                    failure == .unreachable ? min(channel.failures + 1, 5) : channel.failures + 1
+                channel.wasUnreachable = failure == .unreachable
+                channel.waitsUntil = now + pause
+                alerting.status.ledger.failed(message, view)
+            } else if message.isProbe {
+                channel.wasUnreachable = false
+                channel.waitsUntil = now + Limits.returnDuration
+            } else {
+                channel = Alerting.Channel()
+                alerting.status.failures[id] = nil
+                alerting.status.ledger.delivered(message)
+                let trouble = message.incident.trouble
+                history.add(
+                    HistoryEntry(
+                        .alert, trouble.workload == nil ? "" : trouble.name,
+                        "sent by \(message.receiver.label): \(message.title)",
+                        details: ["alert": message.incident.id], at: WallTime.current()))
+            }
+            alerting.channels[id] = channel
+        }
+        // Clear the failure if another manager has delivered the alert, or the alert was dropped.
+        for receiver in alerting.settings.receivers
+        where !alerting.status.ledger.incidents.contains(where: { $0.untold(to: receiver) > 0 }) {
+            alerting.status.failures[receiver.id] = nil
+            if alerting.channels[receiver.id]?.running == nil { alerting.channels[receiver.id] = nil }
+        }
+    }
+}
+
+extension Limits {
+    /// The pause after a delivery that couldn't be started.
+    static let alertPauseMaximum = MonotonicTime.Duration.seconds(5)
+}

@@ -1,0 +1,73 @@
+// Sends config changes to running sidecars. If a sidecar rejects a change, its instance is restarted.
+
+import Glibc
+import Primitives
+import SystemIO
+import Workloads
+
+final class ConfigReloads {
+    private struct Reload {
+        let process: pid_t
+        let socket: Int32
+        let token: UInt64
+    }
+
+    private let poller: EventPoller
+    private let instances: InstanceSearch
+    private let log: (String) -> Void
+    private var reloads: [Slot: Reload] = [:]
+
+    init(poller: EventPoller, instances: InstanceSearch, log: @escaping (String) -> Void) {
+        self.poller = poller
+        self.instances = instances
+        self.log = log
+    }
+
+    /// The slots whose sidecars haven't responded yet.
+    var slots: Set<Slot> { Set(reloads.keys) }
+
+    /// Sends a spec's live keys to the instance's sidecar if they have changed.
+    ///
+    /// - Returns: false if the change requires a restart.
+    func reload(_ entry: InstanceSupervisor.Kept, to spec: WorkloadSpec) -> Bool {
+        guard case .running(let process, _) = entry.phase, var wanted = spec.typed,
+            entry.spec.typed?.liveKeysChanged(in: wanted).isEmpty != true
+        else { return true }
+        guard let running = instances.configuration(of: process) else { return false }
+        // The instance's launcher keeps a UDP port for as long as it runs, and the gateway needs that port.
+        if !spec.published.isEmpty,
+            running.publish.contains(where: { $0.port.protocol == .udp && $0.callee == nil })
+        {
+            return false
+        }
+        for key in ConfigurationKey.all where key.change != .live { key.copy(running, &wanted) }
+        guard reloads[entry.slot] != nil || !running.liveKeysChanged(in: wanted).isEmpty else { return true }
+        remove(entry.slot)
+        guard let socket = instances.post("/reload", wanted.encoded(), to: process) else { return false }
+        reloads[entry.slot] = Reload(
+            process: process, socket: socket, token: poller.watch(socket, as: .reload(entry.slot)))
+        return true
+    }
+
+    func remove(_ slot: Slot) {
+        guard let reload = reloads.removeValue(forKey: slot) else { return }
+        poller.forget(reload.token)
+        close(reload.socket)
+    }
+
+    /// Reads a sidecar's response, and returns whether the instance has to be restarted.
+    func handleResponse(for slot: Slot, _ supervisor: InstanceSupervisor) -> Bool {
+        guard let reload = reloads[slot] else { return false }
+        let response = Socket.receive(from: reload.socket, atMost: 4_096)
+        if response?.isEmpty == true { return false }
+        remove(slot)
+        guard HTTPMessageHead(parsing: response ?? []).status != 200,
+            case .running(reload.process, _)? = supervisor.kept[slot]?.phase
+        else { return false }
+        let answer = response?.split(separator: UInt8(ascii: "\n")).last ?? []
+        log(
+            "restarting \(slot): sidecar rejected the change: \(String(decoding: answer, as: UTF8.self))"
+        )
+        return true
+    }
+}

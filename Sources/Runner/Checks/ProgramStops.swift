@@ -1,0 +1,92 @@
+// Stops a single unhealthy program of a workload; the launch then restarts it.
+
+import CLinuxShims
+import Glibc
+import Primitives
+import SystemIO
+import Workloads
+
+/// A connection to the workload's init, bound to the program's current process and not to a restarted one.
+final class ProgramStop {
+    let process: pid_t
+    let program: String
+    fileprivate let connection: Int32
+    /// When it gets SIGKILL; nil once it has.
+    fileprivate var killAt: MonotonicTime?
+
+    /// Fails if the workload's init is unreachable.
+    init?(_ program: String, _ process: pid_t, at path: String, killAt: MonotonicTime) {
+        connection = Socket.connected(to: path, .packets, isBlocking: false) ?? -1
+        self.program = program
+        self.process = process
+        self.killAt = killAt
+        guard connection >= 0 else { return nil }
+        send(.follow(program))
+        send(.signal(SIGTERM, toGroup: false))
+    }
+
+    fileprivate func send(_ request: ProgramRequest) {
+        let bytes = request.encoded()
+        mesh_send(connection, bytes, bytes.count, nil, 0)
+    }
+
+    /// Whether the program has ended, or there is none.
+    func isOver() -> Bool {
+        var buffer = [UInt8](repeating: 0, count: 4096)
+        let count = recv(connection, &buffer, buffer.count, Int32(MSG_DONTWAIT))
+        return count >= 0 || errno != EAGAIN && errno != EINTR
+    }
+}
+
+final class ProgramStops {
+    private let poller: EventPoller
+    private let instances: InstanceSearch
+    private let log: (String) -> Void
+
+    init(poller: EventPoller, instances: InstanceSearch, log: @escaping (String) -> Void) {
+        self.poller = poller
+        self.instances = instances
+        self.log = log
+    }
+
+    private var stops: [(token: UInt64, ending: ProgramStop)] {
+        poller.sources.compactMap { token, source in
+            if case .ending(let ending) = source { (token, ending) } else { nil }
+        }
+    }
+
+    func stop(_ program: String, of slot: Slot, _ process: pid_t, _ supervisor: InstanceSupervisor) {
+        // Skip a program that is already being ended.
+        guard !stops.contains(where: { $0.ending.process == process && $0.ending.program == program }),
+            let path = instances.orders(of: process), let spec = supervisor.kept[slot]?.spec,
+            let ending = ProgramStop(
+                program, process, at: path, killAt: MonotonicTime.current() + spec.stopTimeout)
+        else { return }
+        log("stopping \(slot) (\(program)) for a restart")
+        poller.watch(ending.connection, as: .ending(ending))
+    }
+
+    func handleEvent(_ ending: ProgramStop, _ token: UInt64) {
+        if ending.isOver() { forget(ending, token) }
+    }
+
+    private func forget(_ ending: ProgramStop, _ token: UInt64) {
+        poller.forget(token)
+        close(ending.connection)
+    }
+
+    /// Drops the pending stops of a launch that has exited.
+    func removeAll(of process: pid_t) {
+        for (token, ending) in stops where ending.process == process { forget(ending, token) }
+    }
+
+    var next: MonotonicTime? { stops.compactMap(\.ending.killAt).min() }
+
+    func killOverdue(at now: MonotonicTime) {
+        for (_, ending) in stops {
+            guard let killAt = ending.killAt, killAt <= now else { continue }
+            ending.killAt = nil
+            ending.send(.signal(SIGKILL, toGroup: true))
+        }
+    }
+}

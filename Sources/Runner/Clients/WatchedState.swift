@@ -1,0 +1,39 @@
+// The runner's state as clients watch it.
+
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+/// Everything that the runner's answers are made of, except durations.
+struct WatchedState: Equatable {
+    /// The values share their storage with the placer's, so comparing unchanged ones is cheap.
+    struct Scope: Equatable {
+        let orders: [String: [UInt8]]
+        let formerOrders: [String: [UInt8]]
+        let works: [WorkloadName: PlacedList.Work]
+        let ownStatus: HostStatus
+        let others: [HostPlacer.HostMark]
+        let storedStatuses: [String: HostStatus]?
+        let earlierHosts: EarlierHosts
+        let isHeard: Bool
+        let awaitsKeys: Bool
+
+        init(_ placing: Placing, at now: MonotonicTime) {
+            orders = placing.orders.mapValues(\.bytes)
+            formerOrders = placing.formerOrders
+            works = placing.works
+            ownStatus = placing.placer.hostStatus
+            others = placing.placer.marks(at: now)
+            storedStatuses = placing.store?.statuses
+            earlierHosts = placing.facts.earlier
+            isHeard = placing.isSynced(at: now)
+            awaitsKeys = placing.awaitsKeys(at: now)
+        }
+    }
+
+    let instances: [ManagedWorkload]
+    let own: Scope
+    let domain: Scope?
+}

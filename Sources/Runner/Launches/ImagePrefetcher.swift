@@ -1,0 +1,137 @@
+// Pulls a new version's images while the previous version keeps serving. `mesh apply` has pulled them on its
+// own host.
+
+import CLinuxShims
+import Glibc
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+final class ImagePrefetcher {
+    private struct ImageFetch {
+        /// `mesh image pull`; nil between two tries.
+        var process: pid_t?
+        var failures = 0
+        var due = MonotonicTime(nanoseconds: 0)
+    }
+
+    private let launch: Launch
+    private let poller: EventPoller
+    private var fetches: [WorkloadName: ImageFetch] = [:]
+
+    init(launch: Launch, poller: EventPoller) {
+        self.launch = launch
+        self.poller = poller
+    }
+
+    /// - Parameter changed: workloads with new orders.
+    func updateMissingImages(
+        of changed: Set<WorkloadName>, _ supervisor: InstanceSupervisor, _ placing: Placing
+    ) {
+        for name in changed.union(placing.facts.unprepared) {
+            let spec = placing.order(of: name)?.spec
+            if spec == nil, let process = fetches[name]?.process { kill(-process, SIGKILL) }
+            let isReplacing = supervisor.instances(of: name).contains { entry in
+                entry.isRunning && entry.placement.scope == .domain
+                    && entry.spec.launchVersion != spec?.launchVersion
+            }
+            let isMissing =
+                isReplacing
+                && spec.map { $0.obstacleOfPlatform == nil && !missingImages(of: $0).isEmpty } == true
+            guard isMissing != placing.facts.unprepared.contains(name) else { continue }
+            if isMissing {
+                placing.facts.unprepared.insert(name)
+            } else {
+                placing.facts.unprepared.remove(name)
+            }
+            if !isMissing, let spec { placing.facts.obstacles[name] = placing.obstacle(to: spec) }
+            placing.isOutdated = true
+        }
+        fetches = fetches.filter { $0.value.process != nil || placing.facts.unprepared.contains($0.key) }
+    }
+
+    func fetchImages(_ placing: Placing, at now: MonotonicTime) {
+        for name in placing.facts.unprepared {
+            var fetch = fetches[name] ?? ImageFetch()
+            if fetch.failures >= Limits.failuresBeforeMove {
+                placing.refuse(
+                    name, because: "cannot pull the image; see \(launch.files.paths.runnerLog) there")
+            }
+            // If the instance is moving, its new host pulls the image.
+            let isLeaving = placing.placer.hostStatus.assignments[Slot(name)]?.standing == .leaving
+            guard fetch.process == nil, fetch.due <= now, let spec = placing.order(of: name)?.spec else {
+                continue
+            }
+            let words = ["image", "pull"] + missingImages(of: spec)
+            if !isLeaving,
+                let process = launch.runGroup(
+                    mesh: words, with: spec.inheritedEnvironment + spec.orderedImagesVariable)
+            {
+                fetch.process = process
+                let pidfd = mesh_pidfd_open(process)
+                poller.watch(pidfd, as: .fetch(name, pidfd: pidfd))
+            }
+            fetches[name] = fetch
+        }
+    }
+
+    /// Reaps the pull and schedules a retry, which `updateMissingImages` cancels if the images have arrived.
+    func handleExit(_ name: WorkloadName) {
+        guard var fetch = fetches[name], let process = fetch.process else { return }
+        ChildProcess.wait(for: process)
+        (fetch.process, fetch.failures) = (nil, fetch.failures + 1)
+        fetch.due = MonotonicTime.current() + WorkloadSpec.Restart.pause(after: UInt64(fetch.failures) + 3)
+        fetches[name] = fetch
+    }
+
+    private func missingImages(of spec: WorkloadSpec) -> [String] {
+        spec.imageNames.filter { spec.storedImage($0, launch.files.paths) == nil }.map(\.familiar)
+    }
+}
+
+extension WorkloadSpec {
+    /// The image that the spec was applied with; nil if this host doesn't have that.
+    func storedImage(_ name: ImageName, _ paths: MeshPaths) -> StoredImage? {
+        func read(_ path: String) -> StoredImage? {
+            FileBytes.read(path, limit: Limits.runnerFrameBytesMaximum, followsLink: false).flatMap {
+                try? StoredImage(canonical: $0)
+            }
+        }
+        let named: StoredImage? = read(paths.imageFile(name))
+        guard let digest = images[name], named?.digest != digest else { return named }
+        return read(paths.imageFile(name, pinned: digest))
+    }
+
+    /// Why this host's processor can run no image of the ordered version.
+    var obstacleOfPlatform: String? {
+        let own: String = ImageProcessor.own
+        for (name, origin) in imageOrigins.sorted(by: { $0.key < $1.key })
+        where !origin.hasOtherImage(for: own) && !ImageProcessor.runs(origin.architecture) {
+            let others: [String] = origin.platforms.isEmpty ? [origin.architecture] : origin.platforms
+            let title: String = (try? ImageName(parsing: name))?.familiar ?? name
+            return "the host is \(own), but \(title) is built for \(others.joined(separator: ", "))"
+        }
+        return nil
+    }
+
+    /// Whether it writes to a volume that stays on this host: a named one, a directory of the host, or one that its image declares.
+    func writesVolumes(_ paths: MeshPaths) -> Bool {
+        (typed?.images ?? []).contains { settings in
+            let writes = settings.volumes.contains { volume in
+                if case .memory = volume.source { false } else { !volume.isReadOnly }
+            }
+            let declared = (try? ImageName(parsing: settings.name)).flatMap { storedImage($0, paths) }?
+                .volumes
+            return writes
+                || (declared ?? []).contains { text in
+                    !settings.volumes.contains { $0.target == (try? ConfigurationGrammar.volumeTarget(text)) }
+                }
+        }
+    }
+
+    fileprivate var orderedImagesVariable: [String] {
+        environment.filter { $0.hasPrefix(MeshPaths.orderedImageName + "=") }
+    }
+}

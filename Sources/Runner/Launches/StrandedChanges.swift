@@ -1,0 +1,76 @@
+// Tracks the container changes left on disk by instances that ran before a reboot. A returning instance
+// reuses its changes. The others are discarded as after a move, so that their images' volumes are set aside
+// and listed.
+
+import Glibc
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+final class StrandedChanges {
+    private let launch: Launch
+    private var slots: Set<Slot> = []
+    private var paths: MeshPaths { launch.files.paths }
+
+    init(launch: Launch) {
+        self.launch = launch
+    }
+
+    /// Finds the slots that have changes on disk but no instance.
+    func load(_ supervisor: InstanceSupervisor) {
+        let top = paths.imageChangesDirectory + "/kept"
+        var found: Set<Slot> = []
+        for namespace in FileBytes.names(in: top) {
+            for label in FileBytes.names(in: "\(top)/\(namespace)") {
+                guard let name = try? WorkloadName(namespace: namespace, name: label) else { continue }
+                let numbers = FileBytes.names(in: paths.managedChangesDirectory(name)).compactMap {
+                    UInt32($0)
+                }
+                found.formUnion(numbers.map { Slot(name, $0) })
+            }
+        }
+        slots = found.subtracting(supervisor.kept.keys)
+    }
+
+    /// Claims the instances that have waited for this host's reboot, until they run or the time is over.
+    func claimMarked(_ supervisor: InstanceSupervisor, _ placing: Placing, at now: MonotonicTime) {
+        guard !slots.isEmpty || !placing.facts.details.returning.isEmpty
+        else { return }
+        let until: MonotonicTime = placing.claimDeadline ?? now + Limits.claimDuration
+        placing.claimDeadline = until
+        let names: Set<WorkloadName> = Set(slots.map(\.workload)).filter { name in
+            now < until && supervisor.kept[Slot(name)] == nil
+                && access(paths.ownFilesMark(of: name), F_OK) == 0
+        }
+        guard names != placing.facts.details.returning else { return }
+        for name in placing.facts.details.returning.subtracting(names) {
+            unlink(paths.ownFilesMark(of: name))
+        }
+        (placing.facts.details.returning, placing.isOutdated) = (names, true)
+    }
+
+    func discardUnclaimed(_ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing) {
+        for slot in slots {
+            let name = slot.workload
+            guard supervisor.kept[slot] == nil, own.works[name] == nil, let spec = placing.placer.specs[name]
+            else {
+                slots.remove(slot)
+                continue
+            }
+            guard
+                spec.isRemoved
+                    || spec.placement.count != .eachHost && placing.placer.isServedElsewhere(name)
+                        && !placing.placer.mayGet(slot)
+            else { continue }
+            slots.remove(slot)
+            launch.at(slot.number).forgetChanges(of: name)
+        }
+    }
+}
+
+extension Limits {
+    /// How long other hosts leave such an instance to a host that has booted.
+    fileprivate static let claimDuration: MonotonicTime.Duration = .seconds(60)
+}

@@ -1,0 +1,149 @@
+// Blocks a workload's start until `mesh` has verified its volumes (`VolumeGate`).
+
+import CLinuxShims
+import Glibc
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+final class VolumeAdmission {
+    /// The examinations of one workload's volumes, which run one after another.
+    private struct Queue {
+        var running: (process: pid_t, occasion: VolumeExamination.Occasion, request: VolumeExamination)?
+        /// Examinations that come before the next start.
+        var queued: [(occasion: VolumeExamination.Occasion, request: VolumeExamination)] = []
+        /// The last request that passed, and when that result expires.
+        var passed: (request: VolumeExamination, until: MonotonicTime)?
+        /// When a start that has failed is examined again; nil while none waits.
+        var retryAt: MonotonicTime?
+        var hasPassed = false
+    }
+
+    private let launch: Launch
+    private let poller: EventPoller
+    /// An instance of each removed workload that has yet to end.
+    private var removed: [WorkloadName: InstanceSupervisor.Kept] = [:]
+    private var admissions: [WorkloadName: Queue] = [:]
+
+    init(launch: Launch, poller: EventPoller) {
+        self.launch = launch
+        self.poller = poller
+    }
+
+    var next: MonotonicTime? { admissions.values.compactMap(\.retryAt).min() }
+
+    /// Starts the examinations that are due.
+    ///
+    /// - Returns: the slots that may not start now.
+    func blockedSlots(_ supervisor: InstanceSupervisor, at now: MonotonicTime) -> [Slot] {
+        var held: [Slot] = []
+        var waiting: Set<WorkloadName> = []
+        for entry in supervisor.kept.values where !entry.spec.volumes.isEmpty {
+            // A later start is examined when it is due, so the supervisor has to wake for it.
+            guard case .idle(let due?) = entry.phase, due <= now, !supervisor.held.contains(entry.slot),
+                let request = examination(of: entry)
+            else {
+                continue
+            }
+            let name: WorkloadName = entry.slot.workload
+            let admission: Queue = admissions[name] ?? Queue()
+            if let passed = admission.passed, passed.request == request, now < passed.until { continue }
+            held.append(entry.slot)
+            waiting.insert(name)
+            guard admission.running == nil, admission.queued.isEmpty, admission.retryAt ?? now <= now else {
+                continue
+            }
+            examine(request, admission.hasPassed ? .start : .firstStart, at: now)
+        }
+        for name in admissions.keys where !waiting.contains(name) { admissions[name]?.retryAt = nil }
+        return held
+    }
+
+    /// Queues an examination that records the volumes' use, or sets them aside after a removal.
+    func enqueueExamination(of entry: InstanceSupervisor.Kept?, _ occasion: VolumeExamination.Occasion) {
+        guard let entry, let request = examination(of: entry),
+            occasion != .removal || request.mounts.contains(where: { $0.source == .image })
+        else { return }
+        let name: WorkloadName = request.workload
+        var admission: Queue = admissions[name] ?? Queue()
+        admission.passed = nil
+        admission.queued.removeAll { $0.occasion == occasion }
+        admission.queued.append((occasion, request))
+        admissions[name] = admission
+        examineNext(of: name)
+    }
+
+    /// Remembers an instance of a removed workload for `finishRemoval`.
+    func beginRemoval(of name: WorkloadName, instance: InstanceSupervisor.Kept?) { removed[name] = instance }
+
+    /// Sets a removed workload's image volumes aside, once its last local instance is gone.
+    func finishRemoval(of name: WorkloadName, _ own: Placing, _ placing: Placing?) {
+        guard let entry = removed.removeValue(forKey: name), own.works[name] == nil,
+            placing?.works[name] == nil
+        else { return }
+        enqueueExamination(of: entry, .removal)
+    }
+
+    func handleExit(_ name: WorkloadName, _ placing: Placing?) {
+        guard let (process, occasion, request) = admissions[name]?.running else { return }
+        let hasPassed: Bool = ChildProcess.wait(for: process) == 0
+        let now = MonotonicTime.current()
+        admissions[name]?.running = nil
+        if occasion == .start || occasion == .firstStart {
+            admissions[name]?.retryAt = hasPassed ? nil : now + Limits.examinationInterval
+            admissions[name]?.passed = hasPassed ? (request, now + Limits.examinationInterval) : nil
+            if hasPassed { admissions[name]?.hasPassed = true }
+        }
+        placing?.refreshLineages()
+        examineNext(of: name)
+        if occasion == .removal, admissions[name]?.running == nil { admissions[name] = nil }
+    }
+
+    var isExamining: Bool { admissions.values.contains { $0.running != nil } }
+
+    /// The workloads whose volumes are being recorded as their programs have left them.
+    var recordedWorkloads: Set<WorkloadName> {
+        Set(
+            admissions.filter { $1.running?.occasion == .use || $1.queued.contains { $0.occasion == .use } }
+                .keys)
+    }
+
+    private func examination(of entry: InstanceSupervisor.Kept) -> VolumeExamination? {
+        guard !entry.spec.volumes.isEmpty else { return nil }
+        var request = VolumeExamination(entry.spec)
+        if entry.placement.scope == .host { request.home = "" }
+        return request.volumes.isEmpty ? nil : request
+    }
+
+    private func examineNext(of name: WorkloadName) {
+        while admissions[name]?.running == nil, let next = admissions[name]?.queued.first {
+            admissions[name]?.queued.removeFirst()
+            examine(next.request, next.occasion, at: MonotonicTime.current())
+        }
+    }
+
+    private func examine(
+        _ request: VolumeExamination, _ occasion: VolumeExamination.Occasion, at now: MonotonicTime
+    ) {
+        let name: WorkloadName = request.workload
+        let variables: [String] =
+            launch.commandVariables + ["\(VolumeExamination.variableName)=\(request.encoded().hex)"]
+        admissions[name, default: Queue()].retryAt = now + Limits.examinationInterval
+        let words: [String] = [VolumeExamination.subcommand, occasion.rawValue]
+        guard let process = launch.run(mesh: words, with: variables, parentDeathSignal: SIGKILL) else {
+            return
+        }
+        let pidfd = mesh_pidfd_open(process)
+        guard pidfd >= 0 else { return ChildProcess.killAndReap(process) }
+        admissions[name]?.retryAt = nil
+        admissions[name]?.running = (process, occasion, request)
+        poller.watch(pidfd, as: .examination(name, pidfd: pidfd))
+    }
+}
+
+extension Limits {
+    /// How often a blocked volume is examined again, so that a late mount unblocks it.
+    static let examinationInterval = MonotonicTime.Duration.seconds(2)
+}

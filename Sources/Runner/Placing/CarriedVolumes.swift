@@ -1,0 +1,107 @@
+// Writes the files embedded in an order to this host's volumes. Frozen files never replace data
+// (`GeneratedVolume`).
+
+import Glibc
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+final class CarriedVolumes {
+    private let paths: MeshPaths
+    private let log: (String) -> Void
+    /// The volumes that were written from orders, as `NAMESPACE/NAME`.
+    private var volumes: Set<String> = []
+
+    init(paths: MeshPaths, log: @escaping (String) -> Void) {
+        self.paths = paths
+        self.log = log
+    }
+
+    func writeFiles(of spec: WorkloadSpec, _ own: Placing, _ placing: Placing?) throws(RunnerFailure) {
+        let spared = spec.frozenVolumes.filter { volume in
+            var status = stat()
+            return lstat("\(paths.volumesDirectory)/\(volume)", &status) == 0
+                || spec.typed?.writtenVolumes.contains(volume) == true
+                || [own, placing].contains {
+                    $0?.works.values.contains { $0.volumes.contains(volume) } == true
+                }
+        }
+        for file in spec.files where !spared.contains(spec.title(ofVolume: file.volume)) {
+            try put(file, of: spec.workload)
+        }
+        volumes.formUnion(spec.generatedVolumes.map(spec.title(ofVolume:)))
+    }
+
+    /// Finds the volumes that a previous runner wrote. Only a runner gives such names to regular files.
+    func load(_ supervisor: InstanceSupervisor) {
+        let directory: String = paths.volumesDirectory
+        let left: [String] = FileBytes.names(in: directory).flatMap { namespace in
+            FileBytes.names(in: "\(directory)/\(namespace)").filter(GeneratedVolume.isNameOfFile).map {
+                "\(namespace)/\($0)"
+            }
+        }.filter { title in
+            var status = stat()
+            return lstat("\(directory)/\(title)", &status) == 0 && status.st_mode & S_IFMT == S_IFREG
+        }
+        let specs: [WorkloadSpec] = supervisor.kept.values.map(\.spec)
+        volumes = Set(left + specs.flatMap { $0.generatedVolumes.map($0.title(ofVolume:)) })
+    }
+
+    /// Deletes unreferenced volumes, so that old secrets don't stay on disk. A reapplied order brings its
+    /// files again.
+    func removeUnused(_ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?) {
+        // A program that is ending may still read its former files.
+        guard !volumes.isEmpty, !supervisor.kept.values.contains(where: \.phase.isEnding) else {
+            return
+        }
+        let ordered: [WorkloadSpec] = [own, placing].flatMap {
+            $0?.orders.values.compactMap(\.order.spec) ?? []
+        }
+        var unused: Set<String> = volumes
+        for spec in ordered + supervisor.kept.values.map(\.spec) where !unused.isEmpty {
+            unused.subtract(spec.files.map { spec.title(ofVolume: $0.volume) } + spec.volumes)
+        }
+        for title in unused where access("\(paths.lineageDirectory)/\(title)", F_OK) != 0 {
+            do throws(FileError) { _ = try removeTree("\(paths.volumesDirectory)/\(title)") } catch {
+                log("\(error)")
+            }
+        }
+        volumes.subtract(unused)
+    }
+
+    /// Writes a volume's file that came with an order, as it was on the applying host.
+    private func put(_ file: CarriedFile, of workload: WorkloadName) throws(RunnerFailure) {
+        let path = paths.volumeDirectory(file.name, of: workload.namespace)
+        let (mode, isRoot): (mode_t, Bool) = (mode_t(file.mode & 0o777), geteuid() == 0)
+        if FileBytes.read(path, limit: file.content.count, followsLink: false) == file.content {
+            // A power failure under an earlier release may have lost the mode and the owner.
+            var status = stat()
+            guard lstat(path, &status) == 0,
+                status.st_mode & 0o777 != mode
+                    || isRoot && (status.st_uid, status.st_gid) != (file.user, file.group)
+            else { return }
+            if isRoot { lchown(path, file.user, file.group) }
+            if chmod(path, mode) == 0 { _ = Durable.sync(path) }
+            return
+        }
+        var directory = paths.volumeDirectory("", of: workload.namespace)
+        try makeOwnDirectory(directory)
+        // Any user of an image may enter a volume's directories.
+        for part in file.name.split(separator: "/").dropLast() {
+            directory += part + "/"
+            if mkdir(directory, 0o755) == 0 { Durable.syncName(String(directory.dropLast())) }
+            var status = stat()
+            guard lstat(String(directory.dropLast()), &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
+                throw RunnerFailure(
+                    "\(directory) is not a directory", fix: "remove it with mesh volume remove")
+            }
+        }
+        try checked(
+            FileBytes.replace(path, with: file.content) { draft in
+                if isRoot { fchown(draft, file.user, file.group) }
+                return fchmod(draft, mode) == 0
+            })
+    }
+}

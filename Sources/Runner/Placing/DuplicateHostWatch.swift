@@ -1,0 +1,73 @@
+// Detects two machines with the same host identity. The most recently restored machine stays; the other stops
+// its workloads.
+
+import Identity
+import Placement
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+extension HostRestoration {
+    /// Fails if the file is unreadable, or belongs to an issuer from before this host rejoined.
+    init?(in file: String, _ paths: MeshPaths) {
+        guard let bytes = FileBytes.read(file, limit: HostRestoration.bytesMaximum, followsLink: false) else {
+            return nil
+        }
+        self.init(bytes, paths)
+    }
+
+    fileprivate init?(_ bytes: [UInt8], _ paths: MeshPaths) {
+        guard let issuer = Placing.issuerCertificate(paths) else { return nil }
+        self.init(canonical: bytes, of: issuer.signingKey)
+    }
+}
+
+extension CloneWatch {
+    init?(_ paths: MeshPaths, start: UInt64) {
+        guard let secret = FileBytes.read(paths.withDomain.issuerKeyFile, limit: 32, followsLink: false),
+            secret.count == 32
+        else { return nil }
+        let restoration = HostRestoration(in: paths.restoredFile, paths)?.time.milliseconds ?? 0
+        self.init(
+            RunMark(
+                number: .random(in: 0 ... .max), start: start, restoration: UInt64(clamping: restoration)),
+            secret: secret)
+    }
+}
+
+final class DuplicateHostWatch {
+    private let host: String
+    private let paths: MeshPaths
+    /// The record of a copy of this host that was restored from its backup, and has taken its place.
+    private(set) var replacement: HostRestoration?
+    /// Nil in the host scope, or if this user can't read the host's key.
+    private var clones: CloneWatch?
+
+    init(host: String, paths: MeshPaths, clones: CloneWatch?) {
+        self.host = host
+        self.paths = paths
+        self.clones = clones
+    }
+
+    var isClone: Bool { clones?.isClone == true }
+    /// Identifies this runner in its heartbeats.
+    var ownMark: RunMark? { clones?.own }
+
+    /// Handles a heartbeat that carries this host's name, and returns whether to answer with a broadcast.
+    func receive(_ mark: RunMark) -> Bool { clones?.hear(mark) == true }
+
+    func announceRestoration(to store: inout SharedStore?) {
+        guard replacement == nil, let own = HostRestoration(in: paths.restoredFile, paths) else { return }
+        store?.write(HostRestoration.key(of: host), own.encoded)
+    }
+
+    func receive(restoration bytes: [UInt8], store: inout SharedStore?) {
+        let own = HostRestoration(in: paths.restoredFile, paths)
+        guard bytes != own?.encoded else { return }
+        guard let heard = HostRestoration(bytes, paths), own.map({ $0.time < heard.time }) ?? true else {
+            return announceRestoration(to: &store)
+        }
+        replacement = heard
+    }
+}

@@ -1,0 +1,102 @@
+// Keeps this host's gateway in sync with the published ports of all local and domain orders.
+//
+// The runner gives itself an order for `mesh/gateway`, which is then kept and reloaded like any other workload.
+
+import Glibc
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+final class GatewayReconciler {
+    private let instances: InstanceSearch
+    /// Whether orders have changed since the gateway's order was written.
+    private var isOutdated = true
+    /// Stopped or removed workloads whose local instances are still closing their connections.
+    private var ending: Set<WorkloadName> = []
+    /// When to check the ports again, or nil if all are open.
+    private(set) var nextCheckAt: MonotonicTime?
+    /// The gateway's last seen version and launch, and when they last changed.
+    private var seen: (version: UInt64?, process: Int32?)?
+    private var seenAt = MonotonicTime(nanoseconds: 0)
+
+    init(instances: InstanceSearch) {
+        self.instances = instances
+    }
+
+    func invalidate() { isOutdated = true }
+
+    /// Updates the gateway's order. Must run before the placers consume the changed orders.
+    func reconcile(
+        _ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, at now: MonotonicTime
+    ) {
+        let placings = [placing, own].compactMap { $0 }
+        let ending = supervisor.kept.values.filter { entry in
+            !entry.spec.published.isEmpty && entry.phase.process != nil
+                && !placings.contains { $0.staysUp(entry.slot.workload) }
+        }
+        let names = Set(ending.map(\.slot.workload))
+        if names != self.ending || placings.contains(where: { !$0.changed.isEmpty }) {
+            isOutdated = true
+            self.ending = names
+        }
+        // A gateway that is starting can't be reloaded yet.
+        if case .running(let process, _)? = supervisor.kept[Slot(.gateway)]?.phase,
+            supervisor.begun[process] == nil,
+            placings.contains(where: { !$0.publishing.isEmpty })
+        {
+            return
+        }
+        guard isOutdated else { return }
+        isOutdated = false
+        let standing = placings.flatMap(\.publishing).sorted { ($0.issuedAt, $0.key) < ($1.issuedAt, $1.key) }
+        let current = own.works[.gateway]?.isWanted == true ? own.order(of: .gateway)?.spec?.typed : nil
+        let sites: [PlacementSettings] = placings.flatMap { placing in
+            placing.works.values.filter {
+                !($0.placement.sites.isEmpty && $0.placement.claims.isEmpty) && placing.staysUp($0.workload)
+            }
+        }.map(\.placement)
+        let wanted = GatewayPlan.configuration(
+            for: standing.compactMap(\.spec) + ending.map(\.spec), beside: sites, after: current)
+        guard wanted != current else { return }
+        // Both the update and the removal work on a full disk.
+        if let wanted { return own.restore(GatewayPlan.spec(of: wanted), isStopped: false, at: now) }
+        let removal = PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: .remove(.gateway))
+        _ = try? own.accept(removal.unsigned(), at: now)
+    }
+
+    /// Puts the gateway's ports into this host's status, by which `mesh apply` on any host knows whether they are open.
+    func reportPorts(_ supervisor: InstanceSupervisor, _ domain: Placing, at now: MonotonicTime) {
+        let entry = supervisor.kept[Slot(.gateway)]
+        let seen = (entry?.placement.version, entry?.phase.process)
+        let isNew = self.seen.map { $0 != seen } ?? true
+        guard isNew || nextCheckAt.map({ $0 <= now }) == true else { return }
+        let tried =
+            entry?.phase.process.flatMap { instances.path(GatewayPort.fileName, of: $0) }
+            .flatMap { FileBytes.read($0, limit: Limits.configurationBytesMaximum, followsLink: false) }
+            .flatMap { try? CBOR(canonical: $0) }.map(GatewayPort.list) ?? []
+        let ports = (entry?.spec.typed?.publish ?? []).map { line in
+            GatewayPort(line, result: tried.first { $0.line.hasSocket(of: line) }?.result)
+        }
+        if isNew {
+            self.seen = seen
+            seenAt = now
+        }
+        let isOpening = ports.contains { $0.result == nil } && now - seenAt < .seconds(5)
+        let pause: MonotonicTime.Duration = isOpening ? .milliseconds(50) : .seconds(1)
+        nextCheckAt = ports.allSatisfy { $0.result == 0 } ? nil : now + pause
+        if domain.facts.details.ports != ports {
+            domain.facts.details.ports = ports
+            domain.isOutdated = true
+        }
+    }
+}
+
+extension InstanceSearch {
+    /// Whether the process is a launch without a program, and its sidecar takes requests.
+    func isOpenGateway(_ process: pid_t) -> Bool {
+        guard let socket = path(MeshPaths.adminSocketName, of: process) else { return false }
+        return access(socket, F_OK) == 0 && configuration(of: process)?.isGateway == true
+    }
+}

@@ -1,0 +1,126 @@
+// Lets programs that depend on a lease run only while this host holds it, and passes the deadline to each
+// launch.
+
+import Glibc
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+final class LeaseEnforcer {
+    typealias Restart = (Slot, _ reason: String, MonotonicTime) -> Void
+
+    private let paths: MeshPaths
+    private let log: (String) -> Void
+    /// The last deadline written for each launch with a lease.
+    private var leaseDeadlines: [Slot: MonotonicTime] = [:]
+
+    init(paths: MeshPaths, log: @escaping (String) -> Void) {
+        self.paths = paths
+        self.log = log
+    }
+
+    /// Renews the leases, hands their deadlines to the launches, and kills those whose lease is lost.
+    func enforce(
+        _ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime, restart: Restart
+    ) {
+        guard let placing else { return }
+        if placing.leases.isOutdated { placing.leases.follow(placing.works, host: placing.host, at: now) }
+        defer { placing.leases.isOutdated = false }
+        guard placing.leases.isOutdated || !placing.leases.all.isEmpty else { return }
+        let running = supervisor.kept.values.filter { $0.phase.process != nil }
+        placing.renewLeases(running: Set(running.map(\.slot.workload)), at: now, log)
+        for entry in running where entry.placement.scope == .domain {
+            enforceLease(on: entry, placing, at: now, restart: restart)
+        }
+    }
+
+    /// The slots that may not start now.
+    func blockedSlots(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime) -> [Slot]
+    {
+        guard let leases = placing?.leases, !leases.needed.isEmpty else { return [] }
+        return supervisor.kept.keys.filter { slot in
+            leases.needed[slot.workload] != nil
+                && leases.deadline(of: slot.workload).map { $0 > now + Limits.leaseRenewalInterval } != true
+        }
+    }
+
+    /// Writes the lease file, and returns the environment variables that point the launch to it.
+    func prepareLaunch(of slot: Slot, _ placing: Placing?) throws(RunnerFailure) -> [String] {
+        let path = paths.leaseFile(of: slot)
+        guard let leases = placing?.leases, leases.needed[slot.workload] != nil else {
+            unlink(path)
+            return []
+        }
+        let deadline = leases.deadline(of: slot.workload) ?? MonotonicTime(nanoseconds: 0)
+        try checked(FileBytes.replace(path, with: LeaseFile.content(deadline), isDurable: false))
+        leaseDeadlines[slot] = deadline
+        return ["\(LeaseFile.variableName)=\(path)"]
+    }
+
+    /// Writes the files again after the runtime directory was cleaned. Without them no lease could be extended.
+    func restoreLeaseFiles() {
+        for (slot, deadline) in leaseDeadlines {
+            try? FileBytes.replace(
+                paths.leaseFile(of: slot), with: LeaseFile.content(deadline), isDurable: false)
+        }
+    }
+
+    /// Removes the lease file. Must run before the supervisor is notified, so that an expired lease doesn't
+    /// count as a failure.
+    func handleExit(of slot: Slot, at now: MonotonicTime, restart: Restart) {
+        guard let deadline = leaseDeadline(of: slot) else { return }
+        if deadline <= now { restart(slot, "its lease expired", now) }
+        leaseDeadlines[slot] = nil
+        unlink(paths.leaseFile(of: slot))
+    }
+
+    private func enforceLease(
+        on entry: InstanceSupervisor.Kept, _ placing: Placing, at now: MonotonicTime, restart: Restart
+    ) {
+        guard let process = entry.phase.process else { return }
+        let slot = entry.slot
+        let name = entry.slot.workload
+        guard let needed = placing.leases.needed[name] else {
+            // `takeover` was switched off, or the workload was removed and has its usual time to end.
+            if placing.leases.isOutdated, placing.order(of: name) != nil, leaseDeadline(of: slot) != nil {
+                writeDeadline(slot, deadline: LeaseFile.never)
+            }
+            return
+        }
+        let deadline = placing.leases.deadline(of: name)
+        guard let written = leaseDeadline(of: slot) else {
+            return restart(slot, "it was started without a lease", now)
+        }
+        let successor = needed.compactMap { placing.works[$0]?.home }.first { $0 != placing.host }
+        // A later deadline might reach the launcher too late.
+        if written <= now + LeaseFile.readingDuration || successor != nil {
+            restart(
+                slot, successor.map { "\($0) has taken over" } ?? "its lease expired", now)
+            kill(process, SIGKILL)
+        } else if written == LeaseFile.never {
+            writeDeadline(slot, deadline: deadline ?? now + Limits.leaseDuration)
+        } else if let deadline, deadline > written {
+            writeDeadline(slot, deadline: deadline)
+        }
+    }
+
+    /// The launch's deadline, if any. Falls back to the file, because a previous runner may have started the
+    /// launch.
+    private func leaseDeadline(of slot: Slot) -> MonotonicTime? {
+        leaseDeadlines[slot]
+            ?? FileBytes.read(paths.leaseFile(of: slot), limit: LeaseFile.bytes, followsLink: false)
+            .flatMap(
+                LeaseFile.deadline)
+    }
+
+    /// Rewrites the file in place, which needs no room on a full disk.
+    private func writeDeadline(_ slot: Slot, deadline: MonotonicTime) {
+        let file = open(paths.leaseFile(of: slot), O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
+        guard file >= 0 else { return }
+        if pwrite(file, LeaseFile.content(deadline), LeaseFile.bytes, 0) == LeaseFile.bytes {
+            leaseDeadlines[slot] = deadline
+        }
+        close(file)
+    }
+}

@@ -1,0 +1,164 @@
+// On an orderly shutdown a host first hands its workloads over, as with `mesh hosts drain`, until it is back.
+// Workloads that only this host can run are stopped, and their copies are updated a last time. A single
+// instance whose container files look like data isn't handed over, and restarts here after the reboot.
+
+import Glibc
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+/// The steps of a shutdown before and after the hand-over.
+private enum ShutdownStep: Equatable {
+    /// `mesh` checks whether the containers that could be handed over hold data outside their mounts.
+    case marking(process: pid_t, until: MonotonicTime)
+    /// The domain's store keeps running, since the last copies need it.
+    case endingPrograms
+    case copying(process: pid_t, until: MonotonicTime)
+    case done
+}
+
+final class ShutdownSequence {
+    /// The instances that the runner has to stop next.
+    enum Action {
+        case stopAllButStore
+        case stopAll
+    }
+
+    private let launch: Launch
+    private let log: (String) -> Void
+    /// The deadline for other hosts to take over, or nil if the host isn't shutting down.
+    private var handoverDeadline: MonotonicTime?
+    /// Nil before the shutdown and during the handover.
+    private var step: ShutdownStep?
+    private var announcement: ShutdownAnnouncement?
+
+    init(launch: Launch, log: @escaping (String) -> Void) {
+        self.launch = launch
+        self.log = log
+    }
+
+    var isActive: Bool { handoverDeadline != nil }
+    /// Whether schedules and autoscaling still run, as they do during the handover.
+    var allowsScheduling: Bool { step == nil }
+    var isDone: Bool { step == .done }
+
+    func begin(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime) {
+        handoverDeadline = now + Limits.handOverDuration
+        let names: [String] = movableContainers(supervisor).map(\.description)
+        guard !names.isEmpty,
+            let process = launch.runGroup(
+                mesh: [MeshPaths.ownFilesSubcommand] + names, with: launch.commandVariables)
+        else {
+            placing?.isShuttingDown = true
+            return
+        }
+        step = .marking(process: process, until: now + Limits.markingDuration)
+    }
+
+    /// The single instances of images that any host may run.
+    private func movableContainers(_ supervisor: InstanceSupervisor) -> [WorkloadName] {
+        supervisor.kept.values.filter { entry in
+            let placement: PlacementSettings = entry.spec.placement
+            return entry.placement.scope == .domain && entry.isRunning && placement.home.isEmpty
+                && placement.count == .number(1) && placement.range == nil && !entry.spec.imageNames.isEmpty
+        }.map(\.slot.workload)
+    }
+
+    /// When `advance` is due. A host that isn't connected to its store gets no heartbeats to wake it.
+    func next(at now: MonotonicTime) -> MonotonicTime? { isActive ? now + .milliseconds(250) : nil }
+
+    func advance(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime) -> Action? {
+        guard let handoverDeadline else { return nil }
+        switch step {
+        case .marking(let process, let until)?:
+            let hasEnded: Bool = ChildProcess.reapIfEnded(process) != nil
+            guard hasEnded || until <= now else { return nil }
+            if !hasEnded { kill(-process, SIGKILL) }
+            let marked: [WorkloadName] = movableContainers(supervisor).filter {
+                access(launch.files.paths.ownFilesMark(of: $0), F_OK) == 0
+            }
+            for name in marked { log("not moving \(name) during shutdown: its container files hold data") }
+            placing?.facts.details.returning = Set(marked)
+            placing?.isShuttingDown = true
+            step = nil
+        case nil:
+            guard announce(supervisor, placing, at: now), isHandedOver(placing, at: now) else { return nil }
+            guard hasCopiedVolumes(placing) else { return finish() }
+            step = .endingPrograms
+            return .stopAllButStore
+        case .endingPrograms?:
+            guard !supervisor.kept.values.contains(where: { $0.phase.isEnding && !$0.spec.volumes.isEmpty })
+            else { return nil }
+            guard
+                let process = launch.runGroup(
+                    mesh: [VolumeRecord.lastCopiesSubcommand], with: launch.commandVariables)
+            else { return finish() }
+            let until: MonotonicTime = min(
+                now + Limits.lastCopiesDuration, handoverDeadline + Limits.closingDuration)
+            step = .copying(process: process, until: until)
+        case .copying(let process, let until)?:
+            let status: Int32? = ChildProcess.reapIfEnded(process)
+            guard status != nil || until <= now else { return nil }
+            if status == nil { kill(-process, SIGKILL) }
+            log(status == 0 ? "volume copies are up to date" : "some volume copies lack the latest writes")
+            return finish()
+        case .done?: break
+        }
+        return nil
+    }
+
+    private func finish() -> Action {
+        step = .done
+        return .stopAll
+    }
+
+    private func hasCopiedVolumes(_ placing: Placing?) -> Bool {
+        guard let placing else { return false }
+        return placing.works.values.contains {
+            $0.home == placing.host && ($0.placement.data.copies > 1 || $0.placement.data.takesOver)
+        }
+    }
+
+    /// Returns whether the wait for the other hosts to learn of the shutdown is over.
+    private func announce(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime)
+        -> Bool
+    {
+        let hasMovableWork: Bool = supervisor.kept.values.contains {
+            $0.placement.scope == .domain && $0.isRunning && $0.spec.placement.home.isEmpty
+        }
+        guard let placing, hasMovableWork else { return true }
+        let placer: HostPlacer = placing.placer
+        let isSynced: Bool = placing.isSynced(at: now)
+        var current: ShutdownAnnouncement = announcement ?? ShutdownAnnouncement(at: now)
+        defer { announcement = current }
+        return current.advance(
+            isWritten: isSynced && placer.hostStatus.duty == .drained && !placing.hasUnpublishedStatus,
+            isAlone: isSynced && placer.hasCaughtUp(at: now)
+                && !placer.others.contains { placer.isAlive($0.host, at: now) },
+            lastHeartbeat: placing.store?.otherHostHeardAt, at: now)
+    }
+
+    /// Whether no other host will take anything more.
+    private func isHandedOver(_ placing: Placing?, at now: MonotonicTime) -> Bool {
+        guard let placing, placing.isSynced(at: now), let until = handoverDeadline, now < until else {
+            return true
+        }
+        let placer = placing.placer
+        return !placer.hostStatus.assignments.contains { slot, claim in
+            !claim.isOver && !placing.facts.details.returning.contains(slot.workload)
+                && placing.works[slot.workload]?.home.isEmpty == true
+                && placer.answers(to: slot.workload).contains { $0.host != placing.host && $0.isWilling }
+        }
+    }
+}
+
+extension Limits {
+    /// With the time that programs have to end, this is within the stop timeout of the runner's unit.
+    static let handOverDuration = MonotonicTime.Duration.seconds(45)
+    static let markingDuration: MonotonicTime.Duration = .seconds(10)
+    static let lastCopiesDuration: MonotonicTime.Duration = .seconds(45)
+    /// Counts from the latest end of the hand-over, and ends ten seconds before that stop timeout.
+    static let closingDuration: MonotonicTime.Duration = .seconds(65)
+}

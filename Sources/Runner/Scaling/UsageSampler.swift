@@ -1,0 +1,38 @@
+// Measures the instances of autoscaled workloads. The placer decides their number.
+
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+final class UsageSampler {
+    private var watch = UsageWatch()
+    /// When to sample next, or nil if no instance is autoscaled.
+    private(set) var next: MonotonicTime?
+
+    func sample(_ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, at now: MonotonicTime)
+    {
+        let entries = supervisor.kept.values.filter { $0.spec.placement.range != nil }
+        guard !entries.isEmpty else {
+            if next != nil { (watch, next) = (UsageWatch(), nil) }
+            return
+        }
+        guard next.map({ $0 <= now }) ?? true else { return }
+        next = now + Limits.usageDuration
+        var seen: Set<Slot> = []
+        for entry in entries {
+            // A program's usage before it is ready says nothing about its load.
+            guard case .running(let process, _) = entry.phase, entry.isReady, supervisor.begun[process] != nil
+            else {
+                continue
+            }
+            seen.insert(entry.slot)
+            watch.note(entry.slot, process, ProcessUsage(below: process), at: now)
+        }
+        watch.keep(only: seen)
+        own.placer.usages = watch.usages
+        placing?.placer.usages = watch.usages.filter {
+            supervisor.kept[$0.key]?.placement.scope == .domain
+        }
+    }
+}

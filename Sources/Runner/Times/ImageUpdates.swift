@@ -1,0 +1,88 @@
+// Implements `update:`. At each scheduled time one host runs `mesh image update`, which pulls the images and
+// signs the orders. Every host tracks the schedule, so that another can step in if that host is down.
+
+import CLinuxShims
+import Glibc
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+final class ImageUpdates {
+    private let paths: MeshPaths
+    /// Stores the time up to which the schedules have been processed.
+    private let updateTimeFile: String
+    private var timetable = Timetable()
+    /// Workloads whose time came while another update ran.
+    private var pending: Set<WorkloadName> = []
+    private var running: (process: pid_t, names: [WorkloadName])?
+
+    init(_ paths: MeshPaths, _ scope: OrderScope) {
+        self.paths = paths
+        updateTimeFile = "\(paths.state)/updates-\(scope.rawValue)"
+    }
+
+    var next: WallTime? { timetable.next }
+
+    /// - Parameter order: nil if the workload is stopped or removed.
+    func schedule(_ name: WorkloadName, by order: PlacementOrder?) {
+        let schedule = order?.spec.map { $0.zoned($0.placement.update) } ?? Schedule()
+        let last =
+            schedule.isSet
+            ? order.map { max($0.issuedAt, TimeFile.time(in: updateTimeFile) ?? $0.issuedAt) } : nil
+        timetable.take(schedule, of: name, last: last, at: WallTime.current(), TimeZones.offset)
+        // An unresponsive registry would keep the update, and so the runner, alive for minutes after its
+        // workloads are gone.
+        guard order == nil, let (process, names) = running else { return }
+        running?.names.removeAll { $0 == name }
+        if names == [name] { kill(-process, SIGKILL) }
+    }
+
+    func startDue(_ placing: Placing, _ launch: Launch, _ poller: EventPoller, at now: MonotonicTime) {
+        guard placing.isSynced(at: now) else { return }
+        let names = timetable.due(at: WallTime.current(), TimeZones.offset)
+        if !names.isEmpty { TimeFile.note(WallTime.current(), in: updateTimeFile) }
+        for name in names {
+            let origin = placing.order(of: name)?.origin?.host
+            if placing.scope == .host || placing.placer.updater(of: name, preferring: origin) == placing.host
+            {
+                pending.insert(name)
+            } else {
+                publishResult(nil, updating: name, placing)
+            }
+        }
+        guard running == nil, !pending.isEmpty else { return }
+        let due = pending.sorted().filter { placing.works[$0]?.placement.update.isSet == true }
+        pending = []
+        guard let first = due.first.flatMap({ placing.order(of: $0)?.spec }) else { return }
+        let places = ["--runtime-dir", paths.runtime, "--state-dir", paths.state]
+        let words = ["image", "update", "--once"] + places + due.map(\.description)
+        guard let process = launch.runGroup(mesh: words, with: first.inheritedEnvironment) else { return }
+        running = (process, due)
+        let pidfd = mesh_pidfd_open(process)
+        poller.watch(pidfd, as: .update(placing, pidfd: pidfd))
+    }
+
+    func handleExit(_ placing: Placing) {
+        guard let (process, names) = running else { return }
+        ChildProcess.wait(for: process)
+        running = nil
+        for name in names {
+            let failure = FileBytes.read(
+                paths.updateFailureFile(name), limit: 4_096, followsLink: false)
+            publishResult(
+                failure.map { String(String(decoding: $0, as: UTF8.self).prefix(300)) }, updating: name,
+                placing)
+        }
+    }
+
+    /// Publishes an update's result for `mesh ps` on every host.
+    private func publishResult(_ failure: String?, updating name: WorkloadName, _ placing: Placing) {
+        placing.facts.setbacks.removeAll { $0.workload == name && !$0.hasReplaced }
+        if let failure, let version = placing.works[name]?.version {
+            placing.facts.setbacks.append(Setback(name, version: version, .notUpdated(failure)))
+        }
+        placing.isOutdated = true
+    }
+}

@@ -1,0 +1,195 @@
+import Glibc
+import Identity
+import Logging
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Transport
+import Workloads
+
+/// Owns the admin socket, and routes its requests.
+final class AdminServer {
+    private let driver: Driver
+    private var socket: AdminSocket?
+    private lazy var pings = PingHandler(driver)
+    private lazy var drills = DrillHandler(driver)
+    private lazy var replacement = ReplaceHandler(driver)
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    func open() {
+        let path = driver.instanceDirectory + "/" + MeshPaths.adminSocketName
+        do {
+            try AdminSocket.open(
+                path: path, on: driver.loop, answer: { [unowned self] in respond(to: $0, $1) }
+            )
+            .assumeIsolated().whenSuccess { self.socket = $0 }
+        } catch {
+            driver.logger.error("\(error)")
+        }
+    }
+
+    func close() { socket?.close() }
+
+    /// Closes and forgets the socket, whose path now belongs to the next sidecar.
+    func releaseSocket() {
+        socket?.close()
+        socket = nil
+    }
+
+    private func respond(to request: AdminRequest, _ answer: @escaping (AdminResponse) -> Void) {
+        guard let route = AdminRoute(request) else { return answer(AdminRoute.refusal(of: request)) }
+        switch route {
+        case .live: answer(.text(200, "live"))
+        case .ready:
+            answer(
+                driver.stage == .ready && !driver.drainer.isDraining && driver.identity.hasValidCertificate
+                    ? .text(200, "ready") : .text(503, "not ready")
+            )
+        case .metrics:
+            answer(
+                AdminResponse(
+                    status: 200, contentType: MetricsText.contentType,
+                    body: Array(MetricsHandler(driver: driver).render().utf8)))
+        case .flows: answer(flowsResponse())
+        case .configuration: answer(configurationResponse())
+        case .status: answer(StatusHandler(driver: driver).response())
+        case .identity: answer(IdentityHandler(driver: driver).response())
+        case .certificates: answer(IdentityHandler(driver: driver).certificatesResponse())
+        case .describeReplacement: replacement.describe(answer)
+        case .reload: answer(reload(request.body))
+        case .renew: answer(IdentityHandler(driver: driver).renew())
+        case .shutdown: answer(shutDown())
+        case .ping: pings.ping(request.body, answer)
+        case .pingLarge: pings.pingLarge(request.body, answer)
+        case .drill: drills.start(request.body, answer)
+        case .readiness: answer(setReadiness(request.body))
+        case .replace: answer(replacement.replace(request.body))
+        case .cut: answer(cutCalls(request.body))
+        }
+    }
+
+    // MARK: Flows and configuration
+
+    private func flowsResponse() -> AdminResponse {
+        let now = Now.current()
+        let outside = driver.ports.portProxy?.look() ?? []
+        let live = driver.core.liveFlows(at: now) + outside.compactMap { driver.core.record(of: $0, at: now) }
+        return .json { json in
+            json.member("flows", array: live) { writer, record in
+                writer.object { record.write(to: &$0) }
+            }
+        }
+    }
+
+    private func configurationResponse() -> AdminResponse {
+        var configuration = driver.core.configuration
+        configuration.serves = driver.core.serves
+        return .json { json in
+            json.member("config_path", driver.launch.configurationPath)
+            configuration.write(to: &json)
+        }
+    }
+
+    // MARK: Changes
+
+    /// Applies a configuration in canonical form, or returns an error and changes nothing.
+    private func reload(_ body: [UInt8]) -> AdminResponse {
+        let new: WorkloadConfiguration
+        do {
+            let read = try WorkloadConfiguration(canonical: body)
+            new = driver.isGateway ? read.withoutRelay : read
+        } catch {
+            return .text(400, "request body is not a configuration in canonical form: \(error)")
+        }
+        let old = driver.core.configuration
+        // Channels need a state, and a sidecar that has one keeps it while no key asks for it.
+        let fixed = old.fixedKeysChanged(in: new, keepsState: driver.replica.hasSlot)
+        guard fixed.isEmpty else {
+            return .text(409, "\(fixed.joined(separator: ", ")): cannot be changed without a restart")
+        }
+        if let problem = driver.ports.reloadError(new) { return .text(409, problem) }
+        let changed = old.liveKeysChanged(in: new)
+        if !changed.isEmpty {
+            driver.feed(.configuration(new))
+            driver.channels.adapt()
+            driver.tap.warnIfEgressOverlapsMesh()
+            if new.records == .required { driver.recorder.writer.begin() }
+            driver.recorder.configureSpans(for: driver.core.configuration)
+            RecordSweeper.note(new.rights, in: driver.paths)
+            driver.files.saveConfiguration(new)
+            driver.logger.info("configuration reloaded: \(changed.joined(separator: ", "))")
+        }
+        return .json { $0.member("changed", strings: changed) }
+    }
+
+    /// Cuts the open connections of one `calls` entry. New connections are still allowed.
+    private func cutCalls(_ body: [UInt8]) -> AdminResponse {
+        let text = String(decoding: body, as: UTF8.self)
+        guard let call = driver.core.configuration.calls.first(where: { $0.spelling == text }) else {
+            return .text(404, "request body matches no entry in calls")
+        }
+        driver.feed(.cutCalls(call.target, call.port))
+        return .text(200, "cut")
+    }
+
+    /// Applies the runner's decision on whether callers may discover the program.
+    private func setReadiness(_ body: [UInt8]) -> AdminResponse {
+        let word = String(decoding: body, as: UTF8.self)
+        guard ["ready", "unready"].contains(word) else {
+            return .text(400, "request body must be \"ready\" or \"unready\"")
+        }
+        driver.feed(.readiness(word == "ready"))
+        return .text(200, word)
+    }
+
+    /// Sends SIGTERM to the launcher, which forwards it to the workload and stops the sidecar after the
+    /// workload exits.
+    private func shutDown() -> AdminResponse {
+        let launcher = getppid()
+        guard launcher > 1, kill(launcher, SIGTERM) == 0 else {
+            return .text(500, "cannot signal mesh-launch: \(SystemError("kill(\(launcher))"))")
+        }
+        return .json { $0.member("launcher_pid", launcher) }
+    }
+}
+
+extension WorkloadConfiguration {
+    /// Every key, spelled as in the config file.
+    fileprivate func write(to json: inout JSONWriter) {
+        json.member("workload", workload.name)
+        json.member("namespace", workload.namespace)
+        json.member("named", isNamed)
+        json.member("version", statedVersion)
+        json.member("command", strings: command)
+        json.member("user", user.spelling)
+        json.member("serves", array: serves) { writer, port in
+            writer.object {
+                $0.member("port", port.port)
+                $0.member("protocol", port.protocol.description)
+            }
+        }
+        json.member("accepts", array: accepts) { writer, accept in
+            writer.object {
+                $0.member("from", accept.from.description)
+                $0.member("ports", array: accept.ports) { $0.value($1) }
+            }
+        }
+        json.member(
+            "calls",
+            strings: calls.map { call in call.port.map { "\(call.target):\($0)" } ?? "\(call.target)" })
+        json.member("egress", strings: egress.map(\.spelling))
+        json.member("publish", strings: publish.map(\.spelling))
+        json.member("publishes", strings: publishes.map(\.spelling))
+        json.member("subscribes", strings: subscribes.map(\.spelling))
+        json.member("datapath", datapath.rawValue)
+        json.member("consistency", consistency.rawValue)
+        json.member("sockets", strings: sockets)
+        json.member("listen", strings: listen)
+        json.member("advertise", strings: advertise)
+        json.member("records", records.rawValue)
+        json.member("otlp", telemetry?.description)
+    }
+}

@@ -1,0 +1,131 @@
+import Identity
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Transport
+import Workloads
+
+/// `GET /identity`, `GET /certificates` and `POST /renew`: the certificates of this sidecar and its peers.
+struct IdentityHandler {
+    let driver: Driver
+
+    func response() -> AdminResponse {
+        guard let source = driver.identity.credentials else {
+            return .text(503, "no certificate has been issued yet")
+        }
+        let credential = source.current
+        let now = Now.current()
+        return .json { json in
+            json.member("identity", credential.certificate.identity?.description)
+            json.member("workload", driver.workload.description)
+            json.member("instance", driver.launch.instance.description)
+            json.member("trust_domain", credential.bundle.trustDomain)
+            json.member("trust_domain_id", credential.bundle.id.description)
+            json.member("bundle", credential.bundle.sequence)
+            json.member("serial", credential.certificate.serial)
+            json.member("chain", array: Self.chain(of: credential)) { writer, certificate in
+                writer.object { Self.write(certificate, at: now.wall, to: &$0) }
+            }
+            json.member("bundle_roots", strings: credential.bundle.roots.map { $0.signingKey.keyID.hex })
+            Self.write(credential.certificate.executable, to: &json)
+            writeRenewal(of: credential, at: now, to: &json)
+            json.member("replaced_keys", array: source.replaced) { writer, old in
+                writer.object {
+                    $0.member("static_key", hex: old.staticKey.publicKey.bytes)
+                    $0.member("not_after", old.certificate.notAfter.rfc3339)
+                }
+            }
+            json.member("peers", array: driver.core.sessions) { writer, peer in
+                writer.object { Self.write(peer.peer, bundle: peer.bundle, to: &$0) }
+            }
+        }
+    }
+
+    /// Returns the leaf, issuer and root certificates, in that order.
+    static func chain(of credential: Credential) -> [Certificate] {
+        let issuer = credential.chain.prefix(1)
+        let root = credential.bundle.roots.filter { $0.signingKey.keyID == issuer.first?.issuerKeyID }
+        return [credential.certificate] + issuer + root
+    }
+
+    private func writeRenewal(of credential: Credential, at now: Now, to json: inout JSONWriter) {
+        let next = max(credential.life.renewal(at: now.wall), now.wall)
+        json.member("valid_until", credential.validUntil.rfc3339)
+        json.member("next_renewal", next.rfc3339)
+        json.member("renewals", driver.counters.renewals)
+        json.member("renewal_failures", driver.counters.renewalFailures)
+        json.member("renewal_overdue", driver.core.isRenewalAlarming(at: now.wall))
+        json.member("renewal_problem", driver.core.renewalProblem)
+    }
+
+    private static func write(_ certificate: Certificate, at now: WallTime, to json: inout JSONWriter) {
+        let life = CertificateLifetime(of: certificate)
+        json.member("kind", "\(certificate.kind)")
+        json.member("identity", certificate.identity?.description)
+        json.member("key_id", hex: certificate.signingKey.keyID)
+        if let key = certificate.contents.staticKey { json.member("static_key", hex: key.bytes) }
+        json.member("issuer_key_id", hex: certificate.issuerKeyID)
+        json.member("serial", certificate.serial)
+        json.member("not_before", certificate.notBefore.rfc3339)
+        json.member("not_after", certificate.notAfter.rfc3339)
+        // A root is never renewed; a rotation replaces it.
+        guard certificate.kind != .root else { return }
+        json.member("life_used_percent", life.percentUsed(at: now))
+        json.member("overdue", life.isAlarming(at: now))
+    }
+
+    private static func write(
+        _ executable: CertificateContents.Executable?, to json: inout JSONWriter
+    ) {
+        guard let executable else { return json.member("executable", nil) }
+        json.member("executable") { json in
+            json.member("sha256", hex: executable.digest)
+            json.member("attested", executable.attested.name)
+            json.member("interpreter", executable.interpreter?.path)
+            if let script = executable.interpreter { json.member("interpreter_sha256", hex: script.digest) }
+        }
+    }
+
+    private static func write(_ peer: SessionPeer, bundle: UInt64?, to json: inout JSONWriter) {
+        json.member("identity", peer.certificate.identity?.description)
+        json.member("serial", peer.certificate.serial)
+        if let bundle { json.member("bundle", bundle) } else { json.member("bundle", nil) }
+        json.member("valid_until", peer.validUntil.rfc3339)
+        json.member("issuer_key_id", hex: peer.certificate.issuerKeyID)
+        json.member("root_key_id", hex: peer.issuer.issuerKeyID)
+    }
+
+    /// `POST /renew`: begins a renewal. The client then sees a new serial in `/identity`.
+    func renew() -> AdminResponse {
+        guard let serial = driver.identity.credentials?.current.certificate.serial else {
+            return .text(503, "no certificate has been issued yet")
+        }
+        driver.identity.requestCredential()
+        return .json {
+            $0.member("serial", serial)
+            $0.member("renewal_failures", driver.counters.renewalFailures)
+        }
+    }
+
+    /// Returns the certificates of this workload and its peers, for `mesh policy test`. No private keys are
+    /// included.
+    func certificatesResponse() -> AdminResponse {
+        .json { json in
+            json.member("leaf", hex: driver.identity.credentials?.current.certificate.encoded)
+            json.member("peers", array: driver.sessions.links.values.compactMap { $0.peer?.certificate }) {
+                writer, leaf in
+                writer.object { $0.member("leaf", hex: leaf.encoded) }
+            }
+        }
+    }
+}
+
+extension CertificateContents.Executable.Attestation {
+    var name: String {
+        switch self {
+        case .own: "self"
+        case .issuer: "issuer"
+        }
+    }
+}

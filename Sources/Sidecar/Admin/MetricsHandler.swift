@@ -1,0 +1,348 @@
+import Glibc
+import Identity
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Transport
+import Workloads
+
+/// `GET /metrics`: uses the names of Linkerd's and Istio's TCP metrics if they fit.
+struct MetricsHandler {
+    let driver: Driver
+
+    func render() -> String {
+        let totals = driver.recorder.metrics.totals(with: driver.core.liveFlows(at: Now.current()))
+        var text = MetricsText()
+        Self.writeTransport(totals, to: &text)
+        Self.writeIstio(totals, to: &text)
+        writeMesh(to: &text)
+        writeRecords(to: &text)
+        writeProcess(to: &text)
+        return text.text
+    }
+
+    private typealias Series = [(key: FlowMetrics.Key, totals: FlowMetrics.Totals)]
+
+    /// Uses the metric names of linkerd's proxy. Written bytes go to the peer, and read bytes come from it.
+    private static func writeTransport(_ series: Series, to text: inout MetricsText) {
+        func family(
+            _ name: String, _ kind: MetricKind, _ help: String,
+            _ value: (FlowMetrics.Totals) -> UInt64
+        ) {
+            text.family(name, kind, help) { family in
+                for (key, totals) in series {
+                    family.sample(
+                        [
+                            ("direction", key.direction.rawValue), ("peer", key.peer),
+                            ("src_version", key.sourceVersion), ("dst_version", key.destinationVersion),
+                            // The label separates UDP associations from TCP connections.
+                            ("protocol", key.flowProtocol.description),
+                        ], value(totals))
+                }
+            }
+        }
+        family("tcp_open_total", .counter, "Flows opened.") { $0.opened }
+        family("tcp_close_total", .counter, "Flows closed.") { $0.closed }
+        family("tcp_open_connections", .gauge, "Flows open now.") { $0.opened &- $0.closed }
+        family("tcp_read_bytes_total", .counter, "Payload bytes received from the peer.") { $0.received }
+        family("tcp_write_bytes_total", .counter, "Payload bytes sent to the peer.") { $0.sent }
+    }
+
+    /// Uses Istio's metric names: requests count as received and responses as sent, on both sides.
+    private static func writeIstio(_ series: Series, to text: inout MetricsText) {
+        func family(_ name: String, _ help: String, _ value: (Bool, FlowMetrics.Totals) -> UInt64) {
+            text.family(name, .counter, help) { family in
+                for (key, totals) in series {
+                    family.sample(labels(of: key), value(key.direction == .outbound, totals))
+                }
+            }
+        }
+        family("istio_tcp_connections_opened_total", "Flows opened.") { $1.opened }
+        family("istio_tcp_connections_closed_total", "Flows closed.") { $1.closed }
+        family("istio_tcp_sent_bytes_total", "Payload bytes of responses.") { isCaller, totals in
+            isCaller ? totals.received : totals.sent
+        }
+        family("istio_tcp_received_bytes_total", "Payload bytes of requests.") { isCaller, totals in
+            isCaller ? totals.sent : totals.received
+        }
+    }
+
+    private static func labels(of key: FlowMetrics.Key) -> [(String, String)] {
+        func end(_ side: String, _ identity: String, _ version: String) -> [(String, String)] {
+            let workload = (try? SPIFFEIdentity(parsing: identity))?.workload
+            return [
+                ("\(side)_workload", workload?.name ?? "unknown"),
+                ("\(side)_workload_namespace", workload?.namespace ?? "unknown"),
+                ("\(side)_principal", identity), ("\(side)_version", version),
+            ]
+        }
+        return [("reporter", key.direction == .outbound ? "source" : "destination")]
+            + end("source", key.source, key.sourceVersion)
+            + end("destination", key.destination, key.destinationVersion)
+            + [("request_protocol", key.flowProtocol.description)]
+    }
+
+    private func writeMesh(to text: inout MetricsText) {
+        text.single("mesh_ready", .gauge, "1 once the workload may run.", driver.stage == .ready ? 1 : 0)
+        text.single(
+            "mesh_handshakes_total", .counter, "Handshakes with peers that succeeded.",
+            driver.counters.handshakes)
+        text.single(
+            "mesh_handshakes_failed_total", .counter,
+            "Failed handshakes from callers that knew this sidecar's key.",
+            driver.counters.failedHandshakes)
+        writeChannels(to: &text)
+        writeInstances(to: &text)
+        text.single(
+            "mesh_sessions", .gauge, "Sessions with peers, dials included.", driver.sessions.links.count)
+        text.single(
+            "mesh_call_requests_refused_total", .counter,
+            "Callback requests that were refused.", driver.core.refusedCalls)
+        text.single(
+            "mesh_decision_epoch", .gauge, "Incremented whenever an authorization decision may change.",
+            driver.core.decisionEpoch.number)
+        writePolicyMetrics(to: &text)
+        writeIdentity(to: &text)
+        if let certificate = driver.identity.credentials?.current.certificate {
+            text.single(
+                "mesh_certificate_not_after_seconds", .gauge, "Certificate expiry, as Unix time.",
+                certificate.notAfter.seconds)
+        }
+        text.single(
+            "mesh_certificate_renewal_failures_total", .counter, "Failed certificate renewals.",
+            driver.counters.renewalFailures)
+        Self.writeReasons(
+            "mesh_flows_cut_total", "Open flows cut by a sidecar.", driver.recorder.metrics.cuts,
+            to: &text)
+        Self.writeReasons(
+            "mesh_flows_refused_total", "Flows that never opened.", driver.recorder.metrics.refused, to: &text
+        )
+        text.single("mesh_denied_total", .counter, "Ports that were denied.", driver.recorder.metrics.denied)
+        text.single(
+            "mesh_names_refused_total", .counter,
+            "Name lookups refused because the name is in neither calls nor egress.",
+            driver.recorder.metrics.names)
+        text.single(
+            "mesh_connections_refused_total", .counter, "Connections refused at a limit.",
+            driver.counters.refusedConnections)
+    }
+
+    private func writeRecords(to text: inout MetricsText) {
+        let own = driver.recorder.writer.counts
+        text.single("mesh_records_written_total", .counter, "Records on disk.", own.written)
+        text.single(
+            "mesh_records_lines_total", .counter, "Lines on disk: records, signatures and gaps.", own.lines)
+        text.single(
+            "mesh_records_signatures_total", .counter, "Signatures over records.", own.signatures)
+        text.single(
+            "mesh_records_gaps_total", .counter, "Gap markers written in place of lost records.",
+            own.gaps)
+        text.single(
+            "mesh_records_pressed", .gauge,
+            "1 while records can't be written or the queue is nearly full; "
+                + "with records: required, no flow opens.",
+            driver.core.isRecordingPressed ? 1 : 0)
+        text.family("mesh_queue_drops_total", .counter, "Entries dropped by a full queue or disk.") {
+            family in
+            family.sample([("queue", "records")], own.dropped)
+            family.sample([("queue", "disk")], own.failed)
+            family.sample([("queue", "names")], driver.dns.server.refusedCount)
+            if let spans = driver.recorder.spans {
+                family.sample([("queue", "spans")], spans.queue.droppedCount)
+            }
+        }
+        if let spans = driver.recorder.spans {
+            text.single(
+                "mesh_spans_sent_total", .counter, "Spans accepted by the collector.", spans.queue.sentCount)
+        }
+    }
+
+    private static func writeReasons(
+        _ name: String, _ help: String, _ counts: [CloseReason: UInt64], to text: inout MetricsText
+    ) {
+        text.family(name, .counter, help) { family in
+            for (reason, count) in counts.sorted(by: { $0.key.rawValue < $1.key.rawValue }) {
+                family.sample([("reason", reason.name)], count)
+            }
+        }
+    }
+
+    private static func residentBytes(of process: String) -> UInt64? {
+        let pages = FileBytes.read("/proc/\(process)/statm", limit: Limits.smallFileBytesMaximum).map {
+            String(decoding: $0, as: UTF8.self)
+        }
+        let resident = pages?.split(separator: " ").dropFirst().first.flatMap { UInt64($0) }
+        return resident.map { $0 * UInt64(sysconf(Int32(_SC_PAGESIZE))) }
+    }
+
+    private static func seconds(of clock: clockid_t) -> Double {
+        var used = timespec()
+        clock_gettime(clock, &used)
+        return Double(used.tv_sec) + Double(used.tv_nsec) / 1e9
+    }
+
+    private func writeState(to text: inout MetricsText) {
+        guard let state = driver.replica.state else { return }
+        text.single(
+            "mesh_state_restarts_total", .counter, "Exits of the state process since this sidecar started.",
+            state.restarts)
+        var clock = clockid_t()
+        guard let process = state.processID, let resident = Self.residentBytes(of: String(process)),
+            clock_getcpuclockid(process, &clock) == 0
+        else { return }
+        text.single(
+            "mesh_state_resident_memory_bytes", .gauge, "Resident memory of the state's process.", resident)
+        text.family("mesh_state_cpu_seconds_total", .counter, "CPU time used by the state's process.") {
+            $0.sample([], seconds: Self.seconds(of: clock))
+        }
+    }
+
+    private func writeProcess(to text: inout MetricsText) {
+        writeState(to: &text)
+        if let resident = Self.residentBytes(of: "self") {
+            text.single("process_resident_memory_bytes", .gauge, "Resident memory.", resident)
+        }
+        let secrets = SecretMemory.pages
+        text.family("mesh_secret_memory_bytes", .gauge, "Key memory, by whether it is locked.") {
+            family in
+            family.sample([("locked", "yes")], secrets.locked)
+            family.sample([("locked", "no")], secrets.unlocked)
+        }
+        text.single(
+            "mesh_confinement_failures", .gauge, "Privileges that the kernel wouldn't let this process drop.",
+            driver.counters.confinementFailures + (driver.replica.state?.confinementFailures ?? 0))
+        text.family("process_cpu_seconds_total", .counter, "CPU time used.") { family in
+            family.sample([], seconds: Self.seconds(of: CLOCK_PROCESS_CPUTIME_ID))
+        }
+        text.single(
+            "process_start_time_seconds", .gauge, "When the sidecar started, as Unix time.",
+            driver.startedAt.wall.seconds)
+        text.single(
+            "process_max_fds", .gauge, "Maximum number of open file descriptors.",
+            driver.counters.descriptorsMaximum)
+    }
+
+    private func writeChannels(to text: inout MetricsText) {
+        guard driver.core.configuration.hasChannels else { return }
+        let counts = driver.channels.counts
+        text.single(
+            "mesh_channel_messages_sent_total", .counter,
+            "Channel messages sent to other workloads, counted once per instance.", counts.published)
+        text.single(
+            "mesh_channel_messages_received_total", .counter,
+            "Channel messages received from other workloads.", counts.heard)
+        text.single(
+            "mesh_channel_messages_missed_total", .counter,
+            "Outgoing channel messages dropped because they were too long or the subscriber was too slow.",
+            counts.missed)
+        text.single(
+            "mesh_channel_messages_unheard_total", .counter,
+            "Channel messages from other workloads that this instance missed.", counts.unheard)
+        text.single(
+            "mesh_channel_messages_denied_total", .counter,
+            "Channel messages that this sidecar denied under the domain's policy.", counts.denied)
+    }
+
+    // MARK: Metrics
+
+    private func writeInstances(to text: inout MetricsText) {
+        let all = driver.core.status.calls.flatMap { call in call.instances.map { (call.target, $0) } }
+        guard !all.isEmpty else { return }
+        let exported = all.prefix(Limits.instanceSeriesMaximum)
+        func family(
+            _ name: String, _ kind: MetricKind, _ help: String,
+            _ value: (MeshStatus.CalleeInstance) -> UInt64
+        ) {
+            text.family(name, kind, help) { family in
+                for (callee, known) in exported { family.sample(Self.labels(callee, known), value(known)) }
+            }
+        }
+        text.family(
+            "mesh_callee_instance_latency_seconds", .gauge,
+            "Time for a callee instance to accept and respond, as measured by this caller."
+        ) { family in
+            for (callee, known) in exported {
+                guard let latency = known.latency else { continue }
+                family.sample(Self.labels(callee, known), seconds: latency.seconds)
+            }
+        }
+        family("mesh_callee_instance_flows_total", .counter, "Flows sent to a callee instance.") {
+            $0.taken
+        }
+        family(
+            "mesh_callee_instance_failures_total", .counter,
+            "Flows that a callee instance refused, reset or left unanswered."
+        ) {
+            $0.failed
+        }
+        family(
+            "mesh_callee_instance_left_out", .gauge,
+            "1 while a callee instance is ejected after consecutive failures."
+        ) {
+            $0.leftOut == nil ? 0 : 1
+        }
+        family("mesh_callee_instance_left_out_total", .counter, "Ejections of a callee instance.") {
+            $0.pauses
+        }
+        text.single(
+            "mesh_callee_instances_untold", .gauge,
+            "Callee instances omitted from these metrics (limit: \(Limits.instanceSeriesMaximum)).",
+            all.count - exported.count)
+    }
+
+    private static func labels(
+        _ callee: WorkloadName, _ known: MeshStatus.CalleeInstance
+    ) -> [(String, String)] {
+        [
+            ("callee", callee.description), ("callee_instance", known.instance.bytes.prefix(4).hex),
+            ("callee_version", known.version), ("callee_host", known.host ?? ""),
+            ("callee_zone", known.zone?.name ?? ""),
+        ]
+    }
+
+    private func writePolicyMetrics(to text: inout MetricsText) {
+        let status = driver.core.status.policy
+        text.single(
+            "mesh_policy_epoch", .gauge, "Epoch of the signed policy in force.", status?.head.epoch ?? 0)
+        text.single(
+            "mesh_policy_conflict", .gauge, "1 while two policies of one epoch conflict.",
+            status?.isFrozen == true ? 1 : 0)
+        text.single(
+            "mesh_policy_behind", .gauge,
+            "1 while the policy named in this sidecar's certificate is missing.",
+            status?.isBehind == true ? 1 : 0)
+        if status?.asksForBeacons == true {
+            let left = status?.freshUntil.map { ($0 - MonotonicTime.current()).seconds } ?? 0
+            text.family("mesh_policy_fresh_seconds", .gauge, "Time until the newest beacon expires.") {
+                $0.sample([], seconds: left)
+            }
+        }
+        driver.cuts.latencies.write(to: &text)
+    }
+
+    /// Writes the expiry of each certificate in the chain, and whether its renewal is overdue.
+    private func writeIdentity(to text: inout MetricsText) {
+        guard let credential = driver.identity.credentials?.current else { return }
+        let now = Now.current().wall
+        let chain = IdentityHandler.chain(of: credential)
+        text.family(
+            "mesh_identity_cert_expiration_timestamp_seconds", .gauge,
+            "Expiry of each certificate in the chain, as Unix time."
+        ) { family in
+            for one in chain { family.sample([("certificate", "\(one.kind)")], one.notAfter.seconds) }
+        }
+        text.family(
+            "mesh_identity_renewal_overdue", .gauge,
+            "1 if a certificate has passed 66% of its lifetime without renewal."
+        ) { family in
+            for one in chain where one.kind != .root {
+                let isOverdue = CertificateLifetime(of: one).isAlarming(at: now)
+                family.sample([("certificate", "\(one.kind)")], isOverdue ? 1 : 0)
+            }
+        }
+        text.single(
+            "mesh_identity_renewals_total", .counter, "Certificates that were renewed.",
+            driver.counters.renewals)
+    }
+}

@@ -1,0 +1,146 @@
+import Glibc
+import Identity
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Transport
+import Workloads
+
+/// Requests the sidecar's certificate from the issuer at startup, and renews it while the workload runs.
+final class CredentialRenewer {
+    private let driver: Driver
+    private(set) var credentials: CredentialSource?
+    private var isRequestInFlight = false
+    private lazy var issuer = IssuerClient(path: driver.paths.issuerSocket, eventLoop: driver.loop)
+    /// The first certificate, held until the namespaces exist. Adopting it admits peers, and without the
+    /// namespaces the sidecar can neither detect open ports nor deliver a flow.
+    private var pendingCredential: Credential?
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    /// Whether a runner started this launch; the runner gives each of its launches a number.
+    var isManaged: Bool { getenv(MeshPaths.instanceNumberName) != nil }
+
+    var hasValidCertificate: Bool {
+        guard let credential = credentials?.current else { return false }
+        return Now.current().wall < credential.validUntil
+    }
+
+    /// Requests a certificate for new keys, which limits the lifetime of stolen keys. Only one request is in
+    /// flight at a time, because a recovering issuer would respond to every queued request.
+    ///
+    /// - Parameter joins: run beside other instances of the name, whatever their configuration.
+    func requestCredential(joins: Bool = false) {
+        guard !isRequestInFlight else { return }
+        isRequestInFlight = true
+        if driver.stage == .ready, !driver.node.isConnected { driver.launcher.send(.needsNode) }
+        let staticKey = X25519KeyPair(secret: .random())
+        let signingKey = SigningKeyPair(seed: .random())
+        let timeout = driver.stage == .starting ? Limits.firstCertificateTimeout : Limits.certificateTimeout
+        issuer.request(
+            makeRequest(staticKey, signingKey, joins: joins || driver.launch.joins), signedBy: signingKey,
+            timeout: .nanoseconds(Int64(timeout.nanoseconds))
+        ) { [unowned self] result in
+            isRequestInFlight = false
+            switch result {
+            case .success(let issued):
+                adopt(
+                    Credential(
+                        certificate: issued.chain.leaf, chain: [issued.chain.issuer],
+                        bundle: issued.bundle, staticKey: staticKey, signingKey: signingKey,
+                        policyHead: issued.policyHead, discoveryKey: issued.discoveryKey))
+            case .failure(.refused) where !joins && (credentials != nil || driver.launch.incarnation > 1):
+                // An instance that already had a certificate keeps its name, even if other instances have
+                // started since.
+                requestCredential(joins: true)
+            case .failure(let failure): handleFailure("\(failure)")
+            }
+        }
+    }
+
+    private func makeRequest(
+        _ staticKey: X25519KeyPair, _ signingKey: SigningKeyPair, joins: Bool
+    ) -> IssuerRequest {
+        let configuration = driver.core.configuration
+        var request = IssuerRequest(
+            subject: .workload(driver.workload), isNamed: configuration.isNamed,
+            instance: driver.launch.instance,
+            staticKey: staticKey.publicKey, signingKey: signingKey.publicKey,
+            workloadVersion: configuration.statedVersion,
+            configurationHash: SHA256.hash(configuration.encoded()), joins: joins,
+            serves: configuration.isServer,
+            executableDigest: driver.launch.executableDigest,
+            interpreter: driver.launch.interpreter, replicaSlot: driver.replica.slotNumber)
+        request.isKept = isManaged
+        request.isDraining = driver.drainer.isDraining
+        return request
+    }
+
+    /// Validates and installs a credential. If it is invalid, the current credential stays in use.
+    private func adopt(_ credential: Credential) {
+        if let problem = validationError(of: credential) {
+            return handleFailure(
+                "cannot use the certificate from this host's issuer: \(problem); see mesh trust show")
+        }
+        guard driver.network != nil || driver.isGateway else {
+            pendingCredential = credential
+            return
+        }
+        if let credentials {
+            credentials.renew(credential, at: Now.current().wall)
+            for link in driver.sessions.links.values { link.renew(credential) }
+            driver.counters.renewals += 1
+        } else {
+            credentials = CredentialSource(credential)
+        }
+        acceptPeers()
+        driver.recorder.writer.renew(credential)
+        if driver.core.configuration.records == .required { driver.recorder.writer.begin() }
+        driver.feed(.credential(credential))
+        driver.dns.flushPendingQueries()
+        driver.becomeReadyIfPossible()
+    }
+
+    private func acceptPeers() {
+        guard let credentials else { return }
+        do { try driver.sessions.acceptPeers(using: credentials) } catch { driver.fail("\(error)") }
+    }
+
+    private func handleFailure(_ why: String) {
+        if driver.stage == .starting { return driver.fail(why) }
+        driver.counters.renewalFailures += 1
+        driver.feed(.renewalFailed(why))
+    }
+
+    /// Returns why peers with the same clock or a newer trust bundle would reject the certificate, so that
+    /// the error is reported here instead of by every peer.
+    private func validationError(of credential: Credential) -> String? {
+        guard let issuer = credential.chain.first else { return "the issuer's certificate is missing" }
+        if let current = credentials?.current.bundle {
+            guard credential.bundle.id == current.id else { return "it belongs to another trust domain" }
+            guard credential.bundle.sequence >= current.sequence else {
+                return "trust bundle \(credential.bundle.sequence) is older than"
+                    + " the current bundle \(current.sequence)"
+            }
+        }
+        do {
+            let chain = CertificateChain(leaf: credential.certificate, issuer: issuer)
+            _ = try credential.bundle.verify(chain, at: Now.current().wall, skew: .seconds(0))
+            return nil
+        } catch { return "\(error)" }
+    }
+
+    func adoptPendingCredential() { if let credential = pendingCredential.take() { adopt(credential) } }
+
+    func reportDraining(then done: @escaping () -> Void) {
+        let key = SigningKeyPair(seed: .random())
+        // The request only tells the issuer that this instance drains. Its current certificate stays in
+        // use.
+        issuer.request(
+            makeRequest(X25519KeyPair(secret: .random()), key, joins: true), signedBy: key,
+            timeout: .seconds(1)
+        ) { _ in done() }
+    }
+}

@@ -1,0 +1,232 @@
+import Glibc
+import Identity
+import Logging
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Transport
+import Workloads
+
+/// Owns the UDP listeners, and creates and expires UDP associations in both directions.
+final class DatagramRouter: DatagramOwner {
+    private let driver: Driver
+    private var listeners: [Endpoint: DatagramListener] = [:]
+    private lazy var callerPorts = CallerPorts { [unowned self] in listeners[$0] != nil }
+    /// The flows that are UDP associations.
+    private var associations: Set<FlowHandle> = []
+    private var isSweepScheduled = false
+    private var associationsClearedAt = MonotonicTime(nanoseconds: 0)
+    /// Sockets for ICMP port unreachable, created on first use.
+    private var errorSockets: [SocketKind: Int32] = [:]
+    private var stackListeners: [Endpoint: DatagramListener] = [:]
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    private func makeStackListener(at endpoint: Endpoint) -> DatagramListener {
+        DatagramListener(
+            endpoint, owner: self,
+            answers: { [unowned self] in
+                driver.tap.stack?.send($0, from: endpoint, to: $1)
+            })
+    }
+
+    /// Routes a datagram that the workload sent to a VIP through its TAP device.
+    func receive(_ datagram: [UInt8], from source: Endpoint, to destination: Endpoint, on stack: StackClient)
+    {
+        let listener = stackListeners[destination]
+        if let association = callerPorts.framed(from: destination, to: source, orAnyPort: listener == nil) {
+            return association.answer(ByteBuffer(bytes: datagram), fromPort: source.port)
+        }
+        if let listener { return listener.received(ByteBuffer(bytes: datagram), from: source) }
+        let dial = RefusedDial(source: source, destination: destination, .udp)
+        driver.dials.hold(dial) { [unowned self, weak stack] in
+            if let listener = stackListeners[destination] {
+                return listener.received(ByteBuffer(bytes: datagram), from: source)
+            }
+            driver.feed(.dialRefused(dial))
+            stack?.refuse(datagramFrom: source, to: destination)
+        }
+    }
+
+    func openStackListener(at endpoint: Endpoint) {
+        let listener = stackListeners[endpoint] ?? makeStackListener(at: endpoint)
+        listener.isServed = true
+        stackListeners[endpoint] = listener
+    }
+
+    func closeStackListener(at endpoint: Endpoint) { stackListeners.removeValue(forKey: endpoint)?.close() }
+
+    func closeListener(at endpoint: Endpoint) { listeners.removeValue(forKey: endpoint)?.close() }
+
+    // MARK: Outbound
+
+    func listen(_ endpoint: Endpoint) throws(SystemError) {
+        if let known = listeners[endpoint] {
+            known.isServed = true
+            return
+        }
+        let listener = DatagramListener(endpoint, owner: self)
+        for association in callerPorts.associations(from: endpoint) { association.narrow() }
+        try listener.open(driver.sockets, on: driver.loop)
+        listeners[endpoint] = listener
+    }
+
+    func listener(forGuestsAt endpoint: Endpoint) -> DatagramListener? {
+        if let known = stackListeners[endpoint] ?? listeners[endpoint] { return known }
+        if driver.network?.datapath == .slirp {
+            let listener = makeStackListener(at: endpoint)
+            listener.isServed = false
+            stackListeners[endpoint] = listener
+            return listener
+        }
+        do {
+            try listen(endpoint)
+        } catch {
+            driver.logger.warning("dropped a UDP reply from unexpected source \(endpoint): \(error)")
+        }
+        listeners[endpoint]?.isServed = false
+        return listeners[endpoint]
+    }
+
+    func guestsLeft(_ listener: DatagramListener) {
+        let endpoint = listener.endpoint
+        if stackListeners[endpoint] === listener { stackListeners[endpoint] = nil }
+        if listeners[endpoint] === listener { listeners[endpoint] = nil }
+        listener.close()
+    }
+
+    func newAssociation<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made? {
+        guard driver.stage != .stopping, driver.router.flows.count < driver.router.flowsMaximum,
+            hasRoomForAssociation()
+        else {
+            driver.counters.refusedConnections += 1
+            return nil
+        }
+        let made = make(driver.router.nextHandle())
+        driver.router.insert(made, as: made.handle)
+        associations.insert(made.handle)
+        scheduleSweep()
+        return made
+    }
+
+    func associationBegan(_ association: OutboundAssociation, source: Endpoint, destination: Endpoint) {
+        driver.feed(.workloadDialled(association.handle, source: source, destination: destination, .udp))
+    }
+
+    func sendPortUnreachable(source: Endpoint, destination: Endpoint) {
+        // On `slirp` the workload's datagrams arrive through its TAP device, not through M.
+        if driver.network?.datapath == .slirp {
+            driver.tap.stack?.refuse(datagramFrom: source, to: destination)
+            return
+        }
+        guard let message = PortUnreachable(source: source, destination: destination) else { return }
+        do {
+            message.send(on: try errorSocket(isIPv6: source.address.isV6))
+        } catch {
+            driver.logger.warning("cannot send ICMP port unreachable: \(error)")
+        }
+    }
+
+    private func errorSocket(isIPv6: Bool) throws(SystemError) -> Int32 {
+        let kind = SocketKind(location: .mesh, use: .errors, isIPv6: isIPv6)
+        if let socket = errorSockets[kind] { return socket }
+        let socket = try driver.sockets.take(kind)
+        errorSockets[kind] = socket
+        return socket
+    }
+
+    // MARK: Inbound
+
+    func deliver(
+        _ id: FlowHandle, _ linkID: LinkID, _ stream: StreamID, _ routes: WorkloadRoutes,
+        _ permit: FlowPermit
+    ) {
+        guard let link = driver.sessions.links[linkID], hasRoomForAssociation() else {
+            return driver.feed(.deliveryFailed(id, .limit))
+        }
+        let association = InboundAssociation(
+            id, routes: routes, events: driver.socketEvents, sockets: driver.sockets,
+            callerPorts: callerPorts, owner: self)
+        do {
+            guard try openAsFrames(association, routes) || association.open() else {
+                return driver.feed(.deliveryFailed(id, .unreachable))
+            }
+        } catch {
+            driver.logger.warning("\(error)")
+            return driver.feed(.deliveryFailed(id, .unreachable))
+        }
+        driver.router.insert(association, as: id)
+        associations.insert(id)
+        scheduleSweep()
+        driver.feed(.delivered(id))
+        association.join(link, stream)
+        link.attach(stream, permit: permit, end: association)
+    }
+
+    /// On `slirp` a socket in W can't have the address by which the program dials the caller, nor a port that
+    /// the program has itself. If that matters, the datagrams go through the TAP, unless the program listens
+    /// on 127.0.0.1 alone.
+    private func openAsFrames(_ association: InboundAssociation, _ routes: WorkloadRoutes) -> Bool {
+        guard driver.network?.datapath == .slirp, let stack = driver.tap.stack, let caller = routes.caller,
+            let destination = routes.first.first?.destination,
+            driver.core.isCallee(at: caller.address)
+                || driver.program.acceptsDatagram(
+                    from: caller, to: Endpoint(destination.address, caller.port)),
+            !callerPorts.isTaken(from: caller, to: destination),
+            driver.program.acceptsDatagram(from: caller, to: destination)
+        else { return false }
+        association.open(from: caller, to: destination) { [weak stack] data, port in
+            stack?.wake()
+            stack?.send(data, from: caller, to: Endpoint(destination.address, port))
+        }
+        return true
+    }
+
+    // MARK: Teardown
+
+    func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { driver.router.flowEnded(flow, reason) }
+
+    func finish(_ socket: ClosingSocket, of flow: FlowHandle) { driver.router.finish(socket, of: flow) }
+
+    func removeAssociation(_ id: FlowHandle) { associations.remove(id) }
+
+    /// Sweeps all associations every few seconds, instead of keeping a timer for each.
+    private func scheduleSweep() {
+        guard !isSweepScheduled else { return }
+        isSweepScheduled = true
+        let bound = NIOLoopBound(self, eventLoop: driver.loop)
+        driver.loop.scheduleTask(in: .seconds(5)) { bound.value.sweep() }
+    }
+
+    private func sweep() {
+        isSweepScheduled = false
+        let now = MonotonicTime.current()
+        for listener in listeners.values { listener.sweep(at: now) }
+        driver.ports.sweepListeners(at: now)
+        expireAssociations(idleFor: Limits.associationIdle, at: now)
+        if !associations.isEmpty { scheduleSweep() }
+    }
+
+    private func expireAssociations(idleFor time: MonotonicTime.Duration, at now: MonotonicTime) {
+        for id in associations {
+            guard let association = driver.router.flows[id] as? any Association,
+                now - association.lastUse >= time
+            else {
+                continue
+            }
+            association.expire()
+        }
+    }
+
+    /// If there are too many associations, they expire sooner. Checked once a second.
+    private func hasRoomForAssociation() -> Bool {
+        let now = MonotonicTime.current()
+        if associations.count >= Limits.associationsMaximum, now - associationsClearedAt >= .seconds(1) {
+            associationsClearedAt = now
+            expireAssociations(idleFor: Limits.associationIdleLeast, at: now)
+        }
+        return associations.count < Limits.associationsMaximum
+    }
+}

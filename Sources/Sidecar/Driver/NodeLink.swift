@@ -1,0 +1,80 @@
+import Identity
+import Logging
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Transport
+import Workloads
+
+/// The backoff state while the node is unreachable.
+private struct NodeRetry {
+    var absence = NodeAbsence()
+    var request: Scheduled<Void>?
+}
+
+/// The connection to this host's node. While the node is unreachable, the launcher is asked to start one.
+final class NodeLink {
+    private let driver: Driver
+    private(set) var isConnected = false
+    private var retry = NodeRetry()
+    private(set) lazy var client = NodeClient(
+        path: driver.paths.topicsSocket, instanceDirectory: driver.instanceDirectory,
+        launcherProcessID: LauncherLink.processID, eventLoop: driver.loop
+    ) { [unowned self] in handle($0) }
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    private func handle(_ event: NodeClient.Event) {
+        switch event {
+        case .connected:
+            handleConnect()
+            driver.feed(.nodeConnected)
+        case .announcement(let bytes, let certificates):
+            driver.feed(.announcement(bytes, certificates: certificates))
+        case .tombstone(let bytes): driver.feed(.tombstone(bytes))
+        case .policy(let message): driver.feed(.nodePolicy(message))
+        case .reachable(let endpoints, let relays, let zone):
+            driver.sessions.setReachable(at: endpoints, relays: relays, zone: zone)
+        case .detours(let endpoints, let isOpen): driver.feed(.detours(endpoints, isOpen: isOpen))
+        case .callRequested(let sealed, let issuer, let endpoints):
+            driver.feed(.callRequested(sealed, issuerKeyID: issuer, endpoints: endpoints))
+        case .callWaits(let number, let endpoints): driver.sessions.connect(to: endpoints, number, .relayed)
+        case .trust(let sequence):
+            if sequence > driver.identity.credentials?.current.bundle.sequence ?? .max {
+                driver.identity.requestCredential()
+            }
+        case .refused(let why): driver.logger.warning("mesh-node: \(why)")
+        case .disconnected(let why):
+            driver.sessions.handleNodeLoss()
+            handleDisconnect()
+            driver.logger.info("mesh-node is unreachable, retrying: \(why)")
+        }
+    }
+
+    private func handleConnect() {
+        isConnected = true
+        retry.request?.cancel()
+        retry = NodeRetry()
+    }
+
+    /// Called when the connection is lost or can't be made, and repeatedly until there is a node.
+    private func handleDisconnect() {
+        isConnected = false
+        guard retry.request == nil, driver.stage != .stopping else { return }
+        let pause = retry.absence.pause(
+            isLaunching: driver.stage == .starting, chance: .random(in: 0...UInt64.max))
+        let bound = NIOLoopBound(self, eventLoop: driver.loop)
+        retry.request = driver.loop.scheduleTask(in: .nanoseconds(Int64(pause.nanoseconds))) {
+            bound.value.requestNode()
+        }
+    }
+
+    private func requestNode() {
+        retry.request = nil
+        guard !isConnected, driver.stage != .stopping else { return }
+        driver.launcher.send(.needsNode)
+        handleDisconnect()
+    }
+}

@@ -1,0 +1,53 @@
+import NIOCore
+import Primitives
+import SidecarLogic
+import Workloads
+
+/// Delays the program's start until its callees' ports are known.
+final class CalleeWait {
+    private let driver: Driver
+    /// When the callees became the only reason to delay the program.
+    private var waitingSince: NIODeadline?
+    private var deadlineTimer: Scheduled<Void>?
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    /// Returns whether the program must keep waiting, and arms the timeout if so. A program may connect
+    /// immediately, to an address saved by an earlier run, and a running callee needs a few milliseconds to
+    /// report its ports.
+    func waitIfNeeded() -> Bool {
+        guard driver.launch.incarnation == 1 else { return false }
+        let since = waitingSince ?? .now()
+        waitingSince = since
+        let timeout =
+            switch max(driver.core.acquaintance, driver.core.audience) {
+            case .complete: MonotonicTime.Duration.seconds(0)
+            case .unannounced: Limits.calleeAnnouncementTimeout
+            case .meeting: Limits.calleeMeetingTimeout
+            }
+        let deadline = since + .nanoseconds(Int64(timeout.nanoseconds))
+        deadlineTimer?.cancel()
+        deadlineTimer = nil
+        guard .now() < deadline else { return false }
+        let bound = NIOLoopBound(self, eventLoop: driver.loop)
+        deadlineTimer = driver.loop.scheduleTask(deadline: deadline) {
+            bound.value.driver.becomeReadyIfPossible()
+        }
+        return true
+    }
+
+    /// Checks again after each input, since any input may end the wait.
+    func recheck() {
+        guard driver.stage == .starting, let timer = deadlineTimer else { return }
+        timer.cancel()
+        deadlineTimer = nil
+        driver.loop.assumeIsolated().execute { self.driver.becomeReadyIfPossible() }
+    }
+}
+
+extension Limits {
+    /// How long a program's start waits for the announcements of callees, and for sessions with those
+    /// announced.
+    static let calleeAnnouncementTimeout = MonotonicTime.Duration.milliseconds(20)
+    static let calleeMeetingTimeout = MonotonicTime.Duration.milliseconds(500)
+}

@@ -1,0 +1,190 @@
+import Glibc
+import Identity
+import Logging
+import NIOCore
+import Primitives
+import ReplicatedState
+import SidecarLogic
+import SidecarProtocol
+import StateFiles
+import SystemIO
+import Transport
+import Workloads
+
+/// This instance's replica of `state.mesh`: its directory, its process, and its messages to other replicas.
+final class LocalReplica {
+    private let driver: Driver
+    private var stateSlot: StateSlot?
+    /// How this replica creates or joins a strong state's group.
+    private var bootstrap: GroupFile.Beginning?
+    private(set) var isLeader = false
+    private(set) var stateTrouble: GroupTrouble?
+    private(set) var state: StateService?
+    /// True until the state has read its files, or the launch stops waiting for that.
+    private(set) var isLoading = false
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    /// Whether the state is strong, or this replica is a witness.
+    var isStrong: Bool { bootstrap != nil }
+
+    var hasSlot: Bool { stateSlot != nil }
+
+    var slotNumber: UInt32? { stateSlot?.number }
+
+    /// Locks a directory for this replica. Must precede the certificate request, which includes the slot
+    /// number.
+    func acquireSlot() throws(SystemError) {
+        guard driver.core.configuration.hasState else { return }
+        let directory = driver.paths.stateDataDirectory(driver.workload)
+        let slot = try StateSlot.take(in: directory)
+        stateSlot = slot
+        state = StateService(
+            directory: slot.directory, sockets: driver.socketEvents,
+            tellLauncher: { [unowned self] in driver.launcher.send($0, $1) },
+            handler: { [unowned self] in handle($0) })
+        state?.start()
+        if driver.core.configuration.consistency == .witness {
+            bootstrap = .joins
+            return
+        }
+        guard driver.core.configuration.consistency == .strong else { return }
+        do {
+            // If there are several hosts, only the host with the root key may create the group, so that no
+            // second group appears.
+            let mayFound =
+                access(driver.paths.rootKeyFile, F_OK) == 0
+                || access(driver.paths.nodeConfigurationFile, F_OK) != 0
+            bootstrap = try GroupFile.beginning(in: directory, of: slot.name, mayFound: mayFound)
+        } catch {
+            throw SystemError("cannot determine the state's replica group: \(error.stage)", code: error.code)
+        }
+        if bootstrap == .unknown {
+            let text: String =
+                "waiting for an existing replica of the state; if there is none, "
+                + "run \"mesh state init \(driver.workload)\" on one host"
+            driver.logger.warning("\(text)")
+        }
+    }
+
+    /// Starts the replica when the core requests the `state.mesh` listener, possibly before the namespaces
+    /// exist.
+    func start() {
+        guard let state, state.settings == nil, let stateSlot,
+            let domain = driver.identity.credentials?.current.bundle.id,
+            let eventual = StateGroup(ReplicaGroup.eventual(of: driver.workload, in: domain)),
+            let strong = StateGroup(ReplicaGroup.strong(of: driver.workload, in: domain))
+        else { return }
+        let founds: UInt64? = if case .founds(let group) = bootstrap { group } else { nil }
+        state.begin(
+            StateSettings(
+                workload: driver.workload.description, path: stateSlot.directory.path,
+                replica: stateSlot.name,
+                group: isStrong ? strong : eventual, otherGroup: isStrong ? eventual : strong,
+                configuration: driver.core.configuration.state, address: driver.range.state.description,
+                isStrong: isStrong,
+                founds: founds, isGuest: driver.launch.joins && !driver.identity.isManaged,
+                isWitness: driver.core.configuration.consistency == .witness))
+        isLoading = true
+        // After the timeout the workload starts while the log is still loading, and its first command blocks.
+        driver.socketEvents.later(.nanoseconds(Int64(Limits.stateStartTimeout.nanoseconds))) {
+            [unowned self] in
+            stopWaiting()
+        }
+    }
+
+    private func handle(_ event: StateService.Event) {
+        switch event {
+        case .report(let report): handle(report)
+        case .listens(let listens): driver.feed(listens ? .stateBegan : .stateEnded)
+        case .ended(let why): handleExit(why)
+        case .lost(let why):
+            // The launcher starts the next sidecar.
+            driver.fail("cannot save the state: \(why)")
+            exit(1)
+        }
+    }
+
+    private func handle(_ report: StateProcessReport) {
+        switch report {
+        case .send(let message, let replica): driver.feed(.replicate(message, to: replica))
+        case .published(let channel, let text): driver.channels.publish((channel, text))
+        case .opened:
+            stateTrouble = nil
+            stopWaiting()
+        case .leads(let leads):
+            isLeader = leads
+            // A leader has the group on its disk.
+            if leads, case .founds = bootstrap { confirmGroup() }
+        case .told(let text):
+            driver.logger.notice("\(text)")
+            driver.launcher.send(.refused(text))
+        case .troubled(let trouble): stateTrouble = trouble
+        case .log(let level, let text): driver.logger.log(level: Logger.Level(level), "\(text)")
+        case .began, .failed, .role, .startScripts, .endScripts, .working: break
+        }
+    }
+
+    /// Handles the exit of the state process. This fails a launch; a running program only loses its
+    /// connections to the state.
+    private func handleExit(_ why: String?) {
+        isLeader = false
+        let text =
+            why.map { "cannot save the state: \($0)" } ?? "the state process crashed or was killed"
+        guard driver.stage != .starting else { return driver.fail(text) }
+        guard stateTrouble?.text != text else { return }
+        stateTrouble = GroupTrouble(
+            kind: .ended, text: text,
+            fix: "the state process restarts from its saved data; clients must reconnect")
+        driver.logger.error("\(text); restarting from saved data")
+        driver.launcher.send(.refused("\(text); restarting from saved data"))
+    }
+
+    /// Announces that this replica is leaving. It counts as the leader until it reports otherwise, since
+    /// other replicas may still need it.
+    func leave() {
+        guard let state else { return }
+        isLeader = true
+        state.send(.leave)
+    }
+
+    /// Waits until the state has written its files, and unlocks its directory.
+    func close() {
+        guard let state = state.take() else { return }
+        if !state.close(atMost: .seconds(2)) {
+            driver.logger.error(
+                "timed out saving the state to disk; the next start will recover from the log")
+        }
+        // An exiting sidecar needs no further cleanup.
+        guard driver.stage != .stopping else { return }
+        state.release()
+        stateSlot = nil
+        isLeader = false
+    }
+
+    private func confirmGroup() {
+        do { try GroupFile.confirm(in: driver.paths.stateDataDirectory(driver.workload)) } catch {
+            driver.logger.warning("cannot confirm the state's replica group: \(error)")
+        }
+    }
+
+    private func stopWaiting() {
+        guard isLoading else { return }
+        isLoading = false
+        driver.becomeReadyIfPossible()
+    }
+
+    func listen() {
+        guard let network = driver.network, let state, driver.core.configuration.consistency != .witness
+        else { return }
+        if network.datapath == .slirp {
+            return driver.tap.listen(driver.range.state.address, MeshRange.statePort)
+        }
+        do {
+            let socket = try driver.dials.meshListeners.open(driver.range.state)
+            state.listen(socket)
+        } catch {
+            driver.logger.error("cannot listen on state.mesh: \(error)")
+        }
+    }
+}

@@ -1,0 +1,269 @@
+import CLinuxShims
+import Glibc
+import Identity
+import Logging
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Transport
+import Workloads
+
+/// Handles the traffic on the workload's TAP device: egress on both datapaths, and mesh traffic on `slirp`.
+final class TAPNetwork: StackClientDelegate {
+    /// How long a replacement sidecar retries dials. It usually reconnects to its callees within a tenth of
+    /// this time.
+    private static let reconnectionTimeout = MonotonicTime.Duration.seconds(2)
+
+    private let driver: Driver
+    private var hostNameServersReadAt = MonotonicTime(nanoseconds: 0)
+    private var tapDevice: Int32?
+    private(set) var stack: StackClient?
+    private var stackCounters = StackCounters()
+    /// Whether a stack process has exited, which orphans its connections.
+    private var hasLostStack = false
+    /// Endpoints that were allowed before the stack existed.
+    private var pendingEndpoints: [(Endpoint, MonotonicTime?)] = []
+    private var pendingRanges: [(EgressRange, MonotonicTime?)] = []
+    /// Peers' ports that the workload may dial, on `slirp`.
+    private var listeners: Set<StackListener> = []
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    private var isSlirp: Bool { driver.network?.datapath == .slirp }
+
+    /// Prepares the stack, whose process starts on the workload's first frame. Does nothing without a TAP
+    /// device.
+    func startStack() {
+        guard let tap = tapDevice, stack == nil, let own = driver.core.ownAddress?.v4 else { return }
+        let path = driver.instanceDirectory + "/" + MeshPaths.stackLogName
+        let log =
+            driver.launch.logsToStandardError
+            ? dup(STDERR_FILENO) : Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
+        let starter = LauncherStackStarter(launcher: Sidecar.launcherSocket, log: log)
+        let stack = StackClient(
+            StackClient.Settings(
+                tap: tap, own: IPv4Address(number: own), datapath: driver.network?.datapath ?? .veth,
+                starter: starter),
+            events: driver.socketEvents, delegate: self)
+        stack.start()
+        self.stack = stack
+        refreshHostNameServers()
+        if isSlirp {
+            stack.serve(driver.range.nameService)
+            driver.feed(.seesRefusedDials)
+        }
+        for listener in listeners where listener.flowProtocol == .tcp { stack.serve(listener.endpoint) }
+        for (endpoint, until) in pendingEndpoints { allowEgress(endpoint, until) }
+        for (range, until) in pendingRanges { allowEgress(range, until) }
+        pendingEndpoints = []
+        pendingRanges = []
+    }
+
+    func allowEgress(_ endpoint: Endpoint, _ until: MonotonicTime?) {
+        guard let stack else { return pendingEndpoints.append((endpoint, until)) }
+        if !stack.allow(endpoint, until: until) {
+            driver.logger.warning("cannot allow egress to \(endpoint)")
+        }
+    }
+
+    /// Warns if a reload added an egress rule inside the workload's mesh range, which only a restart can
+    /// move.
+    func warnIfEgressOverlapsMesh() {
+        var choice = RangeChoice(driver.core.configuration)
+        choice.kept = driver.range
+        guard choice.ranges.own != driver.range else { return }
+        driver.logger.warning(
+            "egress overlaps this workload's mesh range \(driver.range); restart the workload")
+    }
+
+    func revokeEgress(_ endpoint: Endpoint) {
+        pendingEndpoints.removeAll { $0.0 == endpoint }
+        stack?.revoke(endpoint)
+    }
+
+    func allowEgress(_ range: EgressRange, _ until: MonotonicTime?) {
+        guard let stack else { return pendingRanges.append((range, until)) }
+        if !stack.allow(range, until: until) { driver.logger.warning("cannot allow egress to \(range)") }
+    }
+
+    func revokeEgress(_ range: EgressRange) {
+        pendingRanges.removeAll { $0.0 == range }
+        stack?.revoke(range)
+    }
+
+    func attach(_ device: Int32?) { tapDevice = device }
+
+    // MARK: TCP to virtual addresses
+
+    func stack(
+        _ stack: StackClient, asks id: StackQuestionID, from source: Endpoint, to destination: Endpoint
+    ) {
+        let listener = StackListener(destination, .tcp)
+        if destination == driver.range.nameService || listeners.contains(listener) {
+            return stack.answer(id, .open)
+        }
+        stack.answer(id, .wait)
+        answer(id, of: stack, after: RefusedDial(source: source, destination: destination, .tcp))
+    }
+
+    /// Answers once the callee has been asked for the port.
+    private func answer(_ id: StackQuestionID, of stack: StackClient, after dial: RefusedDial) {
+        driver.dials.hold(dial) { [unowned self, weak stack] in
+            guard let stack else { return }
+            if listeners.contains(StackListener(dial.destination, .tcp)) {
+                return stack.answer(id, .open)
+            }
+            // A replacement sidecar may see a dial before it has reconnected to the callee, so it retries.
+            if driver.launch.incarnation > 1,
+                MonotonicTime.current() - driver.startedAt.monotonic < Self.reconnectionTimeout
+            {
+                return driver.socketEvents.later(.milliseconds(20)) { [self] in
+                    answer(id, of: stack, after: dial)
+                }
+            }
+            driver.feed(.dialRefused(dial))
+            stack.answer(id, .refuse)
+        }
+    }
+
+    func stack(
+        _ stack: StackClient, opened flow: CInt, for id: StackQuestionID, from source: Endpoint,
+        to destination: Endpoint
+    ) {
+        if destination == driver.range.nameService { return driver.dns.server.serve(flow) }
+        if destination == driver.range.state {
+            if let state = driver.replica.state {
+                state.adopt(flow, from: source.description)
+            } else {
+                close(flow)
+            }
+            return
+        }
+        let connection = StackConnection(id, from: source, to: destination, in: stack)
+        driver.router.acceptOutbound(flow, local: destination, remote: source, stack: connection)
+    }
+
+    func stack(_ stack: StackClient, ended id: StackQuestionID, isClean: Bool) {
+        driver.router.stackConnectionClosed(id, isClean: isClean)
+    }
+
+    // MARK: UDP to virtual addresses
+
+    func stack(
+        _ stack: StackClient, received datagram: [UInt8], from source: Endpoint, to destination: Endpoint
+    ) {
+        if destination == driver.range.nameService || stack.answersQuestions(at: destination) {
+            return driver.dns.server.received(
+                datagram, .frames { [weak stack] in stack?.send($0, from: destination, to: source) })
+        }
+        driver.datagrams.receive(datagram, from: source, to: destination, on: stack)
+    }
+
+    // MARK: Listeners
+
+    /// On `slirp` a listener is an entry in the stack. For other endpoints the stack asks before it completes
+    /// a connection.
+    func listen(_ address: IPAddress, _ port: ServicePort) {
+        let endpoint = Endpoint(address, port.port)
+        listeners.insert(StackListener(endpoint, port.protocol))
+        if port.protocol == .tcp { stack?.serve(endpoint) }
+        guard port.protocol == .udp else { return }
+        driver.datagrams.openStackListener(at: endpoint)
+    }
+
+    func unlisten(_ address: IPAddress, _ port: ServicePort) {
+        let endpoint = Endpoint(address, port.port)
+        listeners.remove(StackListener(endpoint, port.protocol))
+        if port.protocol == .tcp { stack?.withdraw(endpoint) }
+        if port.protocol == .udp { driver.datagrams.closeStackListener(at: endpoint) }
+    }
+
+    // MARK: Egress
+
+    func stack(_ stack: StackClient, reports egress: EgressReport) {
+        if case .refused(_, let attempts) = egress.event {
+            driver.counters.egressRefusals += UInt64(attempts)
+        }
+        if egress.tuple.destination.port == WorkloadResolver.port { refreshHostNameServers() }
+        driver.feed(egress.input)
+    }
+
+    func stack(_ stack: StackClient, counts counters: StackCounters) { stackCounters = counters }
+
+    func orphans(of stack: StackClient) -> [FourTuple] {
+        guard driver.launch.incarnation > 1 || hasLostStack else { return [] }
+        return driver.program.connections().compactMap { connection in
+            let destination = IPv4Address(number: connection.destination)
+            // On `veth`, connections within the mesh bypass the stack.
+            let isCarried =
+                driver.range.contains(destination)
+                ? isSlirp && driver.range.isDialled(destination)
+                : driver.core.ranges.alias?.contains(destination) != true
+            guard isCarried, connection.source == driver.core.ownAddress?.v4,
+                connection.source != connection.destination
+            else { return nil }
+            return FourTuple(
+                source: IPv4Endpoint(IPv4Address(number: connection.source), connection.source_port),
+                destination: IPv4Endpoint(destination, connection.destination_port))
+        }
+    }
+
+    func stack(_ stack: StackClient, ended reason: String) {
+        hasLostStack = true
+        driver.router.handleStackExit()
+        driver.logger.error("the user-space stack exited and will restart on the next packet: \(reason)")
+    }
+
+    /// Answers queries at the addresses of the host's current name servers, which are read at most every 20
+    /// ms.
+    ///
+    /// A host program sends queries there after the host has replaced /etc/resolv.conf, until init has
+    /// mounted the workload's own file again. Some resolvers cache the file for seconds.
+    private func refreshHostNameServers() {
+        let now = MonotonicTime.current()
+        guard driver.core.configuration.image.name.isEmpty, now >= hostNameServersReadAt + .milliseconds(20)
+        else {
+            return
+        }
+        hostNameServersReadAt = now
+        let file: [UInt8] = FileBytes.read("/etc/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? []
+        // The C library uses the first three servers.
+        let servers: [IPAddress] = WorkloadResolver.servers(in: file).prefix(3).filter { !$0.isLoopback }
+        stack?.answerQuestions(at: servers.map { Endpoint($0, WorkloadResolver.port) })
+    }
+}
+
+/// Starts the stack through the launcher, because the sidecar's seccomp filter forbids exec.
+private final class LauncherStackStarter: StackStarter {
+    private let launcher: Int32
+    /// The descriptor for the process's log.
+    private let log: Int32
+
+    init(launcher: Int32, log: Int32) {
+        self.launcher = launcher
+        self.log = log
+    }
+
+    func startStack(channel: CInt) throws(SystemError) {
+        let message = SidecarMessage.startStack.encoded()
+        guard mesh_send(launcher, message, message.count, [channel, log], 2) == message.count else {
+            throw SystemError("message to mesh-launch")
+        }
+    }
+
+    func endStack() {
+        let message = SidecarMessage.endStack.encoded()
+        _ = mesh_send(launcher, message, message.count, nil, 0)
+    }
+}
+
+private struct StackListener: Hashable {
+    var endpoint: Endpoint
+    var flowProtocol: FlowProtocol
+    init(_ endpoint: Endpoint, _ flowProtocol: FlowProtocol) {
+        self.endpoint = endpoint
+        self.flowProtocol = flowProtocol
+    }
+}

@@ -1,0 +1,152 @@
+// This sidecar's own certificates and announcements.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    mutating func adopt(_ credential: Credential) {
+        let isFirst = self.credential == nil
+        let isOtherBundle = self.credential?.bundle != credential.bundle
+        previousStaticKey = self.credential?.staticKey
+        self.credential = credential
+        renewalProblem = nil
+        adoptFloor(of: credential, isFirst: isFirst)
+        updateEgressForRevocation()
+        armOwnTimers()
+        if isOtherBundle { verifyPeers() }
+        if isFirst {
+            initializeAddresses(in: credential.bundle.id)
+            openCallees()
+            if configuration.hasState {
+                effects.append(.listen(ranges.own.state.address, MeshRange.statePort))
+            }
+            if wantsIPv6 { openIPv6() }
+            allowLiterals()
+        }
+        for name in callees.keys.sorted() { subscribe(to: name) }
+        subscribeToReplicas()
+        updateChannels()
+        // Hosts may have announced their workloads under roots that weren't known here.
+        if isOtherBundle, !isFirst { resubscribe() }
+        redecide()
+        register()
+        sendAllVerdicts()
+        for id in links.keys.sorted() { sendPolicyHeads(on: id) }
+        for name in callees.keys.sorted() { connect(name) }
+    }
+
+    private mutating func initializeAddresses(in domain: TrustDomainID) {
+        if var restoredAddresses, restoredAddresses.domain == domain, restoredAddresses.range == ranges.own,
+            restoredAddresses.address(of: configuration.workload) != nil
+        {
+            restoredAddresses.own = configuration.workload
+            addresses = restoredAddresses
+        } else {
+            addresses = VirtualAddresses(domain: domain, own: configuration.workload, range: ranges.own)
+            persistAddresses()
+        }
+        addresses?.alias = ranges.alias
+        assignInstanceAddress(in: domain)
+    }
+
+    // MARK: Announcing
+
+    mutating func announce(at places: OwnEndpoints) {
+        let isElsewhere = !self.endpoints.addresses.isEmpty && self.endpoints.addresses != places.addresses
+        self.endpoints = places
+        register()
+        if isElsewhere { hostMoved() }
+    }
+
+    /// Registers our certificates, announcements and tombstone with the node.
+    mutating func register() {
+        guard let credential, isNodeConnected, !isStopping else { return }
+        announcedSequence += 1
+        let tombstone = Tombstone(
+            certificate: credential.certificate, incarnation: incarnation, sequence: announcedSequence
+        ).signed(by: credential.signingKey)
+        effects.append(
+            .register(
+                announcements: topicsToAnnounceOn.compactMap { announcement(on: $0, by: credential) },
+                certificates: ([credential.certificate] + credential.chain).map(\.encoded),
+                tombstone: tombstone))
+        timers.set(.announcement, at: now.monotonic + Limits.announcementRenewal)
+    }
+
+    private var topicsToAnnounceOn: [String] {
+        guard configuration.isNamed, !endpoints.all.isEmpty, !authorizer.isOwnRevoked, !isDraining else {
+            return []
+        }
+        return
+            (configuration.isServer && !isWithheld ? [TopicName.service(configuration.workload)] : [])
+            + (isReplica ? [TopicName.state(configuration.workload)] : [])
+            + (announcesChannels ? [TopicName.channels(configuration.workload.namespace)] : [])
+    }
+
+    private mutating func announcement(on topic: String, by credential: Credential) -> [UInt8]? {
+        let left = now.wall.duration(until: credential.validUntil)
+        guard left > .seconds(0) else { return nil }
+        var announcement = Announcement(
+            topic: TopicID(name: topic, key: credential.discoveryKey),
+            certificate: credential.certificate, incarnation: incarnation, sequence: announcedSequence,
+            timeToLive: min(Limits.announcementLife, left),
+            endpoints: Array(endpoints.all.prefix(Limits.announcementEndpointsMaximum)),
+            versions: Limits.wireVersions)
+        announcement.mark(relays: endpoints.relays)
+        if topic == TopicName.channels(configuration.workload.namespace) {
+            announcement.mark(subscribes: configuration.subscribes, key: credential.discoveryKey)
+        }
+        if topic == TopicName.service(configuration.workload) { announcement.mark(tag: statement?.tag) }
+        announcement.mark(zone: endpoints.zone)
+        // If the announcement is too large, drop the zone first, and then the last addresses.
+        while true {
+            do { return try announcement.signed(by: credential.signingKey) } catch {
+                if announcement.zone != nil {
+                    announcement.mark(zone: nil)
+                } else if announcement.tag != nil, announcement.endpoints.count > 1 {
+                    announcement.endpoints.removeLast()
+                    announcement.mark(relays: endpoints.relays)
+                } else {
+                    log(.error, "cannot announce this instance: \(error)")
+                    return nil
+                }
+            }
+        }
+    }
+
+    /// Updates readiness. While unready, open flows continue, and new ones go elsewhere or are refused.
+    mutating func setReadiness(_ isReady: Bool) {
+        guard isWithheld == isReady, !isDraining else { return }
+        isWithheld = !isReady
+        register()
+        sendAllVerdicts()
+    }
+
+    // MARK: Shutdown
+
+    mutating func stop() {
+        guard !isStopping else { return }
+        for name in callees.keys.sorted() {
+            for query in callees[name]?.queries ?? [] {
+                effects.append(.answer(query, .serverFailure))
+            }
+        }
+        for id in flows.keys.sorted() { cut(id, .shutdown, notifyPeer: true) }
+        recordRepetitions()
+        if !isDraining { withdraw() }
+        isStopping = true
+        for name in callees.keys.sorted() { refreshListeners(of: name) }
+        for id in links.keys.sorted() { close(id, .shutdown) }
+        effects.append(.stopped)
+    }
+
+    mutating func withdraw() {
+        guard let credential, isNodeConnected else { return }
+        let tombstone = Tombstone(
+            certificate: credential.certificate, incarnation: incarnation, sequence: announcedSequence
+        ).signed(by: credential.signingKey)
+        effects.append(.withdraw(tombstone: tombstone))
+    }
+}

@@ -1,0 +1,150 @@
+// Port queries, for the workload's connections and datagrams that find no listener.
+//
+// Theory of operation
+//
+//   A callee's verdicts may be stale: its program may have just opened a port and advertised it over an
+//   existing connection. So the shell holds the dial while each instance is queried for its current ports:
+//
+//     dialHeld ──▶ numbered CALLS to each ──▶ matching VERDICTS from each ──▶ listeners ──▶ releaseDial
+//
+//   Only one query per callee is in flight. Later dials wait for the next query, since an instance may
+//   already have scanned. Earlier releases reply twice, without the number: before and after their scan.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    /// The connections and datagrams that the shell holds for one callee.
+    struct HeldDials {
+        struct Dial {
+            var id: HeldDialID
+            var address: UInt32
+            var port: ServicePort
+        }
+
+        /// The dials that wait for the query in flight.
+        var asked: [Dial] = []
+        /// The dials that wait for the next query.
+        var next: [Dial] = []
+        /// The sessions that have yet to reply.
+        var awaited: Set<LinkID> = []
+        var question: UInt64 = 0
+    }
+
+    mutating func handleHeldDial(_ id: HeldDialID, _ dial: RefusedDial) {
+        let port = ServicePort(dial.destination.port, dial.flowProtocol)
+        guard !isStopping, let address = addresses?.v4(of: dial.destination.address) else {
+            return effects.append(.releaseDial(id))
+        }
+        if holdForInstance(id, at: address) { return }
+        guard let name = addresses?.workload(at: address), let callee = callees[name],
+            callee.interest.covers(port), !sessions(of: name, in: subset(at: address)).isEmpty,
+            !hasListener(port, of: callee, at: address),
+            callee.held.asked.count + callee.held.next.count < Limits.heldDialsMaximum
+        else { return effects.append(.releaseDial(id)) }
+        callees[name]?.held.next.append(HeldDials.Dial(id: id, address: address, port: port))
+        if callee.held.asked.isEmpty { startPortQuery(name) }
+    }
+
+    /// Whether the port has a listener on this address.
+    private func hasListener(_ port: ServicePort, of callee: Callee, at address: UInt32) -> Bool {
+        if callee.address == address { return callee.listeners.contains(port) }
+        return callee.routes.subsets.values.contains { $0.address == address && $0.listeners.contains(port) }
+    }
+
+    private mutating func startPortQuery(_ name: WorkloadName) {
+        guard let callee = callees[name], !callee.held.next.isEmpty else { return }
+        lastPortQuery += 1
+        callees[name]?.held = HeldDials(
+            asked: callee.held.next, awaited: Set(callee.sessions), question: lastPortQuery)
+        for link in callee.sessions { ask(link, callee.interest, lastPortQuery) }
+        timers.set(.question(name), at: now.monotonic + Limits.portQueryTimeout)
+        if callee.sessions.isEmpty { finishPortQuery(name) }
+    }
+
+    /// Sends CALLS on a new session, and includes the session in any query in flight.
+    mutating func sendCallInterest(_ id: LinkID, to name: WorkloadName) {
+        guard let callee = callees[name] else { return }
+        guard !callee.held.asked.isEmpty else { return effects.append(.send(id, .calls(callee.interest))) }
+        callees[name]?.held.awaited.formIntersection(callee.sessions)
+        callees[name]?.held.awaited.insert(id)
+        ask(id, callee.interest, callee.held.question)
+    }
+
+    /// Sends a port query. Release 0.1.0, which never reports its bundle, would close the session on a
+    /// numbered query, so it gets plain CALLS.
+    ///
+    /// - Parameter question: the query's number, or 0 if any reply will do.
+    mutating func ask(_ id: LinkID, _ interest: CallInterest, _ question: UInt64) {
+        let isEarly = links[id]?.peerBundle == nil
+        effects.append(.send(id, isEarly ? .calls(interest) : .ask(interest, question)))
+    }
+
+    /// Advances the query in flight. The listeners must already match the new verdicts.
+    mutating func handlePortQueryReply(_ question: UInt64?, by id: LinkID, _ name: WorkloadName) {
+        guard let callee = callees[name], !callee.held.asked.isEmpty else { return }
+        releaseDialsWithListener(name)
+        guard callee.held.awaited.contains(id) else { return }
+        if question == callee.held.question {
+            stopAwaitingReply(from: id, name)
+        } else if question == nil, links[id]?.supportsPortQueries == false {
+            let due = now.monotonic + Limits.secondAnswerDuration
+            timers.set(.question(name), at: min(timers[.question(name)] ?? due, due))
+        }
+    }
+
+    /// Stops waiting for an instance that has replied or disconnected.
+    mutating func stopAwaitingReply(from id: LinkID, _ name: WorkloadName) {
+        guard callees[name]?.held.awaited.remove(id) != nil, callees[name]?.held.awaited.isEmpty == true
+        else {
+            return
+        }
+        finishPortQuery(name)
+    }
+
+    /// Releases the held dials whose port has a listener.
+    private mutating func releaseDialsWithListener(_ name: WorkloadName) {
+        guard let callee = callees[name] else { return }
+        let heard: [HeldDialID] = callee.held.asked.filter {
+            hasListener($0.port, of: callee, at: $0.address)
+        }
+        .map(\.id)
+        for id in heard { effects.append(.releaseDial(id)) }
+        let released = Set(heard)
+        callees[name]?.held.asked.removeAll { released.contains($0.id) }
+        if callees[name]?.held.asked.isEmpty == true { finishPortQuery(name) }
+    }
+
+    /// Releases the query's dials once all instances have replied or timed out, and starts the next query.
+    mutating func finishPortQuery(_ name: WorkloadName) {
+        timers.remove(.question(name))
+        for dial in callees[name]?.held.asked ?? [] { effects.append(.releaseDial(dial.id)) }
+        callees[name]?.held.asked = []
+        startPortQuery(name)
+    }
+
+    /// Releases all held dials to a callee that was removed from `calls`.
+    mutating func releaseDials(to callee: Callee) {
+        for dial in callee.held.asked + callee.held.next { effects.append(.releaseDial(dial.id)) }
+    }
+}
+
+extension CallInterest {
+    func covers(_ port: ServicePort) -> Bool {
+        switch self {
+        case .anyPort: true
+        case .ports(let ports): ports.contains(port.port)
+        }
+    }
+}
+
+extension Limits {
+    /// The maximum number of held dials per callee.
+    package static let heldDialsMaximum = 1_024
+    /// How long dials are held for a silent callee: as long as a program may take to open its first port.
+    static let portQueryTimeout = startTimeout
+    /// How long to wait for the second reply from an earlier release.
+    static let secondAnswerDuration = MonotonicTime.Duration.milliseconds(20)
+}

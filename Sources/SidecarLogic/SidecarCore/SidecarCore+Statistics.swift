@@ -1,0 +1,137 @@
+// Statistics of instances, gathered from their flows: latency, load, failures.
+
+import Identity
+import Primitives
+import SidecarProtocol
+
+extension SidecarCore {
+    private mutating func updateStatistics(
+        of target: InstancePort, _ callee: WorkloadName,
+        _ update: (inout InstanceStatistics, MonotonicTime) -> Void
+    ) {
+        callees.change(callee) { [now] in
+            update(&$0.routes.statistics[target, default: InstanceStatistics()], now.monotonic)
+        }
+    }
+
+    /// Attributes an outbound flow to the instance at the other end of `link`.
+    mutating func trackFlowStart(_ id: FlowHandle, _ link: LinkID) {
+        guard let flow = flows[id], flow.direction == .outbound,
+            let instance = links[link]?.session?.certificate.instance
+        else { return }
+        let target = InstancePort(instance: instance, port: flow.port)
+        if callees[flow.workload]?.routes.statistics[target] == nil { pruneStatistics(flow.workload) }
+        flows.change(id) {
+            ($0.route.target, $0.route.acceptedAt) = (target, nil)
+            ($0.route.isMeasured, $0.route.isReset) = (false, false)
+        }
+        updateStatistics(of: target, flow.workload) { $0.begin(id, at: $1) }
+    }
+
+    private mutating func pruneStatistics(_ name: WorkloadName) {
+        guard let callee = callees[name] else { return }
+        let connected = Set(callee.sessions.compactMap { links[$0]?.session?.certificate.instance })
+        callees[name]?.routes.statistics = callee.routes.statistics.filter { target, experience in
+            experience.open > 0 || connected.contains(target.instance)
+                || callee.providers[target.instance] != nil
+        }
+    }
+
+    /// Updates the instance's statistics when a flow closes or moves to another instance.
+    mutating func trackFlowEnd(_ id: FlowHandle, _ reason: CloseReason) {
+        measure(id)
+        guard let flow = flows[id], let target = flow.route.target else { return }
+        if let failure = failure(of: flow, reason) {
+            var isOut = false
+            updateStatistics(of: target, flow.workload) { isOut = $0.failed(id, failure, at: $1) }
+            if isOut {
+                log(
+                    .warning,
+                    "instance \(target.instance) of \(flow.workload) is temporarily excluded: it \(failure)")
+            }
+        }
+        updateStatistics(of: target, flow.workload) { experience, _ in experience.end(id) }
+        flows.change(id) { $0.route.target = nil }
+    }
+
+    /// Returns why the closed flow counts as a failure of its instance, or nil if it doesn't.
+    private func failure(of flow: Flow, _ reason: CloseReason) -> String? {
+        guard let permit = flow.permit, permit.bytesReceived == 0 else { return nil }
+        guard let acceptedAt = flow.route.acceptedAt else {
+            switch reason {
+            case .workloadRefused, .workloadReset: return "refuses connections"
+            case .unreachable: return "is not responding"
+            case .limit: return "has reached its connection limit"
+            default: return nil
+            }
+        }
+        let age = now.monotonic - acceptedAt
+        if flow.route.isReset, reason == .workloadReset || reason == .workloadRefused,
+            age < Limits.instanceEarlyEnd
+        {
+            return "resets connections"
+        }
+        // A missing response is not a failure if no instance ever responds on this port.
+        guard reason != .policy, permit.bytesSent > 0, age >= Limits.answerTimeout, isAnswered(flow) else {
+            return nil
+        }
+        return "leaves requests unanswered"
+    }
+
+    private func isAnswered(_ flow: Flow) -> Bool {
+        callees[flow.workload]?.routes.statistics.contains {
+            $0.key.port == flow.port && $0.value.measured != nil
+        } == true
+    }
+
+    /// Records the flow's latency once the first response has arrived.
+    mutating func measure(_ id: FlowHandle) {
+        guard let flow = flows[id], let permit = flow.permit, permit.bytesReceived > 0, !flow.route.isMeasured
+        else { return }
+        flows.change(id) { $0.route.isMeasured = true }
+        guard let acceptedAt = flow.route.acceptedAt, let target = flow.route.target else { return }
+        let measured = permit.firstReceived.map { received in
+            let asked =
+                permit.firstSent.map { $0 < received ? max($0, acceptedAt) : acceptedAt } ?? acceptedAt
+            return received - min(asked, received)
+        }
+        let answer = measured ?? permit.meter?.answerLatency
+        let duration = (acceptedAt - flow.since) + (answer ?? .seconds(0))
+        updateStatistics(of: target, flow.workload) {
+            $0.succeeded()
+            $0.answered(after: duration, at: $1)
+        }
+    }
+
+    // MARK: Load
+
+    /// Assigns a caller its number on its first message.
+    mutating func assignCallerNumber(_ id: LinkID) {
+        guard links[id]?.route.number == nil else { return }
+        links[id]?.route.number = callerCount
+        callerCount &+= 1
+    }
+
+    func load(reportedOn link: Link) -> InstanceLoad {
+        InstanceLoad(flows: UInt32(clamping: flows.count), caller: link.route.number ?? 0)
+    }
+
+    /// Reports this instance's load to a caller if it differs significantly from the last report.
+    mutating func reportLoad(on id: LinkID) {
+        guard let link = links[id], link.sentVerdicts != nil,
+            load(reportedOn: link).differs(from: link.sentVerdicts?.load)
+        else { return }
+        sendVerdicts(on: id)
+    }
+
+    /// Stores the load that a callee's instance reports.
+    mutating func receive(_ load: InstanceLoad?, on id: LinkID) {
+        guard let load, let link = links[id] else { return }
+        links[id]?.route.reportedLoad = (load, max(0, Int(load.flows) - link.flows.count), now.monotonic)
+    }
+}
+
+extension Limits {
+    /// A reset within this time, before any response, counts as a failure of the instance.
+    package static let instanceEarlyEnd = MonotonicTime.Duration.seconds(2)
+}
