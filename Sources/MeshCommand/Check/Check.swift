@@ -46,7 +46,11 @@ struct Check: Command {
         var forecast: [ForecastReport.Row] = []
         do {
             var report = try ForecastReport(paths)
-            for (host, files) in OwnFiles.all(paths) {
+            let (found, unchecked) = OwnFiles.all(paths)
+            findings += unchecked.map {
+                .note("own files", OwnFiles.uncheckedWarning(on: $0), fix: "run mesh check on \($0)")
+            }
+            for (host, files) in found {
                 findings.append(.note("own files", files.warning(on: host), fix: files.advice))
                 report.note(ownFiles: files.directory, of: files.workload, on: host, fix: files.advice)
             }

@@ -67,7 +67,11 @@ struct Drain: Command {
         if off { return try giveUp() }
         let hosts = try DomainHosts.needed(options.directories.value)
         let before = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
-        for (_, files) in OwnFiles.all(on: host, options.directories.paths) {
+        let (found, unchecked) = OwnFiles.all(on: host, options.directories.paths)
+        for name in unchecked {
+            Notices.send(Table.visible("warning: " + OwnFiles.uncheckedWarning(on: name)) + "\n")
+        }
+        for (_, files) in found {
             let line: String =
                 "warning: \(files.workload) cannot move its own files in \(files.directory); if it "
                 + "moves, they are set aside on \(host) (mesh volume list); to keep them with the "

@@ -50,27 +50,32 @@ package struct OwnFiles: Equatable {
         }
     }
 
-    /// Those of these hosts. A host that doesn't answer, or has an earlier release, is left out.
+    /// Asks the hosts that run containers. Hosts that are down or run an earlier release are skipped.
     ///
     /// - Parameter chosen: nil for all hosts.
-    package static func all(on chosen: String? = nil, _ paths: MeshPaths) -> [(host: String, files: OwnFiles)]
-    {
+    /// - Returns: the files, and the hosts that were asked and didn't respond.
+    package static func all(on chosen: String? = nil, _ paths: MeshPaths) -> (
+        found: [(host: String, files: OwnFiles)], unchecked: [String]
+    ) {
         let own: String = ImageHost.ownName(paths) ?? ""
         var found: [(host: String, files: OwnFiles)] =
             chosen ?? own == own ? here(paths).map { (own, $0) } : []
         let domain: DomainHosts? = DomainHosts.ofVolumes(paths)
+        // A host's status lists the images of a new workload only after its next survey, so the orders are consulted too.
+        let containers: Set<WorkloadName> = Set(
+            StoredOrders.specs(in: paths).filter { !$0.value.imageNames.isEmpty }.keys)
         let others: [String] = ((try? domain?.all()) ?? []).filter(\.isAlive).map(\.hostStatus).filter {
             status in
             status.host != own && chosen ?? status.host == status.host
                 && status.details.generation >= HostStatus.Details.currentGeneration
-                && status.assignments.keys.contains { status.details.imagesOf.contains($0.workload) }
+                && status.assignments.keys.contains {
+                    containers.contains($0.workload) || status.details.imagesOf.contains($0.workload)
+                }
         }.map(\.host)
-        guard !others.isEmpty, domain?.key != nil, let calls = try? HostCalls(others, paths) else {
-            return found
-        }
-        for (host, answer) in calls.answers(to: { _ in HostQuery(kind: .ownFiles) }).sorted(by: {
-            $0.key < $1.key
-        }) {
+        guard !others.isEmpty, domain?.key != nil else { return (found, []) }
+        let answers: [String: JSON] =
+            (try? HostCalls(others, paths))?.answers { _ in HostQuery(kind: .ownFiles) } ?? [:]
+        for (host, answer) in answers.sorted(by: { $0.key < $1.key }) {
             for item in answer.list {
                 guard let workload = item["workload"].text, let directory = item["directory"].text else {
                     continue
@@ -82,7 +87,11 @@ package struct OwnFiles: Equatable {
                     ))
             }
         }
-        return found
+        return (found, others.filter { answers[$0] == nil })
+    }
+
+    package static func uncheckedWarning(on host: String) -> String {
+        "cannot check whether containers on \(host) keep data outside their volumes: the host did not respond"
     }
 
     /// The hidden subcommand `MeshPaths.ownFilesSubcommand`.
