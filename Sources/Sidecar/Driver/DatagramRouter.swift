@@ -204,6 +204,7 @@ final class DatagramRouter: DatagramOwner {
         isSweepScheduled = false
         let now = MonotonicTime.current()
         for listener in listeners.values { listener.sweep(at: now) }
+        for listener in stackListeners.values { listener.sweep(at: now) }
         driver.ports.sweepListeners(at: now)
         expireAssociations(idleFor: Limits.associationIdle, at: now)
         if !associations.isEmpty { scheduleSweep() }
