@@ -121,10 +121,10 @@ let productTargets: [Target] = [
     pure("NodeLogic", ["Identity", "Overlay", "Primitives", "SidecarProtocol", "Workloads"]),
     pure("ReplicatedState", ["Primitives"]),
     pure("Rendezvous", ["Primitives"], []),
-    pure("Placement", ["Identity", "Primitives", "SidecarProtocol", "Workloads"], busy + small),
+    pure("Placement", ["Identity", "Primitives", "Workloads"], busy + small),
     pure("AgentLogic", ["Identity", "Placement", "Primitives", "Workloads"], small),
 
-    shell("SystemIO", ["CLinuxShims", "Identity", "Primitives"], busy),
+    shell("SystemIO", ["CLinuxShims", "Primitives"], busy),
     shell(
         "Transport",
         [
@@ -155,7 +155,7 @@ let productTargets: [Target] = [
         "Planning",
         ["AgentLogic", "Applications", "Identity", "Placement", "Primitives", "SidecarProtocol", "Workloads"]),
     command(
-        "HostSupport", ["Applications", "CLinuxShims", "Identity", "Primitives", "SystemIO", "Workloads"],
+        "HostSupport", ["CLinuxShims", "Identity", "Primitives", "SystemIO", "Workloads"],
         busy),
     command(
         "ConfigFiles",
@@ -241,17 +241,14 @@ let testTargets: [Target] = [
     tests(
         "Unit/VolumesTests",
         [
-            "AgentLogic", "Applications", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Placement",
-            "Primitives",
-            "SeededInput",
-            "SystemIO", "Volumes", "Workloads",
+            "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport",
+            "Identity", "Placement", "Primitives", "SeededInput", "SystemIO", "Volumes", "Workloads",
         ]),
     tests("Unit/PrimitivesTests", ["Primitives", "SeededInput"]),
     tests(
         "Unit/GoldenTests",
         [
-            "AgentLogic", "HostClient", "HostSupport", "Identity", "Launcher", "NodeLogic", "Overlay",
-            "Placement",
+            "HostClient", "HostSupport", "Identity", "Launcher", "NodeLogic", "Overlay", "Placement",
             "Primitives", "Rendezvous", "SidecarProtocol", "Sites", "Volumes", "Workloads",
         ]),
     tests("Unit/ReplicatedStateTests", ["Primitives", "ReplicatedState", "SeededInput"]),
@@ -276,11 +273,9 @@ let testTargets: [Target] = [
         "Unit/MeshCommandTests",
         [
             "Agent", "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "Corpus", "Deployments",
-            "HostClient", "HostSupport",
-            "Identity", "Images", "Inspection", "Launcher", "MeshCommand", "Placement", "Planning",
-            "Primitives",
-            "SeededInput",
-            "SidecarProtocol", "Simulator", "Sites", "SystemIO", "Workloads", argumentParser,
+            "HostClient", "HostSupport", "Identity", "Images", "Inspection", "Launcher", "MeshCommand",
+            "Placement", "Primitives", "SeededInput", "SidecarProtocol", "Simulator", "Sites", "SystemIO",
+            "Workloads", argumentParser,
         ], exclude: ["Snapshots/help.txt", "Compose/compose-config.py"]),
 
     support(

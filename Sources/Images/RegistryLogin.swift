@@ -2,6 +2,7 @@
 
 import Glibc
 import HostSupport
+import Primitives
 import SystemIO
 import Workloads
 

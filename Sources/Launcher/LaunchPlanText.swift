@@ -1,6 +1,7 @@
 // The plan, for --dry-run.
 
 import Identity
+import Primitives
 import Workloads
 
 extension LaunchPlan {

@@ -3,6 +3,7 @@ import HostClient
 import HostSupport
 import Identity
 import Inspection
+import Primitives
 import Workloads
 
 struct Whois: Command {

@@ -1,6 +1,7 @@
 import Glibc
 import Identity
 import NIOCore
+import Primitives
 import Workloads
 
 /// Where this host can be reached from others.

@@ -2,6 +2,7 @@
 
 import Identity
 import NIOCore
+import Primitives
 import SidecarProtocol
 import SystemIO
 

@@ -5,6 +5,7 @@ import CLinuxShims
 import Glibc
 import HostSupport
 import Identity
+import Primitives
 import SystemIO
 
 package enum StateRelay {

@@ -1,5 +1,7 @@
 // How mesh handles each key of the compose specification. The table of these drives the reader, `mesh plan` and docs/reference/compose-keys.md.
 
+import Workloads
+
 package struct ComposeKey: Sendable {
     /// How a key is handled, unless its value says otherwise.
     package enum Fate: Hashable, Sendable {

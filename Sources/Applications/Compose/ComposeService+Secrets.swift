@@ -1,19 +1,6 @@
 // The source of a secret or config: a file, a file of SOPS, a command, a variable, or a text.
 
-/// A program that prints a secret. It runs where `mesh apply` is typed.
-package struct SecretCommand: Hashable, Sendable {
-    package let words: [String]
-    /// The command's working directory.
-    package let directory: String
-    /// The secret or the file, for messages.
-    package let subject: String
-
-    package init(_ words: [String], in directory: String, for subject: String) {
-        self.words = words
-        self.directory = directory
-        self.subject = subject
-    }
-}
+import Workloads
 
 extension ComposeService {
     /// - Parameter isSecret: a config's file is never decrypted.

@@ -1,6 +1,8 @@
 // Finds mesh's own settings where nothing reads them. Compose passes over every key that begins with `x-`, so a misplaced or
 // misspelt `x-mesh` would otherwise be without effect, and without a word.
 
+import Workloads
+
 struct MisplacedSettings {
     private static let name = "x-mesh"
     /// Keys that other tools' extensions are unlikely to have.

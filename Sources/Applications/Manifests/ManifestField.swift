@@ -1,5 +1,7 @@
 // How mesh handles each field of a Kubernetes manifest. The table of these drives the reader, `mesh plan` and docs/reference/kubernetes-keys.md.
 
+import Workloads
+
 package struct ManifestField: Sendable {
     /// The content allowed below a field.
     package indirect enum Content: Sendable {

@@ -1,5 +1,7 @@
 // The kinds of Kubernetes' objects that are read, their versions, and what is said of all others.
 
+import Workloads
+
 package enum ManifestKind: String, Sendable, CaseIterable {
     case pod = "Pod"
     case deployment = "Deployment"

@@ -1,4 +1,4 @@
-// Texts of manifests: quantities, references to variables, Base64, and templates that nobody has rendered.
+// Texts of manifests: quantities, references to variables, and templates that nobody has rendered.
 
 import Primitives
 
@@ -59,37 +59,6 @@ package enum ManifestText {
     static func set(_ variables: inout [String], _ name: String, _ value: String) {
         variables.removeAll { $0.hasPrefix(name + "=") }
         variables.append("\(name)=\(value)")
-    }
-
-    // MARK: Base64
-
-    /// The bytes of a Secret's value; nil where it isn't Base64.
-    package static func base64(_ text: String) -> [UInt8]? {
-        let letters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
-        var bytes: [UInt8] = []
-        var held: UInt32 = 0
-        var count = 0
-        var isOver = false
-        for byte in text.utf8 where !" \n\r\t".utf8.contains(byte) {
-            if byte == UInt8(ascii: "=") {
-                isOver = true
-                continue
-            }
-            guard !isOver, let number = letters.firstIndex(of: byte) else { return nil }
-            held = held << 6 | UInt32(number)
-            count += 1
-            guard count == 4 else { continue }
-            bytes += [UInt8(held >> 16 & 0xFF), UInt8(held >> 8 & 0xFF), UInt8(held & 0xFF)]
-            held = 0
-            count = 0
-        }
-        switch count {
-        case 0: break
-        case 2: bytes.append(UInt8(held >> 4 & 0xFF))
-        case 3: bytes += [UInt8(held >> 10 & 0xFF), UInt8(held >> 2 & 0xFF)]
-        default: return nil
-        }
-        return bytes
     }
 
     // MARK: Templates

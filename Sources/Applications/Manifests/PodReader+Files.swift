@@ -349,7 +349,7 @@ enum ManifestData {
                 file: object.value.source.path)
         }
         for entry in object.value[encoded]?.entries ?? [] where !entry.value.isNull {
-            guard let bytes = ManifestText.base64(try entry.value.string(entry.key)) else {
+            guard let bytes = Base64.decode(try entry.value.string(entry.key)) else {
                 throw FileNote(
                     entry.line,
                     ConfigurationError(

@@ -1,5 +1,7 @@
 // The keys that the reader doesn't support. Each is reported, unless it has no bearing on a run.
 
+import Primitives
+
 enum UnitKeys {
     /// A note for each reason, which names its keys with their lines.
     static func notes(_ entries: [UnitFile.Entry]) -> [FileNote] {

@@ -3,6 +3,7 @@
 import Applications
 import HostSupport
 import Primitives
+import Workloads
 
 package struct SOPSFile {
     enum Format: String {

@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import HostSupport
 import Identity
+import Primitives
 import Workloads
 
 package struct ForwardedPort: Equatable {

@@ -11,7 +11,7 @@ package struct PendingWorkload {
     package let workload: WorkloadName
     /// The only host that may run the workload; empty if any may.
     package let home: String
-    /// `its data is on d, which doesn't answer, and was last in use 12m05s ago`
+    /// A clause such as `its data is on d, which is unreachable`
     package let reason: String
     /// The possible remedies, each with its command.
     package let advice: [String]

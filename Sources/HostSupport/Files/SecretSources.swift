@@ -2,11 +2,11 @@
 //
 // A secret comes through a pipe, so it is never an argument. The command keeps the terminal, on which it may ask for a passphrase.
 
-import Applications
 import CLinuxShims
 import Glibc
 import Synchronization
 import SystemIO
+import Workloads
 
 package enum SecretSources {
     package static let bytesMaximum = 1 << 20

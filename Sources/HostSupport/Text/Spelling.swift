@@ -1,4 +1,4 @@
-import Applications
+import Workloads
 
 /// Suggestions for mistyped input.
 package enum Spelling {

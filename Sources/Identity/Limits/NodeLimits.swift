@@ -2,6 +2,7 @@ import Primitives
 
 /// The limits of the node and its issuer, and of their clients.
 extension Limits {
+    package static let registeredHostsMaximum = 256
     /// A local domain's root, which nobody renews.
     package static let localRootLifetime = MonotonicTime.Duration.seconds(20 * 365 * 86_400)
     /// Certificate chains from its node that a sidecar caches.

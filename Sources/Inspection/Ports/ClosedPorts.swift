@@ -12,6 +12,7 @@ import HostClient
 import HostSupport
 import Identity
 import Placement
+import Primitives
 import SidecarProtocol
 import SystemIO
 import Workloads

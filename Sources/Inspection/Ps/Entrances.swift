@@ -1,6 +1,7 @@
 // The ports and sites by which clients from outside reach a workload.
 
 import Identity
+import Primitives
 import Workloads
 
 struct Entrances {

@@ -4,6 +4,7 @@
 import CLinuxShims
 import Glibc
 import Identity
+import Primitives
 import Workloads
 
 enum PublishedSockets {

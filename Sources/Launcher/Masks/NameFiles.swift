@@ -1,6 +1,7 @@
 // resolv.conf and hosts, as the workload reads them: the host's, as far as that is true inside.
 
 import Identity
+import Primitives
 import Workloads
 
 package enum NameFiles {

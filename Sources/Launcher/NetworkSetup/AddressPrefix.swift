@@ -1,4 +1,5 @@
 import Identity
+import Primitives
 
 package struct AddressPrefix: Equatable, Sendable, CustomStringConvertible {
     package var address: IPAddress

@@ -32,6 +32,7 @@
 //   address it would begin to talk, and so start the user-space stack, by itself.
 
 import Identity
+import Primitives
 import Workloads
 
 package struct NetworkPlan: Equatable, Sendable {

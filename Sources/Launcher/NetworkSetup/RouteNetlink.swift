@@ -4,6 +4,7 @@
 import CNetlink
 import Glibc
 import Identity
+import Primitives
 import Workloads
 
 final class RouteNetlink {

@@ -3,6 +3,7 @@
 import HostClient
 import HostSupport
 import Identity
+import Primitives
 import SidecarProtocol
 import Workloads
 

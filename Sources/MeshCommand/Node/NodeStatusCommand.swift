@@ -2,6 +2,7 @@ import ArgumentParser
 import HostClient
 import HostSupport
 import Identity
+import Primitives
 import SidecarProtocol
 import Workloads
 

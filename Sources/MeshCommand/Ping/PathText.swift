@@ -2,6 +2,7 @@
 
 import HostClient
 import Identity
+import Primitives
 import SidecarProtocol
 import Workloads
 

@@ -5,7 +5,6 @@
 
 import Identity
 import Primitives
-import SidecarProtocol
 
 package struct EarlierHosts: Hashable, Sendable {
     /// Each host whose status is of that release, with the names that it has proved it may run.

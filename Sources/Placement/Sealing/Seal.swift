@@ -10,7 +10,6 @@
 
 import Identity
 import Primitives
-import SidecarProtocol
 
 package struct SealKey: Sendable {
     private let pair: X25519KeyPair

@@ -3,6 +3,7 @@
 
 import Glibc
 import Identity
+import Primitives
 import SystemIO
 import Workloads
 

@@ -3,6 +3,7 @@
 import Glibc
 import Identity
 import NIOCore
+import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport

@@ -5,6 +5,7 @@
 // kernel gives each its answers, and the remaining one everything else. On `slirp` this table does the same for frames.
 
 import Identity
+import Primitives
 
 final class CallerPorts {
     private var bySource: [Endpoint: [InboundAssociation]] = [:]

@@ -6,6 +6,7 @@
 import Glibc
 import Identity
 import NIOCore
+import Primitives
 import SystemIO
 import Transport
 import Workloads

@@ -1,6 +1,7 @@
 // The ways to a port of the workload, in the order in which they are tried.
 
 import Identity
+import Primitives
 
 /// A namespace, the address that the workload shall see, and the one that it may listen on.
 struct WorkloadRoute {

@@ -4,6 +4,7 @@
 import Glibc
 import Identity
 import NIOCore
+import Primitives
 import SystemIO
 import Transport
 import Workloads

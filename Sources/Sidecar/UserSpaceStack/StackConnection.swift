@@ -1,4 +1,5 @@
 import Identity
+import Primitives
 import SidecarLogic
 
 /// A connection of the workload on `slirp`, which reaches the sidecar as a unix socket.

@@ -2,6 +2,7 @@
 // request passes only if the callee is running and accepts this workload.
 
 import Identity
+import Primitives
 import SidecarProtocol
 import Workloads
 

@@ -292,7 +292,6 @@ extension Limits {
     package static let invitationsMaximum = 64
     /// How long after its end a join token is still reported as used or expired.
     package static let invitationMemory = MonotonicTime.Duration.seconds(3600)
-    package static let registeredHostsMaximum = 256
     /// Hosts that may join by one token.
     package static let invitationHostsMaximum = 64
 }

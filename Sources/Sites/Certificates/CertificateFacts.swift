@@ -1,7 +1,7 @@
 // The validity and the names of an X.509 certificate (RFC 5280). Nothing is verified: Caddy and browsers do that.
 
-import Applications
 import HostSupport
+import Primitives
 
 package struct CertificateFacts: Equatable {
     /// In seconds since 1970.
@@ -46,7 +46,7 @@ package struct CertificateFacts: Equatable {
     /// The bytes between the first lines that begin and end this label.
     static func block(_ label: String, in pem: String) -> [UInt8]? {
         guard let begin = pem.firstRange(of: "-----BEGIN \(label)-----") else { return nil }
-        return ManifestText.base64(String(pem[begin.upperBound...].prefix { $0 != "-" }))
+        return Base64.decode(String(pem[begin.upperBound...].prefix { $0 != "-" }))
     }
 
     /// The elements that follow each other, up to the first damaged one.

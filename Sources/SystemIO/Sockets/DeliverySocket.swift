@@ -1,5 +1,5 @@
 import Glibc
-import Identity
+import Primitives
 
 /// A UDP socket that delivers datagrams to a program on this host, and reports when nothing listens there.
 ///

@@ -2,7 +2,7 @@
 
 import CLinuxShims
 import Glibc
-import Identity
+import Primitives
 
 extension Socket {
     package struct Option {

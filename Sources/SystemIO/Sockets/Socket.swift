@@ -7,7 +7,7 @@
 
 import CLinuxShims
 import Glibc
-import Identity
+import Primitives
 
 package enum Socket {
     package enum Kind {

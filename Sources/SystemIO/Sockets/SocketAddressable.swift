@@ -1,7 +1,7 @@
 // Paths and endpoints as the kernel spells them.
 
 import Glibc
-import Identity
+import Primitives
 
 package protocol SocketAddressable {
     /// AF_UNIX, AF_INET or AF_INET6.

@@ -1,6 +1,7 @@
 import Glibc
 import Identity
 import NIOCore
+import Primitives
 import SystemIO
 
 /// A connection that is being made, on the event loop's own epoll.

@@ -1,6 +1,7 @@
 // Checks the syntax of addresses and host names, without resolving them.
 
 import Identity
+import Primitives
 
 package enum NetworkLiteral {
     static func isAlphanumeric(_ byte: UInt8) -> Bool {

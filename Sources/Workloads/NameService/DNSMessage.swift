@@ -5,6 +5,7 @@
 // questions are never compressed by a resolver; a pointer in one is refused.
 
 import Identity
+import Primitives
 
 package struct DNSQuestion: Hashable, Sendable {
     package enum Kind: UInt16, Hashable, Sendable {

@@ -1,6 +1,7 @@
 // Searches the content of a host's /etc/hosts.
 
 import Identity
+import Primitives
 
 package struct HostsFile: Sendable {
     private let bytes: [UInt8]

@@ -1,6 +1,7 @@
 // The name service's questions to the core, and their answers.
 
 import Identity
+import Primitives
 
 package struct NameQuestion: Hashable, Sendable {
     package enum Kind: Hashable, Sendable { case a, aaaa, ptr, other }

@@ -1,6 +1,7 @@
 // Tells from a host's routes whether egress, which uses only IPv4, can leave a host that relies on IPv6.
 
 import Identity
+import Primitives
 
 package struct HostRoutes: Sendable {
     /// The destinations of the main table's IPv4 routes.

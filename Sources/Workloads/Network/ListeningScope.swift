@@ -1,4 +1,5 @@
 import Identity
+import Primitives
 
 /// Where a program listens: whether a connection to its own address, or to loopback, reaches it.
 package struct ListeningScope: Hashable, Sendable {

@@ -1,6 +1,7 @@
 // Why a host doesn't give a port, and what to do about it.
 
 import Identity
+import Primitives
 
 package enum PortFailure: String, Hashable, Sendable {
     case taken

@@ -1,4 +1,5 @@
 import Identity
+import Primitives
 
 /// Where the workload is reached from outside: a second address of eth0, by which its answers are told from its own calls.
 package enum PortProxyAddress {

@@ -2,6 +2,7 @@ import Glibc
 import Identity
 import NIOCore
 import NIOPosix
+import Primitives
 import Sidecar
 import SidecarLogic
 import Transport

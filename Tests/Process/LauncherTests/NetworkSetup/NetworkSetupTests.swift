@@ -1,4 +1,5 @@
 import Identity
+import Primitives
 import Testing
 import Workloads
 

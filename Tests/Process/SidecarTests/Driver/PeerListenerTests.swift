@@ -1,4 +1,5 @@
 import Identity
+import Primitives
 import SystemIO
 import Testing
 import Transport

@@ -1,5 +1,6 @@
 import Glibc
 import Identity
+import Primitives
 import SidecarProtocol
 import Synchronization
 import SystemIO

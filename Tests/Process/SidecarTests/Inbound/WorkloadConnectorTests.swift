@@ -2,6 +2,7 @@ import Glibc
 import Identity
 import NIOCore
 import NIOPosix
+import Primitives
 import SidecarProtocol
 import SystemIO
 import Testing

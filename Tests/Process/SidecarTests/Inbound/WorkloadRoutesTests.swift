@@ -1,4 +1,5 @@
 import Identity
+import Primitives
 import Testing
 
 @testable import Sidecar

@@ -1,6 +1,7 @@
 import Applications
 import SeededInput
 import Testing
+import Workloads
 
 @testable import Deployments
 @testable import MeshCommand

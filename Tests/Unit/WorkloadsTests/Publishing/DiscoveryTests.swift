@@ -1,3 +1,4 @@
+import Primitives
 import SeededInput
 import Testing
 

@@ -9,7 +9,7 @@ package enum SpellingSuggestion {
         return best.name
     }
 
-    static func distance(_ left: String, _ right: String) -> Int {
+    package static func distance(_ left: String, _ right: String) -> Int {
         distance(Array(left.prefix(64)), Array(right))
     }
 
