@@ -115,14 +115,15 @@ let productTargets: [Target] = [
     pure("Primitives", [], optimized),
     pure("Identity", ["CCrypto", "CSodium", "Primitives"]),
     pure("Workloads", ["Identity", "Primitives"]),
+    pure("Orders", ["Identity", "Primitives", "Workloads"], busy + small),
     pure("Overlay", ["Primitives"]),
     pure("SidecarProtocol", ["Identity", "Overlay", "Primitives", "Workloads"]),
     pure("SidecarLogic", ["Identity", "Primitives", "SidecarProtocol", "Workloads"]),
     pure("NodeLogic", ["Identity", "Overlay", "Primitives", "SidecarProtocol", "Workloads"]),
     pure("ReplicatedState", ["Primitives"]),
     pure("Rendezvous", ["Primitives"], []),
-    pure("Placement", ["Identity", "Primitives", "Workloads"], busy + small),
-    pure("AgentLogic", ["Identity", "Placement", "Primitives", "Workloads"], small),
+    pure("Placement", ["Identity", "Orders", "Primitives", "Workloads"], busy + small),
+    pure("AgentLogic", ["Identity", "Orders", "Placement", "Primitives", "Workloads"], small),
 
     shell("SystemIO", ["CLinuxShims", "Primitives"], busy),
     shell(
@@ -147,79 +148,88 @@ let productTargets: [Target] = [
     shell("Launcher", ["CLinuxShims", "CNetlink", "Identity", "Primitives", "SystemIO", "Workloads"], small),
     shell(
         "Runner",
-        ["CLinuxShims", "Identity", "Placement", "Primitives", "SidecarProtocol", "SystemIO", "Workloads"],
+        [
+            "CLinuxShims", "Identity", "Orders", "Placement", "Primitives", "SidecarProtocol", "SystemIO",
+            "Workloads",
+        ],
         busy + small),
 
-    command("Applications", ["Identity", "Primitives", "Workloads"]),
+    command("Applications", ["Identity", "Orders", "Primitives", "Workloads"]),
     command(
         "Planning",
-        ["AgentLogic", "Applications", "Identity", "Placement", "Primitives", "SidecarProtocol", "Workloads"]),
+        [
+            "AgentLogic", "Applications", "Identity", "Orders", "Placement", "Primitives", "SidecarProtocol",
+            "Workloads",
+        ]),
     command(
         "HostSupport", ["CLinuxShims", "Identity", "Primitives", "SystemIO", "Workloads"],
         busy),
     command(
         "ConfigFiles",
         [
-            "Applications", "HostSupport", "Identity", "Primitives", "SidecarProtocol", "SystemIO",
+            "Applications", "HostSupport", "Identity", "Orders", "Primitives", "SidecarProtocol", "SystemIO",
             "Workloads", yams,
         ]),
     command(
         "HostClient",
         [
-            "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostSupport", "Identity",
-            "Placement",
-            "Primitives", "SidecarProtocol", "SystemIO", "Workloads",
+            "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostSupport", "Identity", "Orders",
+            "Placement", "Primitives", "SidecarProtocol", "SystemIO", "Workloads",
         ]),
     command(
         "Images",
         [
-            "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement", "Primitives",
-            "SystemIO",
-            "Workloads",
+            "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Orders", "Placement",
+            "Primitives", "SystemIO", "Workloads",
         ]),
     command(
         "Sites",
         [
-            "AgentLogic", "Applications", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement",
-            "Primitives",
-            "SystemIO", "Workloads",
+            "AgentLogic", "Applications", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Orders",
+            "Placement", "Primitives", "SystemIO", "Workloads",
         ]),
     command(
         "Volumes",
         [
             "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport",
-            "Identity", "Images",
-            "Placement", "Primitives", "SystemIO", "Workloads",
+            "Identity", "Images", "Orders", "Placement", "Primitives", "SystemIO", "Workloads",
         ]),
     command(
         "Inspection",
         [
-            "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement", "Primitives",
-            "SidecarProtocol", "SystemIO", "Workloads",
+            "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Orders", "Placement",
+            "Primitives", "SidecarProtocol", "SystemIO", "Workloads",
         ]),
     command(
         "Agent",
         [
             "AgentLogic", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Images",
-            "Inspection",
-            "Placement", "Primitives", "SidecarProtocol", "Sites", "SystemIO", "Volumes", "Workloads",
+            "Inspection", "Orders", "Placement", "Primitives", "SidecarProtocol", "Sites", "SystemIO",
+            "Volumes", "Workloads",
         ]),
+    command(
+        "DockerAPI",
+        [
+            "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Images", "Inspection",
+            "Orders", "Placement", "Primitives", "SystemIO", "Workloads",
+        ]),
+    command(
+        "StatusPage",
+        ["HostClient", "HostSupport", "Identity", "Inspection", "Primitives", "Volumes", "Workloads"]),
     command(
         "Deployments",
         [
             "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport",
-            "Identity", "Images",
-            "Placement", "Planning", "Primitives", "SidecarProtocol", "Sites", "SystemIO", "Volumes",
-            "Workloads", yams,
+            "Identity", "Images", "Orders", "Placement", "Planning", "Primitives", "SidecarProtocol", "Sites",
+            "SystemIO", "Volumes", "Workloads", yams,
         ]),
     command(
         "MeshCommand",
         [
-            "Agent", "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "Deployments", "HostClient",
-            "HostSupport",
-            "Identity", "Images", "Inspection", "Placement", "Planning", "Primitives", "ReplicatedState",
-            "SidecarLogic",
-            "SidecarProtocol", "Sites", "StateFiles", "SystemIO", "Volumes", "Workloads", argumentParser,
+            "Agent", "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "Deployments", "DockerAPI",
+            "HostClient", "HostSupport", "Identity", "Images", "Inspection", "Orders", "Placement",
+            "Planning", "Primitives", "ReplicatedState", "SidecarLogic", "SidecarProtocol", "Sites",
+            "StateFiles", "StatusPage", "SystemIO", "Volumes", "Workloads", argumentParser,
         ]),
 
     executable("mesh-launch", "Launcher"),
@@ -242,21 +252,22 @@ let testTargets: [Target] = [
         "Unit/VolumesTests",
         [
             "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport",
-            "Identity", "Placement", "Primitives", "SeededInput", "SystemIO", "Volumes", "Workloads",
+            "Identity", "Orders", "Placement", "Primitives", "SeededInput", "SystemIO", "Volumes",
+            "Workloads",
         ]),
     tests("Unit/PrimitivesTests", ["Primitives", "SeededInput"]),
     tests(
         "Unit/GoldenTests",
         [
-            "HostClient", "HostSupport", "Identity", "Launcher", "NodeLogic", "Overlay", "Placement",
-            "Primitives", "Rendezvous", "SidecarProtocol", "Sites", "Volumes", "Workloads",
+            "HostClient", "HostSupport", "Identity", "Launcher", "NodeLogic", "Orders", "Overlay",
+            "Placement", "Primitives", "Rendezvous", "SidecarProtocol", "Sites", "Volumes", "Workloads",
         ]),
     tests("Unit/ReplicatedStateTests", ["Primitives", "ReplicatedState", "SeededInput"]),
     tests("Unit/RendezvousTests", ["Primitives", "Rendezvous", "SeededInput"]),
     tests("Unit/SystemIOTests", ["Identity", "Primitives", "SystemIO"]),
     tests(
         "Unit/RunnerTests",
-        ["Identity", "Placement", "Primitives", "Runner", "SeededInput", "SystemIO", "Workloads"]),
+        ["Identity", "Orders", "Placement", "Primitives", "Runner", "SeededInput", "SystemIO", "Workloads"]),
     tests(
         "Unit/ApplicationsTests",
         [
@@ -266,25 +277,23 @@ let testTargets: [Target] = [
     tests(
         "Unit/SidecarProtocolTests",
         [
-            "CSodium", "Corpus", "Identity", "NodeLogic", "Overlay", "Primitives", "SeededInput",
+            "CSodium", "Corpus", "Identity", "NodeLogic", "Orders", "Overlay", "Primitives", "SeededInput",
             "SidecarLogic", "SidecarProtocol", "Workloads",
         ], exclude: ["Transcripts"]),
     tests(
         "Unit/MeshCommandTests",
         [
             "Agent", "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "Corpus", "Deployments",
-            "HostClient", "HostSupport", "Identity", "Images", "Inspection", "Launcher", "MeshCommand",
-            "Placement", "Primitives", "SeededInput", "SidecarProtocol", "Simulator", "Sites", "SystemIO",
-            "Workloads", argumentParser,
+            "DockerAPI", "HostClient", "HostSupport", "Identity", "Images", "Inspection", "Launcher",
+            "MeshCommand", "Orders", "Placement", "Primitives", "SeededInput", "SidecarProtocol", "Simulator",
+            "Sites", "StatusPage", "SystemIO", "Workloads", argumentParser,
         ], exclude: ["Snapshots/help.txt", "Compose/compose-config.py"]),
 
     support(
         "Simulation/Simulator",
         [
-            "AgentLogic", "Histories", "Identity", "NodeLogic", "Overlay", "Placement", "Primitives",
-            "ReplicatedState",
-            "SidecarLogic",
-            "SidecarProtocol", "Workloads",
+            "AgentLogic", "Histories", "Identity", "NodeLogic", "Orders", "Overlay", "Placement",
+            "Primitives", "ReplicatedState", "SidecarLogic", "SidecarProtocol", "Workloads",
         ]),
     tests(
         "Simulation/SimulationTests",
@@ -296,23 +305,22 @@ let testTargets: [Target] = [
     support(
         "Simulation/PlannerWorld",
         [
-            "AgentLogic", "Applications", "Identity", "Placement", "Planning", "Primitives", "SeededInput",
-            "Workloads",
+            "AgentLogic", "Applications", "Identity", "Orders", "Placement", "Planning", "Primitives",
+            "SeededInput", "Workloads",
         ]),
     .target(name: "InterceptedCalls", path: "Tests/Simulation/InterceptedCalls"),
     probe(
         "Simulation/DomainWorld",
         [
             "Agent", "AgentLogic", "Applications", "Deployments", "HostClient", "HostSupport", "Identity",
-            "InterceptedCalls", "Placement", "Planning", "Primitives", "SidecarProtocol", "Simulator",
-            "SystemIO",
-            "Volumes", "Workloads",
+            "InterceptedCalls", "Orders", "Placement", "Planning", "Primitives", "SidecarProtocol",
+            "Simulator", "SystemIO", "Volumes", "Workloads",
         ], settings: busy),
     tests("Simulation/PlannerTests", ["PlannerWorld", "Planning", "Primitives"]),
     tests(
         "Simulation/PlacementTests",
         [
-            "AgentLogic", "Identity", "Placement", "Primitives", "SeededInput", "SidecarProtocol",
+            "AgentLogic", "Identity", "Orders", "Placement", "Primitives", "SeededInput", "SidecarProtocol",
             "Simulator", "Workloads",
         ]),
 
@@ -383,7 +391,7 @@ let testTargets: [Target] = [
     probe("Benchmarks/OverlayProbe", ["Primitives", "Simulator"]),
     probe(
         "Benchmarks/PlacementProbe",
-        ["Identity", "Placement", "Primitives", "SidecarProtocol", "Simulator", "Workloads"]),
+        ["Identity", "Orders", "Placement", "Primitives", "SidecarProtocol", "Simulator", "Workloads"]),
     probe(
         "Benchmarks/PolicyProbe", ["CLinuxShims", "Identity", "Primitives", "SidecarProtocol", "Workloads"]),
     probe("Benchmarks/ReplicaWorldProbe", ["Primitives", "ReplicatedState", "Simulator"]),

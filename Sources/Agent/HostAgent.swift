@@ -12,6 +12,7 @@ import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
+import Orders
 import Placement
 import Primitives
 import Sites

@@ -5,6 +5,7 @@
 // is (`Succession`).
 
 import Identity
+import Orders
 import Placement
 import Workloads
 

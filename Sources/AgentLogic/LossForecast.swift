@@ -7,6 +7,7 @@
 //   the command that a person would type.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import Workloads

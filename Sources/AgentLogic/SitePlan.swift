@@ -1,6 +1,7 @@
 // The sites that a host serves, from all standing orders, and the certificates that they need.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import Workloads

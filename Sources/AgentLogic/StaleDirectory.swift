@@ -1,6 +1,7 @@
 // Recognizes a user's directory whose data has continued elsewhere, under whatever name or role it is mounted now.
 
 import Identity
+import Orders
 import Placement
 import Workloads
 

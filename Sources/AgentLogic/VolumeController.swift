@@ -7,6 +7,7 @@
 //   before they send, overwrite or delete. Orders only propose a home; the lease keeps a second writer out.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import Workloads

@@ -1,6 +1,7 @@
 // The homes of volumes during one command: those of the current orders, and those that the command has chosen.
 
 import Identity
+import Orders
 import Placement
 import Workloads
 

@@ -4,6 +4,7 @@
 // only a person can say which data counts.
 
 import Identity
+import Orders
 import Workloads
 
 package struct VolumeSplit: Equatable, Sendable {

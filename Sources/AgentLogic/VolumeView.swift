@@ -1,6 +1,7 @@
 // A host's knowledge of its domain's orders and statuses, and the decisions about homes that follow from it.
 
 import Identity
+import Orders
 import Placement
 import Workloads
 

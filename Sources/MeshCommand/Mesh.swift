@@ -3,6 +3,7 @@
 import Agent
 import ArgumentParser
 import ConfigFiles
+import DockerAPI
 import Glibc
 import HostClient
 import HostSupport

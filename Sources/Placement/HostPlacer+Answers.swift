@@ -1,6 +1,7 @@
 // Whether each host runs a workload, could run it, or why it can't. The CLI formats these results.
 
 import Identity
+import Orders
 import Primitives
 import Workloads
 

@@ -1,6 +1,7 @@
 // A workload's rollout progress and what blocks it, for `mesh apply` and `mesh ps`.
 
 import Identity
+import Orders
 import Primitives
 import Workloads
 

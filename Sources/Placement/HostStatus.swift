@@ -1,6 +1,7 @@
 // A host's report to all others: its resources, its assignments and its reservations. No other host writes it.
 
 import Identity
+import Orders
 import Primitives
 import Workloads
 

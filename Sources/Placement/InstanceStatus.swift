@@ -2,6 +2,7 @@
 // instance does. A program's output is no part of it: that is for holders of an operator's key.
 
 import Identity
+import Orders
 import Primitives
 import Workloads
 

@@ -1,6 +1,7 @@
 // The part of a spec that hosts need to decide which of them runs it.
 
 import Identity
+import Orders
 import Primitives
 import Workloads
 

@@ -10,6 +10,7 @@ import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
+import Orders
 import Placement
 import Primitives
 import SystemIO

@@ -3,6 +3,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import SystemIO
 import Workloads
 

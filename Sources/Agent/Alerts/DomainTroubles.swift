@@ -3,6 +3,7 @@
 import AgentLogic
 import HostClient
 import HostSupport
+import Orders
 import Placement
 import Primitives
 import SystemIO

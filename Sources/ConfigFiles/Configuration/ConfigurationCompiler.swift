@@ -3,6 +3,7 @@
 import Applications
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import Workloads
 

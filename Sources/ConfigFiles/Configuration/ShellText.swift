@@ -1,5 +1,6 @@
 import Applications
 import HostSupport
+import Orders
 
 /// Detects syntax that a shell would expand, but that mesh passes on literally.
 enum ShellText {

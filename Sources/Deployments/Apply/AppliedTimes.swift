@@ -3,6 +3,7 @@
 import Glibc
 import HostClient
 import HostSupport
+import Orders
 import Primitives
 import SystemIO
 import Workloads

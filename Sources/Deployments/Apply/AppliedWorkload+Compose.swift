@@ -5,6 +5,7 @@ import ConfigFiles
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import Workloads
 

@@ -4,6 +4,7 @@ import Applications
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Placement
 import Primitives
 import Workloads

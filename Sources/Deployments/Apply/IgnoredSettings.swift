@@ -6,6 +6,7 @@ import Applications
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Volumes
 import Workloads
 

@@ -7,6 +7,7 @@ import HostClient
 import HostSupport
 import Identity
 import Images
+import Orders
 import Placement
 import Primitives
 import SystemIO

@@ -8,6 +8,7 @@ import HostClient
 import HostSupport
 import Identity
 import Images
+import Orders
 import Placement
 import Planning
 import Primitives

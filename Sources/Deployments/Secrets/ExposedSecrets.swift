@@ -3,6 +3,7 @@
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Placement
 import Primitives
 import SidecarProtocol

@@ -5,6 +5,7 @@ import ConfigFiles
 import Glibc
 import HostSupport
 import Identity
+import Orders
 import Workloads
 
 package enum ImageHost {

@@ -2,6 +2,7 @@
 
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import SystemIO
 import Workloads

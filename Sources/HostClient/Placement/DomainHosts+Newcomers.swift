@@ -3,6 +3,7 @@
 import AgentLogic
 import HostSupport
 import Identity
+import Orders
 import Placement
 import Primitives
 import SidecarProtocol

@@ -1,6 +1,7 @@
 import AgentLogic
 import HostSupport
 import Identity
+import Orders
 import Placement
 import Workloads
 

@@ -4,6 +4,7 @@
 import Applications
 import HostSupport
 import Identity
+import Orders
 import Workloads
 
 package enum ReservedNamespace {

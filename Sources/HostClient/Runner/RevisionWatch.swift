@@ -1,5 +1,6 @@
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import SystemIO
 import Workloads

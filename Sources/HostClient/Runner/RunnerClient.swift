@@ -3,6 +3,7 @@
 import Glibc
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import SystemIO
 import Workloads

@@ -3,6 +3,7 @@
 import ConfigFiles
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import SystemIO
 import Workloads

@@ -2,6 +2,7 @@
 
 import AgentLogic
 import HostSupport
+import Orders
 import Placement
 import Workloads
 

@@ -5,6 +5,7 @@ import AgentLogic
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

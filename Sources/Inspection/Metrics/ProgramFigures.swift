@@ -2,6 +2,7 @@
 
 import HostClient
 import HostSupport
+import Orders
 import Placement
 import Primitives
 import SystemIO

@@ -4,6 +4,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import SystemIO
 import Workloads
 

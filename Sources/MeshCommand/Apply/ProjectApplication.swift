@@ -8,6 +8,7 @@ import HostSupport
 import Identity
 import Images
 import Inspection
+import Orders
 import Planning
 import Volumes
 import Workloads

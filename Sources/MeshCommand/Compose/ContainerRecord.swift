@@ -3,6 +3,7 @@
 import Deployments
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import Workloads
 

@@ -6,6 +6,7 @@ import HostClient
 import HostSupport
 import Identity
 import Inspection
+import Orders
 import Primitives
 import Workloads
 

@@ -4,6 +4,7 @@ import Deployments
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Workloads
 
 struct ServiceWait {

@@ -3,6 +3,7 @@ import ArgumentParser
 import ConfigFiles
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import Workloads
 

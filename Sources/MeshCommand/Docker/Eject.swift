@@ -14,6 +14,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Placement
 import Planning
 import Primitives

@@ -4,6 +4,7 @@ import HostClient
 import HostSupport
 import Identity
 import Inspection
+import Orders
 import Primitives
 import SidecarProtocol
 import Volumes

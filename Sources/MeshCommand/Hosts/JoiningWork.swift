@@ -6,6 +6,7 @@ import Deployments
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Planning
 import Primitives
 import Volumes

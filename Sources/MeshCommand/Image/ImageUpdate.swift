@@ -12,6 +12,7 @@ import HostClient
 import HostSupport
 import Identity
 import Images
+import Orders
 import Planning
 import Primitives
 import Workloads

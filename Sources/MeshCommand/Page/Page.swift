@@ -1,9 +1,9 @@
-import Agent
 import ArgumentParser
 import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
+import StatusPage
 import SystemIO
 
 struct Page: ParsableCommand {

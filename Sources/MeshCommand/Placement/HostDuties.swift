@@ -5,6 +5,7 @@ import ArgumentParser
 import Glibc
 import HostClient
 import HostSupport
+import Orders
 import Placement
 import Workloads
 

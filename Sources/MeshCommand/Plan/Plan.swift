@@ -8,6 +8,7 @@ import Deployments
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import Volumes
 import Workloads

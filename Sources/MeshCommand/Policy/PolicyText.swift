@@ -4,6 +4,7 @@ import Applications
 import ConfigFiles
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import SidecarProtocol
 

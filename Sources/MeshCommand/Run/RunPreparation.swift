@@ -5,6 +5,7 @@ import Deployments
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Planning
 import Workloads
 

@@ -2,6 +2,7 @@ import ArgumentParser
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import Workloads
 

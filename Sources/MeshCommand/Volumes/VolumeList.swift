@@ -3,6 +3,7 @@ import ArgumentParser
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Placement
 import Volumes
 import Workloads

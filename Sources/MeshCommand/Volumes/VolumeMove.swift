@@ -3,6 +3,7 @@ import ArgumentParser
 import Deployments
 import HostClient
 import HostSupport
+import Orders
 import Placement
 import Volumes
 import Workloads

@@ -6,6 +6,7 @@
 // Any host can write into the store, so a record counts by its signature alone.
 
 import Identity
+import Orders
 import Primitives
 import Workloads
 

@@ -1,6 +1,7 @@
 // The entry for an order: what it changes, and who gave it. Values of variables and commands are left out.
 
 import Identity
+import Orders
 import Primitives
 import Workloads
 

@@ -12,6 +12,7 @@
 //   the first one has mended it before the second one's turn.
 
 import Identity
+import Orders
 import Primitives
 import Workloads
 

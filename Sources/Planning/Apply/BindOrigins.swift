@@ -3,6 +3,7 @@
 import AgentLogic
 import Applications
 import Identity
+import Orders
 import Placement
 import Workloads
 

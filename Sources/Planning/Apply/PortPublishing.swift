@@ -6,6 +6,7 @@
 
 import Applications
 import Identity
+import Orders
 import Primitives
 import SidecarProtocol
 import Workloads

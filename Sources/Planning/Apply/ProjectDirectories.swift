@@ -1,6 +1,7 @@
 // Names the archives of a project's read-only directories in a domain's orders.
 
 import Identity
+import Orders
 import Workloads
 
 struct ProjectDirectories {

@@ -2,6 +2,7 @@
 
 import Applications
 import Identity
+import Orders
 import Primitives
 import Workloads
 

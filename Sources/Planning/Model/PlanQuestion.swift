@@ -2,6 +2,7 @@
 
 import AgentLogic
 import Identity
+import Orders
 import Primitives
 import SidecarProtocol
 import Workloads

@@ -1,6 +1,7 @@
 // The troubles of copies: those that a home fails to renew, and those that a holder has set aside. Pure.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import Workloads

@@ -2,6 +2,7 @@
 // enough to act.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import Workloads

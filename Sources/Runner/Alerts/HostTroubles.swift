@@ -1,6 +1,7 @@
 // This host's troubles: those of its services, and those of its disk, memory, copies, backups and certificates.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

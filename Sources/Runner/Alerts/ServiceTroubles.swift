@@ -6,6 +6,7 @@
 //   while: twice as long as the last run, where that was short or not the first to fail. So a crash loop is one trouble.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import Workloads

@@ -1,6 +1,7 @@
 // Accepts the orders of one command atomically.
 
 import Identity
+import Orders
 import Primitives
 import SystemIO
 import Workloads

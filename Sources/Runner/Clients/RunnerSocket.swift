@@ -2,6 +2,7 @@
 
 import Glibc
 import Identity
+import Orders
 import Primitives
 import SystemIO
 import Workloads

@@ -1,6 +1,7 @@
 // The runner's state as clients watch it.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

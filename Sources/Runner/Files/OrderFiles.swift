@@ -5,6 +5,7 @@
 
 import Glibc
 import Identity
+import Orders
 import Primitives
 import SystemIO
 import Workloads

@@ -1,6 +1,7 @@
 // The domain's managers, by their signed records in the store, and this host's own key where it is one.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

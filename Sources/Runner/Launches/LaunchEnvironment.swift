@@ -3,6 +3,7 @@
 
 import CLinuxShims
 import Glibc
+import Orders
 import Workloads
 
 enum LaunchEnvironment {

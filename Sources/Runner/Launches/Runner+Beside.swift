@@ -2,6 +2,7 @@
 
 import Glibc
 import Identity
+import Orders
 import Placement
 import Primitives
 import Workloads

@@ -8,6 +8,7 @@
 //   A starting program is checked more often, so that waiters learn of its health soon, and failures don't count. A check that
 //   can't run, since the launch has no room or is of another version, neither passes nor fails.
 
+import Orders
 import Primitives
 import Workloads
 

@@ -1,6 +1,7 @@
 // The checks of a running instance and the evaluation of their results: for the whole workload, and for each of its programs that
 // has its own checks.
 
+import Orders
 import Primitives
 import Workloads
 

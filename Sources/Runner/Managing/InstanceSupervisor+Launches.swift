@@ -1,6 +1,7 @@
 // The state of this host's instances, as their placer is told of it.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import Workloads

@@ -12,6 +12,7 @@
 //   on purpose starts again without a pause, if at all.
 
 import Identity
+import Orders
 import Primitives
 import Workloads
 

@@ -5,6 +5,7 @@
 
 import Glibc
 import Identity
+import Orders
 import Placement
 import Primitives
 import SidecarProtocol

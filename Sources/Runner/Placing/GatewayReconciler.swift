@@ -4,6 +4,7 @@
 
 import Glibc
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

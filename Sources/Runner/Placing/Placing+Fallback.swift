@@ -6,6 +6,7 @@
 // a partition, success wins over failure.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

@@ -1,6 +1,7 @@
 // Validates and stores orders from `mesh`, the disk and the domain's store, and passes them to the placer.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

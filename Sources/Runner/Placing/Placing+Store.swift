@@ -9,6 +9,7 @@
 //   Nothing is decided until the whole store has been read, or while it is unreachable: a host that receives
 //   no heartbeats would consider all others dead.
 
+import Orders
 import Placement
 import Primitives
 import SidecarProtocol

@@ -10,6 +10,7 @@
 
 import Glibc
 import Identity
+import Orders
 import Placement
 import Primitives
 import SidecarProtocol

@@ -1,6 +1,7 @@
 // Joining a domain, leaving it, and being dismissed from it.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import SidecarProtocol

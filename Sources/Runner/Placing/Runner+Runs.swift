@@ -1,6 +1,7 @@
 // Keeps this host's jobs and the domain's `RunLedger` in step, and the ledger on the disk.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

@@ -8,6 +8,7 @@
 
 import Glibc
 import Identity
+import Orders
 import Primitives
 import SystemIO
 import Workloads

@@ -4,6 +4,7 @@
 import CLinuxShims
 import Glibc
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

@@ -3,6 +3,7 @@
 import CLinuxShims
 import Glibc
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

@@ -8,6 +8,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import Workloads
 

@@ -6,6 +6,7 @@
 
 import AgentLogic
 import HostSupport
+import Orders
 import Primitives
 import Workloads
 

@@ -9,6 +9,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import SystemIO
 import Workloads

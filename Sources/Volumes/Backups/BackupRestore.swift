@@ -6,6 +6,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Placement
 import Workloads
 

@@ -4,6 +4,7 @@ import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
+import Orders
 import Placement
 import SystemIO
 import Workloads

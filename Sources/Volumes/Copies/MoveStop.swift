@@ -5,6 +5,7 @@
 
 import AgentLogic
 import HostClient
+import Orders
 import Primitives
 import SystemIO
 import Workloads

@@ -4,6 +4,7 @@ import AgentLogic
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Placement
 import Workloads
 

@@ -5,6 +5,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

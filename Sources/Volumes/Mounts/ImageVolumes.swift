@@ -5,6 +5,7 @@ import HostClient
 import HostSupport
 import Identity
 import Images
+import Orders
 import SystemIO
 import Workloads
 

@@ -51,3 +51,8 @@ extension WorkloadConfiguration {
         }
     }
 }
+
+extension WorkloadName {
+    /// The workload whose state all hosts of a domain share.
+    package static let domainStore = try! WorkloadName(namespace: "mesh", name: "hosts")
+}

@@ -2,16 +2,6 @@
 
 import Primitives
 
-extension PlacementOrder {
-    /// The same order for hosts that may not read it.
-    package var outline: PlacementOrder {
-        guard case .run(let spec, let isStopped, let turn) = subject else { return self }
-        var outline = self
-        outline.subject = .run(spec.outline(version: version), isStopped: isStopped, turn: turn)
-        return outline
-    }
-}
-
 extension WorkloadSpec {
     private static let outlineText = Array("sealed".utf8)
     private static let saltPrefix = Array("# salt ".utf8)
@@ -20,7 +10,7 @@ extension WorkloadSpec {
     package var isOutline: Bool { configuration == WorkloadSpec.outlineText }
 
     /// Only the fields that are named here: a new one is sealed unless it is added.
-    func outline(version: UInt64) -> WorkloadSpec {
+    package func outline(version: UInt64) -> WorkloadSpec {
         var open = WorkloadSpec(
             workload: workload, configuration: WorkloadSpec.outlineText, source: source, directory: "/")
         open.needs = needs

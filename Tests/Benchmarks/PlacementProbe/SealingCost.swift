@@ -1,5 +1,6 @@
 import Glibc
 import Identity
+import Orders
 import Placement
 import Primitives
 import SidecarProtocol

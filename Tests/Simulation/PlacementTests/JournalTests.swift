@@ -1,4 +1,5 @@
 import Identity
+import Orders
 import Placement
 import Primitives
 import Testing

@@ -1,5 +1,6 @@
 import AgentLogic
 import Identity
+import Orders
 import Placement
 import Primitives
 import Testing

@@ -2,6 +2,7 @@
 
 import Applications
 import Identity
+import Orders
 import Planning
 import Primitives
 import SeededInput

@@ -8,6 +8,7 @@
 
 import AgentLogic
 import Identity
+import Orders
 import Planning
 import Primitives
 import SeededInput

@@ -3,6 +3,7 @@
 
 import AgentLogic
 import Identity
+import Orders
 import Placement
 import Primitives
 import Workloads

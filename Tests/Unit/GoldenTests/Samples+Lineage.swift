@@ -2,6 +2,7 @@
 
 import HostClient
 import Identity
+import Orders
 import Placement
 import Primitives
 import Workloads

@@ -1,5 +1,6 @@
 // The runner's protocol, and the contents of the domain's store: orders, host statuses, leases, alerts and history.
 
+import Orders
 import Primitives
 
 @testable import Identity

@@ -1,4 +1,5 @@
 import Identity
+import Orders
 import Primitives
 import Testing
 import Workloads

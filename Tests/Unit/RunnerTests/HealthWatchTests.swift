@@ -1,3 +1,4 @@
+import Orders
 import Primitives
 import Testing
 import Workloads

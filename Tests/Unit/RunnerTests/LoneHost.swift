@@ -1,6 +1,7 @@
 // A placer and a supervisor as the runner joins them on a host alone, with processes and time of the test's own.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import Workloads

@@ -1,3 +1,4 @@
+import Orders
 import Placement
 import Primitives
 import Testing

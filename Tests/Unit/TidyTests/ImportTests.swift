@@ -10,7 +10,7 @@ struct ImportTests {
     static let system: Set<String> = ["Glibc", "Synchronization", "CLinuxShims", "Primitives", "SystemIO"]
     static let messages: Set<String> = ["Primitives", "Identity", "Workloads", "SidecarProtocol"]
     static let protocols = system.union(messages)
-    static let support = protocols.union(["Applications", "HostSupport"])
+    static let support = protocols.union(["Applications", "HostSupport", "Orders"])
     static let client = support.union(["AgentLogic", "ConfigFiles", "HostClient", "Placement"])
     static let services = client.union(["Images", "Sites", "Volumes"])
     /// The directories of the pure core.
@@ -18,7 +18,7 @@ struct ImportTests {
         "Sources/Primitives/", "Sources/Overlay/", "Sources/SidecarProtocol/", "Sources/ReplicatedState/",
         "Sources/Applications/", "Sources/Placement/", "Sources/Rendezvous/", "Sources/Identity/",
         "Sources/Workloads/", "Sources/SidecarLogic/", "Sources/NodeLogic/", "Sources/AgentLogic/",
-        "Sources/Planning/",
+        "Sources/Planning/", "Sources/Orders/",
     ]
 
     /// The modules that each directory may import; a longer prefix stands before the shorter one that contains it.
@@ -44,11 +44,12 @@ struct ImportTests {
         ),
         ("Sources/Node/", nio.union(protocols).union(["NodeLogic", "Rendezvous", "Transport"])),
         ("Sources/Launcher/", protocols.union(["CNetlink"])),
-        ("Sources/Applications/", messages),
-        ("Sources/Placement/", messages.subtracting(["SidecarProtocol"])),
-        ("Sources/AgentLogic/", messages.union(["Placement"])),
-        ("Sources/Planning/", messages.union(["AgentLogic", "Applications", "Placement"])),
-        ("Sources/Runner/", protocols.union(["Placement"])),
+        ("Sources/Orders/", ["Primitives", "Identity", "Workloads"]),
+        ("Sources/Applications/", messages.union(["Orders"])),
+        ("Sources/Placement/", ["Primitives", "Identity", "Workloads", "Orders"]),
+        ("Sources/AgentLogic/", messages.union(["Orders", "Placement"])),
+        ("Sources/Planning/", messages.union(["AgentLogic", "Applications", "Orders", "Placement"])),
+        ("Sources/Runner/", protocols.union(["Orders", "Placement"])),
         ("Sources/HostSupport/", protocols),
         ("Sources/ConfigFiles/", support.union(["Yams"])),
         ("Sources/HostClient/", client),
@@ -56,14 +57,15 @@ struct ImportTests {
         ("Sources/Sites/", client),
         ("Sources/Inspection/", client),
         ("Sources/Volumes/", client.union(["Images"])),
+        ("Sources/DockerAPI/", services.union(["Inspection"])),
+        ("Sources/StatusPage/", services.union(["Inspection"])),
         ("Sources/Agent/", services.union(["Inspection"])),
         ("Sources/Deployments/", services.union(["Planning", "Yams"])),
         (
             "Sources/MeshCommand/",
             services.union([
                 "Agent", "Deployments", "Inspection", "Planning", "ReplicatedState", "SidecarLogic",
-                "StateFiles",
-                "ArgumentParser",
+                "StateFiles", "DockerAPI", "StatusPage", "ArgumentParser",
             ])
         ),
         ("Sources/mesh-launch/", ["Launcher"]),
@@ -74,7 +76,7 @@ struct ImportTests {
         (
             "Tests/Simulation/Simulator/",
             messages.union([
-                "AgentLogic", "Histories", "NodeLogic", "Overlay", "Placement", "ReplicatedState",
+                "AgentLogic", "Histories", "NodeLogic", "Orders", "Overlay", "Placement", "ReplicatedState",
                 "SidecarLogic",
             ])
         ),

@@ -1,4 +1,5 @@
 import Glibc
+import Orders
 import Placement
 import Primitives
 import SeededInput

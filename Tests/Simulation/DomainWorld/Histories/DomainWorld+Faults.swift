@@ -1,6 +1,7 @@
 // The steps of a scenario: faults with their durations, and commands on the hosts where they are typed.
 
 import Identity
+import Orders
 import Placement
 import Planning
 import Primitives

@@ -3,6 +3,7 @@
 import AgentLogic
 import HostClient
 import Identity
+import Orders
 import Placement
 import Volumes
 import Workloads

@@ -3,6 +3,7 @@
 import Agent
 import AgentLogic
 import Identity
+import Orders
 import Placement
 import Primitives
 import Workloads

@@ -1,6 +1,7 @@
 // The hosts' leases and their messages. Follows the runner's `Leases`.
 
 import Identity
+import Orders
 import Placement
 import Primitives
 import Workloads

@@ -3,6 +3,7 @@
 import Glibc
 import HostClient
 import Identity
+import Orders
 import Placement
 import Primitives
 import Volumes

@@ -1,4 +1,5 @@
 import AgentLogic
+import Orders
 import Placement
 import Testing
 import Workloads

@@ -1,5 +1,6 @@
 import Applications
 import Foundation
+import Orders
 import Testing
 
 @testable import ConfigFiles

@@ -1,5 +1,6 @@
 import Applications
 import Identity
+import Orders
 import Primitives
 import SeededInput
 import Testing

@@ -1,4 +1,5 @@
 import Applications
+import Orders
 import Testing
 import Workloads
 

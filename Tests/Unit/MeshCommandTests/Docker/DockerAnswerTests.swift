@@ -1,12 +1,14 @@
 import Applications
 import Identity
+import Orders
 import Primitives
 import SeededInput
 import Testing
 import Workloads
 
-@testable import Agent
+@testable import DockerAPI
 @testable import HostSupport
+@testable import StatusPage
 
 @Suite struct DockerAnswerTests {
     private static func container(

@@ -1,6 +1,7 @@
 import AgentLogic
 import Applications
 import Identity
+import Orders
 import Primitives
 import Testing
 import Workloads

@@ -1,4 +1,5 @@
 import Foundation
+import Orders
 import Primitives
 import SeededInput
 import Testing

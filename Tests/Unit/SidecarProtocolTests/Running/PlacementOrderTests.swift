@@ -1,6 +1,7 @@
 // Orders for other hosts are followed by their signature alone, within the names of their key.
 
 import Identity
+import Orders
 import Primitives
 import Testing
 import Workloads

@@ -14,6 +14,7 @@
 
 import Identity
 import Primitives
+import Workloads
 
 /// The trust bundle and revocations against which orders are verified.
 package struct OrderTrust: Hashable, Sendable {

@@ -2,6 +2,7 @@
 
 import Identity
 import Primitives
+import Workloads
 
 package struct PlacedList: Hashable, Sendable {
     package struct Work: Hashable, Sendable {
@@ -66,9 +67,4 @@ extension PlacedList.Work {
         placement = try PlacementSettings(fields.item(5))
         needs = try fields.array(6).map(Need.init)
     }
-}
-
-extension WorkloadName {
-    /// The workload whose state all hosts of a domain share.
-    package static let domainStore = try! WorkloadName(namespace: "mesh", name: "hosts")
 }

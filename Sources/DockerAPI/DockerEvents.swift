@@ -2,6 +2,7 @@
 
 import HostClient
 import HostSupport
+import Orders
 import Workloads
 
 struct DockerEvents {

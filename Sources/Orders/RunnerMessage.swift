@@ -3,6 +3,7 @@
 
 import Identity
 import Primitives
+import Workloads
 
 package enum RunnerRequest: Hashable, Sendable {
     /// Lists this host's managed workloads and their states.

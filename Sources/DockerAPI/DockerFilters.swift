@@ -1,6 +1,7 @@
 // The parameter `filters` of lists and events: `{"label": ["a=b"]}`, or `{"label": {"a=b": true}}`. Pure.
 
 import HostSupport
+import Orders
 import Workloads
 
 struct DockerFilters: Equatable {

@@ -2,6 +2,7 @@
 
 import Identity
 import Primitives
+import Workloads
 
 package struct VolumeExamination: Hashable, Sendable {
     package enum Occasion: String, Sendable {

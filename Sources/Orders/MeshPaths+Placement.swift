@@ -1,5 +1,7 @@
 // Where orders lie, and the operator's key that signs those for all hosts of a domain.
 
+import Workloads
+
 extension MeshPaths {
     package var placementKeyFile: String { policyKeyDirectory + "/placement.key" }
     package var placementCertificateFile: String { policyKeyDirectory + "/placement.cert" }

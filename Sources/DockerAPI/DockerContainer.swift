@@ -4,6 +4,7 @@
 
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import Workloads
 

@@ -10,6 +10,7 @@
 
 import Identity
 import Primitives
+import Workloads
 
 package struct PlacementOrder: Hashable, Sendable {
     package enum Subject: Hashable, Sendable {
