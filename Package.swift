@@ -185,8 +185,8 @@ let productTargets: [Target] = [
     command(
         "Sites",
         [
-            "AgentLogic", "Applications", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Orders",
-            "Placement", "Primitives", "SystemIO", "Workloads",
+            "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Orders", "Placement",
+            "Primitives", "SystemIO", "Workloads",
         ]),
     command(
         "Volumes",

@@ -63,18 +63,7 @@ extension AppliedWorkload {
     ///   - source: the file that it was read from.
     ///   - directory: in which the program begins.
     package init(_ configuration: WorkloadConfiguration, source: String, directory: String) {
-        var spec = WorkloadSpec(
-            workload: configuration.workload, configuration: [], source: source, directory: directory)
-        spec.health = configuration.health
-        spec.readiness = configuration.readiness
-        spec.restart = configuration.restart
-        spec.needs = configuration.needs
-        spec.placement = configuration.placement
-        spec.schedule = configuration.schedule
-        spec.checks = configuration.programs.compactMap { ProgramChecks($0) }
-        spec.job.isDeclared =
-            configuration.restart == .never && !configuration.isServer(configuration.placement)
-        spec.keepsLog = configuration.log == nil
+        var spec: WorkloadSpec = WorkloadSpec(settingsOf: configuration, source: source, directory: directory)
         // The order has `init` and `instance-addresses` beside the config, which hosts of 0.2.0 read too.
         var configuration: WorkloadConfiguration = configuration
         if !configuration.images.isEmpty { spec.hasInit = configuration.hasInit }
@@ -84,36 +73,9 @@ extension AppliedWorkload {
         self.hasInstanceAddresses = hasInstanceAddresses
     }
 
-    /// The spec as an order carries it: with the typed config, and with its text for people and for hosts of earlier releases.
-    ///
-    /// - Parameter former: the spec whose running programs take this one over; nil where it needs a start of its own.
+    /// The spec as an order carries it. See `WorkloadSpec.embedding(_:continuing:)`.
     package func spec(continuing former: WorkloadSpec?) -> WorkloadSpec {
-        var (spec, configuration) = (spec, configuration)
-        // Placement belongs to the order, not to the config.
-        configuration.placement = PlacementSettings()
-        spec.compiled = configuration.encoded()
-        spec.configuration = Array(YAMLText.file(configuration).utf8) + (former?.saltLine ?? [])
-        spec.statedLaunchVersion = former?.launchVersion ?? launchVersion
-        return spec
+        spec.embedding(configuration, continuing: former)
     }
 
-    /// A hash of the canonical form of all settings that need a restart to change.
-    private var launchVersion: UInt64 {
-        var fixed = configuration
-        let plain = WorkloadConfiguration(workload: configuration.workload)
-        for key in ConfigurationKey.all where !key.needsStart && key.name != "names" {
-            key.copy(plain, &fixed)
-        }
-        var launch = WorkloadSpec(
-            workload: spec.workload, configuration: fixed.encoded(), source: "", directory: spec.directory)
-        launch.environment = spec.environment
-        launch.preparation = spec.preparation
-        launch.files = spec.files
-        launch.environment += spec.projectDirectories.map(\.digest)
-        launch.environment += spec.isProcessOne ? [MeshPaths.processOneName] : []
-        if let first = spec.statement(ofInstance: 0, on: "host") {
-            launch.environment.append(first.encoded.hex)
-        }
-        return launch.version(turn: spec.schedule.isSet ? 1 : 0)
-    }
 }

@@ -4,7 +4,6 @@
 // sees one directory of mesh's, with its config and its admin socket. Under root it runs as the user `caddy`.
 
 import AgentLogic
-import Applications
 import Glibc
 import HostClient
 import HostSupport
@@ -163,14 +162,14 @@ struct SiteServer {
                     setpriv, "--reuid=\(user)", "--regid=\(group)", "--clear-groups", "--no-new-privs",
                 ], at: 0)
         }
-        var workload = AppliedWorkload(configuration, source: "mesh", directory: "/")
+        var spec: WorkloadSpec = WorkloadSpec(settingsOf: configuration, source: "mesh", directory: "/")
         // Another build of Caddy is a change, and so is started at once.
-        workload.spec.environment =
+        spec.environment =
             ["XDG_DATA_HOME=/proc/self/cwd", "XDG_CONFIG_HOME=/proc/self/cwd", "CADDY_BUILD=\(caddy.build)"]
             + (hasLivePorts ? [SiteServer.livePortsMark] : [])
         // A Caddy that ends listens no more, and waits for its streams.
-        workload.spec.stopTimeout = .seconds(2)
-        return workload.spec(continuing: nil)
+        spec.stopTimeout = .seconds(2)
+        return spec.embedding(configuration, continuing: nil)
     }
 
     // MARK: The config

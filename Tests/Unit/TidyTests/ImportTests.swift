@@ -54,7 +54,7 @@ struct ImportTests {
         ("Sources/ConfigFiles/", support.union(["Yams"])),
         ("Sources/HostClient/", client),
         ("Sources/Images/", client),
-        ("Sources/Sites/", client),
+        ("Sources/Sites/", client.subtracting(["Applications"])),
         ("Sources/Inspection/", client),
         ("Sources/Volumes/", client.union(["Images"])),
         ("Sources/DockerAPI/", services.union(["Inspection"])),

@@ -1,0 +1,58 @@
+// Turns a config into the spec of an order.
+
+import Identity
+import Primitives
+import Workloads
+
+extension WorkloadSpec {
+    /// Copies the settings that the runner needs. `embedding(_:continuing:)` adds the config itself.
+    package init(settingsOf configuration: WorkloadConfiguration, source: String, directory: String) {
+        self.init(
+            workload: configuration.workload, configuration: [], source: source, directory: directory)
+        health = configuration.health
+        readiness = configuration.readiness
+        restart = configuration.restart
+        needs = configuration.needs
+        placement = configuration.placement
+        schedule = configuration.schedule
+        checks = configuration.programs.compactMap { ProgramChecks($0) }
+        job.isDeclared =
+            configuration.restart == .never && !configuration.isServer(configuration.placement)
+        keepsLog = configuration.log == nil
+    }
+
+    /// The spec as an order carries it: with the typed config, and with its text for people and for hosts of earlier releases.
+    ///
+    /// - Parameter former: the spec whose running programs take this one over; nil if it needs a start of its own.
+    package func embedding(_ original: WorkloadConfiguration, continuing former: WorkloadSpec?)
+        -> WorkloadSpec
+    {
+        var (spec, configuration) = (self, original)
+        // Placement belongs to the order, not to the config.
+        configuration.placement = PlacementSettings()
+        spec.compiled = configuration.encoded()
+        spec.configuration = Array(YAMLText.file(configuration).utf8) + (former?.saltLine ?? [])
+        spec.statedLaunchVersion = former?.launchVersion ?? restartHash(original)
+        return spec
+    }
+
+    /// A hash of the canonical form of all settings that need a restart to change.
+    private func restartHash(_ configuration: WorkloadConfiguration) -> UInt64 {
+        var fixed = configuration
+        let plain = WorkloadConfiguration(workload: configuration.workload)
+        for key in ConfigurationKey.all where !key.needsStart && key.name != "names" {
+            key.copy(plain, &fixed)
+        }
+        var launch = WorkloadSpec(
+            workload: workload, configuration: fixed.encoded(), source: "", directory: directory)
+        launch.environment = environment
+        launch.preparation = preparation
+        launch.files = files
+        launch.environment += projectDirectories.map(\.digest)
+        launch.environment += isProcessOne ? [MeshPaths.processOneName] : []
+        if let first = statement(ofInstance: 0, on: "host") {
+            launch.environment.append(first.encoded.hex)
+        }
+        return launch.version(turn: schedule.isSet ? 1 : 0)
+    }
+}
