@@ -215,7 +215,10 @@ let productTargets: [Target] = [
         ]),
     command(
         "StatusPage",
-        ["HostClient", "HostSupport", "Identity", "Inspection", "Primitives", "Volumes", "Workloads"]),
+        [
+            "HostClient", "HostSupport", "Identity", "Inspection", "Primitives", "SystemIO", "Volumes",
+            "Workloads",
+        ]),
     command(
         "Deployments",
         [

@@ -4,6 +4,7 @@ import AgentLogic
 import HostClient
 import HostSupport
 import Placement
+import Primitives
 import SystemIO
 import Volumes
 import Workloads
@@ -89,7 +90,7 @@ package struct VolumeJobs {
 
     private func hasStaleSnapshot(_ group: VolumeGroup) -> Bool {
         let index = FileStatus(SnapshotStore.directory(.own, of: group.volumes, in: paths) + "/index")
-        return index.map { $0.modified < WallClock.now() - 600 } ?? false
+        return index.map { $0.modified < WallTime.currentSeconds() - 600 } ?? false
     }
 
     /// Describes a job for log messages.

@@ -141,7 +141,7 @@ package struct DockerAPI {
             (showsAll || [.running, .restarting].contains($0.state)) && filters.admits($0)
         }
         let newest = shown.sorted { ($1.created, $0.slot) < ($0.created, $1.slot) }.prefix(limit ?? .max)
-        return .list(newest.map { $0.summary(at: WallClock.now()) })
+        return .list(newest.map { $0.summary(at: WallTime.currentSeconds()) })
     }
 
     private static var engine: JSON {

@@ -114,7 +114,7 @@ extension DockerContainer {
         let open = JSON.object(ports.map { JSON.Member(key: $0, value: .object([])) })
         let bindings = JSON.object(ports.map { JSON.Member(key: $0, value: self.bindings(of: $0)) })
         return .object([
-            "Id": .text(id), "Name": .text("/" + name), "Created": .text(WallClock.rfc3339(created)),
+            "Id": .text(id), "Name": .text("/" + name), "Created": .text(WallTime.rfc3339(seconds: created)),
             "Path": .text(program), "Args": .list([]), "Image": .text(imageID), "State": stateDetails,
             "RestartCount": .number(restarts), "Platform": .text("linux"), "Mounts": .list([]),
             "Config": .object([
@@ -133,7 +133,7 @@ extension DockerContainer {
 
     private var stateDetails: JSON {
         let never = JSON.text("0001-01-01T00:00:00Z")
-        let time = JSON.text(WallClock.rfc3339(since))
+        let time = JSON.text(WallTime.rfc3339(seconds: since))
         let facts: JSON = .object([
             "Status": .text(state.rawValue), "Running": .bool(state == .running || state == .restarting),
             "Restarting": .bool(state == .restarting), "Paused": .bool(false), "Dead": .bool(false),

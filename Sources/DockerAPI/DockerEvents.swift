@@ -3,6 +3,8 @@
 import HostClient
 import HostSupport
 import Orders
+import Primitives
+import SystemIO
 import Workloads
 
 struct DockerEvents {
@@ -15,7 +17,7 @@ struct DockerEvents {
         var known = first
         var watch = RevisionWatch(project.paths)
         var isStale: Bool = true
-        while until.map({ WallClock.now() * 1_000 < $0 }) != false {
+        while until.map({ WallTime.currentSeconds() * 1_000 < $0 }) != false {
             guard stream.wait(milliseconds: 1_000) else { return }
             if watch.waitForChange(milliseconds: 0) { isStale = true }
             if !watch.isOpen { watch = RevisionWatch(project.paths) }
@@ -24,7 +26,7 @@ struct DockerEvents {
             isStale = false
             for (container, action) in DockerEvents.changes(from: known, to: current)
             where filters.admits(container, action: action) {
-                let event = DockerEvents.event(container, action, at: WallClock.now())
+                let event = DockerEvents.event(container, action, at: WallTime.currentSeconds())
                 guard stream.send(Array("\(event)\n".utf8)) else { return }
             }
             known = current

@@ -2,6 +2,7 @@
 
 import HostSupport
 import Inspection
+import Primitives
 import Workloads
 
 struct DockerLogs {
@@ -38,7 +39,7 @@ struct DockerLogs {
         let number = hasSiblings ? ".\(UInt64(container.slot.number) + 1)" : ""
         let selection = LogSelection(
             patterns: ["\(container.slot.workload)\(number)"], last: tail,
-            since: since.map { String(WallClock.rfc3339($0 / 1_000).dropLast()) },
+            since: since.map { String(WallTime.rfc3339(seconds: $0 / 1_000).dropLast()) },
             only: streams.count == 1 ? OutputLine.Stream(rawValue: streams[0]) : nil, follows: follows)
         // A stopped container may have run anywhere.
         let hosts = HostSelection(
@@ -67,7 +68,7 @@ struct DockerLogs {
     /// Empty for an entry that isn't asked for.
     func frame(_ entry: JSON) -> [UInt8] {
         guard let stream = entry["stream"].text, streams.contains(stream), let time = entry["time"].text,
-            let moment = WallClock.milliseconds(rfc3339: time), moment >= since ?? 0, moment <= until ?? .max,
+            let moment = WallTime.milliseconds(rfc3339: time), moment >= since ?? 0, moment <= until ?? .max,
             [nil, "\(container.slot.workload)"].contains(entry["workload"].text)
         else { return [] }
         let text =

@@ -20,8 +20,8 @@ struct DockerProject {
 
     /// Waits for a runner that is starting again. A runner that doesn't hear the domain reports this host alone.
     func awaitedContainers() throws(CommandError) -> [DockerContainer] {
-        let start = monotonicMilliseconds()
-        while case let waited = monotonicMilliseconds() - start, waited < 15_000 {
+        let start = MonotonicTime.awakeMilliseconds()
+        while case let waited = MonotonicTime.awakeMilliseconds() - start, waited < 15_000 {
             if let found = try? containers(needsDomain: waited < 5_000) { return found }
             usleep(100_000)
         }
@@ -99,7 +99,8 @@ struct DockerProject {
             }
         container.run = Int(kept.process)
         container.restarts = Int(clamping: kept.restarts)
-        container.since = WallClock.now() - (kept.state == .waiting ? 0 : Int(kept.duration.seconds))
+        container.since =
+            WallTime.currentSeconds() - (kept.state == .waiting ? 0 : Int(kept.duration.seconds))
         if container.state == .running {
             container.health = kept.health?.state
         } else {

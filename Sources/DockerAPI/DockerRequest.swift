@@ -80,7 +80,7 @@ extension HTTPRequest {
     /// Milliseconds since 1970 of `1767225600.5` or an RFC 3339 time in UTC; nil where none is given.
     fileprivate func time(_ name: String) throws(CommandError) -> Int? {
         guard let text = query[name], !text.isEmpty else { return nil }
-        guard let seconds = Double(text) ?? WallClock.seconds(rfc3339: text).map(Double.init),
+        guard let seconds = Double(text) ?? WallTime.seconds(rfc3339: text).map(Double.init),
             abs(seconds) < Double(DockerRequest.timeMaximum / 1_000)
         else {
             throw CommandError("\(name)=\(text) is not a valid time", fix: "use a Unix timestamp in seconds")

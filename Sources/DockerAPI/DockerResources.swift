@@ -1,6 +1,7 @@
 // The images and the network of a project's containers, which clients look up beside them. Pure.
 
 import HostSupport
+import Primitives
 
 struct DockerResources {
     private let containers: [DockerContainer]
@@ -25,7 +26,7 @@ struct DockerResources {
             [name, name + ":latest"].contains(user.image) || user.imageID.hasPrefix(name)
                 || user.imageID.hasPrefix("sha256:" + name)
         }
-        return user.map { image($0, created: .text(WallClock.rfc3339($0.created))) }
+        return user.map { image($0, created: .text(WallTime.rfc3339(seconds: $0.created))) }
     }
 
     private func image(_ user: DockerContainer, created: JSON) -> JSON {

@@ -3,6 +3,7 @@
 import CLinuxShims
 import Glibc
 import HostSupport
+import Primitives
 import SystemIO
 import Workloads
 
@@ -36,7 +37,8 @@ struct DockerStats {
 
     /// - Parameter age: how many milliseconds old a reading of another host may be.
     private func read(within age: Int) -> Reading {
-        var reading = Reading(time: WallClock.now(), milliseconds: monotonicMilliseconds())
+        var reading = Reading(
+            time: WallTime.currentSeconds(), milliseconds: MonotonicTime.awakeMilliseconds())
         if let host = container.host, container.state == .running {
             let found = others.programs(of: container.slot.workload, on: host, within: age)
             reading.milliseconds = found.milliseconds
@@ -83,8 +85,8 @@ struct DockerStats {
             container.limits.memory > 0 ? Int(clamping: container.limits.memory) : DockerStats.hostMemory
         return .object([
             "id": .text(container.id), "name": .text("/" + container.name),
-            "read": .text(WallClock.rfc3339(reading.time)),
-            "preread": .text(WallClock.rfc3339(before.time)), "cpu_stats": processor(reading),
+            "read": .text(WallTime.rfc3339(seconds: reading.time)),
+            "preread": .text(WallTime.rfc3339(seconds: before.time)), "cpu_stats": processor(reading),
             "precpu_stats": processor(before),
             "memory_stats": .object([
                 "usage": .number(Int(clamping: reading.usage.memory)), "limit": .number(limit),

@@ -5,6 +5,7 @@ import HostClient
 import HostSupport
 import Identity
 import Inspection
+import Primitives
 import SystemIO
 import Workloads
 
@@ -43,14 +44,18 @@ struct DomainUsage {
 
     private func answer(about namespace: String, within age: Int) -> JSON {
         last.update { bytes in
-            if let known = JSON(parsing: bytes), monotonicMilliseconds() - (known["at"].integer ?? 0) < age {
+            if let known = JSON(parsing: bytes),
+                MonotonicTime.awakeMilliseconds() - (known["at"].integer ?? 0) < age
+            {
                 return known
             }
             let output: [UInt8]? = ForkedWork.result(seconds: 20) { _ in try? DomainUsage.askHosts().bytes }
             let own = (JSON(parsing: output ?? []) ?? .null).list.filter {
                 $0["workload"].text?.hasPrefix(namespace + "/") == true
             }
-            let answer: JSON = .object(["at": .number(monotonicMilliseconds()), "instances": .list(own)])
+            let answer: JSON = .object([
+                "at": .number(MonotonicTime.awakeMilliseconds()), "instances": .list(own),
+            ])
             bytes = Array(answer.description.utf8)
             return answer
         } ?? .null

@@ -166,7 +166,7 @@ package struct HostCall {
     private func ask(_ request: BlobRequest) throws(CommandError) -> (
         connection: Int32, head: HTTPMessageHead.Parts
     ) {
-        let deadline = monotonicMilliseconds() + 10_000
+        let deadline = MonotonicTime.awakeMilliseconds() + 10_000
         repeat {
             if let connection = Socket.connected(to: path, isBlocking: true) {
                 Socket.setReceiveTimeout(milliseconds: 30_000, on: connection)
@@ -177,7 +177,7 @@ package struct HostCall {
                 close(connection)
             }
             usleep(250_000)
-        } while monotonicMilliseconds() < deadline
+        } while MonotonicTime.awakeMilliseconds() < deadline
         throw CommandError("the host is not responding", fix: "see mesh ps --wide")
     }
 

@@ -47,9 +47,9 @@ package struct ImageSource {
     /// - Returns: nil unless the source is a registry, and has the image in a format with stable digests.
     mutating func resolve(_ name: ImageName) throws(CommandError) -> (index: String, platforms: [String])? {
         guard domain == nil, registry != nil else { return nil }
-        let deadline: Int = monotonicMilliseconds() + timeout * 1_000
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + timeout * 1_000
         let run: ToolRun = try skopeo(["inspect", "--raw", "--retry-times", "2", reference]) {
-            monotonicMilliseconds() > deadline
+            MonotonicTime.awakeMilliseconds() > deadline
         }
         guard run.hasSucceeded else { throw ImageToolErrors.failure(run.errorOutput, self) }
         guard let document = JSON(parsing: run.output), document["schemaVersion"].integer == 2 else {
@@ -105,16 +105,16 @@ package struct ImageSource {
         let isShown = isatty(STDERR_FILENO) == 1
         if isShown { Notices.send("\(title)\n") }
         var last = ""
-        var since = monotonicMilliseconds()
+        var since = MonotonicTime.awakeMilliseconds()
         let words: [String] =
             ["copy", "--retry-times", "2"] + options + [reference, "oci:\(layout):image"]
         let run: ToolRun = try skopeo(words, optionPrefix: "src-", isShown: isShown) {
             let now = ImageSource.progress(in: layout)
             if now != last {
                 last = now
-                since = monotonicMilliseconds()
+                since = MonotonicTime.awakeMilliseconds()
             }
-            return monotonicMilliseconds() - since > timeout * 1_000
+            return MonotonicTime.awakeMilliseconds() - since > timeout * 1_000
         }
         guard run.hasSucceeded else { throw ImageToolErrors.failure(run.errorOutput, self) }
     }
@@ -140,9 +140,9 @@ package struct ImageSource {
     /// The image's configuration before skopeo converts it to OCI, which has no health check; null if there is none.
     func originalConfiguration() throws(CommandError) -> JSON {
         guard domain == nil else { return .null }
-        let deadline: Int = monotonicMilliseconds() + timeout * 1_000
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + timeout * 1_000
         let run: ToolRun = try skopeo(["inspect", "--config", "--raw", reference]) {
-            monotonicMilliseconds() > deadline
+            MonotonicTime.awakeMilliseconds() > deadline
         }
         // A registry that refuses this request would otherwise leave the image without its check.
         guard run.hasSucceeded || registry == nil else {

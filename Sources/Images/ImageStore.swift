@@ -97,7 +97,7 @@ package struct ImageStore {
         try paths.makeImageDirectories()
         let lock = try lock(LOCK_SH)
         defer { close(lock) }
-        let layout = "\(paths.comingImagesDirectory)/\(getpid())-\(monotonicMilliseconds())"
+        let layout = "\(paths.comingImagesDirectory)/\(getpid())-\(MonotonicTime.awakeMilliseconds())"
         let tree = layout + ".tree"
         defer { _ = try? UserNamespaceRun.removeTrees([layout, tree, layout + ".gzip", tree + ".link"]) }
         try PrivateDirectory.make(layout, in: paths)
@@ -120,7 +120,7 @@ package struct ImageStore {
                 fix: "choose an image for \(ImageProcessor.own), or install qemu-user-static")
         }
         var stored = document.stored(as: name, original: try source.originalConfiguration())
-        stored.arrived = UInt64(WallClock.now()) * 1_000
+        stored.arrived = UInt64(WallTime.currentSeconds()) * 1_000
         if let version { (stored.index, stored.platforms) = version }
         stored.hasOneOwner = try identities() == 1
         try unpack(layout, document, stored, by: tree)

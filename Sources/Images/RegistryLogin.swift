@@ -80,12 +80,12 @@ extension RegistryLogin {
     /// Asks one of docker's credential helpers. One that waits for a passphrase is given up.
     private static func ask(_ helper: String?, for server: String) -> RegistryLogin? {
         guard let helper, !helper.isEmpty, !helper.contains("/") else { return nil }
-        let deadline: Int = monotonicMilliseconds() + 30_000
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + 30_000
         let input = ToolRun.Pipe(STDIN_FILENO) { _ = FileBytes.write(Array(server.utf8), to: $0) }
         guard
             let run = try? ToolRun.run(
                 ["docker-credential-\(helper)", "get"], through: input,
-                hasStalled: { monotonicMilliseconds() > deadline }),
+                hasStalled: { MonotonicTime.awakeMilliseconds() > deadline }),
             run.hasSucceeded, let answer = JSON(parsing: run.output), let user = answer["Username"].text,
             let secret = answer["Secret"].text
         else { return nil }

@@ -43,3 +43,42 @@ extension WallTime {
         return remainder < 0 ? (quotient - 1, remainder + divisor) : (quotient, remainder)
     }
 }
+
+extension WallTime {
+    /// Seconds since 1970 of an RFC 3339 time in UTC (`2026-01-31T12:00:00.123Z`); nil for anything else.
+    package static func seconds(rfc3339 text: String) -> Int? {
+        let bytes = Array(text.utf8)
+        guard bytes.count >= 20, bytes.last == UInt8(ascii: "Z"), bytes[4] == UInt8(ascii: "-"),
+            bytes[7] == UInt8(ascii: "-"), bytes[10] == UInt8(ascii: "T")
+        else { return nil }
+        func number(_ range: Range<Int>) -> Int? {
+            Int(String(decoding: bytes[range], as: UTF8.self)).flatMap { $0 >= 0 ? $0 : nil }
+        }
+        guard let year = number(0..<4), let month = number(5..<7), let day = number(8..<10),
+            let hour = number(11..<13), let minute = number(14..<16), let second = number(17..<19),
+            (1...12).contains(month), (1...31).contains(day)
+        else { return nil }
+        // Days from the civil date, counting years from March so that the leap day comes last.
+        let shifted = month > 2 ? year : year - 1
+        let dayOfYear = (153 * (month > 2 ? month - 3 : month + 9) + 2) / 5 + day - 1
+        let days = shifted * 365 + shifted / 4 - shifted / 100 + shifted / 400 + dayOfYear - 719_468
+        return days * 86_400 + hour * 3600 + minute * 60 + second
+    }
+
+    /// Milliseconds since 1970 of a time as sidecars write it: `2026-01-31T12:00:00.123Z`, three digits
+    /// and no others.
+    package static func milliseconds(rfc3339 text: String) -> Int? {
+        let bytes = Array(text.utf8)
+        guard bytes.count == 24, bytes[19] == UInt8(ascii: "."), let seconds = seconds(rfc3339: text),
+            bytes[20..<23].allSatisfy({ (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }),
+            let fraction = Int(String(decoding: bytes[20..<23], as: UTF8.self))
+        else { return nil }
+        return seconds * 1000 + fraction
+    }
+
+    /// Formats seconds since 1970 without a fraction: `2026-01-31T12:00:00Z`.
+    package static func rfc3339(seconds: Int) -> String {
+        let bounded: Int64 = Int64(min(max(seconds, -(1 << 40)), 1 << 40))
+        return WallTime(seconds: bounded).rfc3339.prefix(19) + "Z"
+    }
+}

@@ -4,6 +4,7 @@ import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
+import Primitives
 import SystemIO
 import Workloads
 
@@ -11,7 +12,7 @@ struct SiteChanges {
     /// The time between two looks where the kernel or the runner can't report changes.
     private static let blindMilliseconds = 250
 
-    private(set) var pace = LookPace(at: monotonicMilliseconds())
+    private(set) var pace = LookPace(at: MonotonicTime.awakeMilliseconds())
     private let paths: MeshPaths
     private var revisions: RevisionWatch
     private let files: ChangeSignal? = ChangeSignal()
@@ -39,7 +40,7 @@ struct SiteChanges {
         usleep(50_000)
         revisions.waitForChange(milliseconds: 0)
         files?.clear()
-        pace.noteChange(at: monotonicMilliseconds())
+        pace.noteChange(at: MonotonicTime.awakeMilliseconds())
         return true
     }
 }

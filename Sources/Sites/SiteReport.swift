@@ -7,6 +7,7 @@ import HostSupport
 import Identity
 import Orders
 import Primitives
+import SystemIO
 import Workloads
 
 package struct SiteReport {
@@ -68,7 +69,7 @@ package struct SiteReport {
     }
 
     package var rows: [Row] {
-        let now = WallClock.now()
+        let now = WallTime.currentSeconds()
         let isRemoved: Bool = HostMembership.dismissal(runner.paths) != nil
         return plan.routes.flatMap { route in
             let end = route.site.contents["certificate"].flatMap { CertificateFacts(pem: $0)?.end }
@@ -99,7 +100,7 @@ package struct SiteReport {
         case .files:
             guard let end = row.end, end - now < SiteReport.warningSeconds else { return .served }
             let why = CommandError(
-                "its certificate \(end < now ? "expired" : "expires") at \(WallClock.rfc3339(end))",
+                "its certificate \(end < now ? "expired" : "expires") at \(WallTime.rfc3339(seconds: end))",
                 fix: "replace the files, and apply again")
             return end < now ? .failed(why) : .endangered(why)
         case .acme:
@@ -127,8 +128,9 @@ package struct SiteReport {
     package func request(_ rows: [Row], isForced: Bool) throws {
         let orders = Set(rows.map { plan.subject(of: $0.name) }).compactMap { CertificateOrder($0, in: plan) }
         try store.add(
-            orders.filter { isForced || $0.failure(in: store).map { $0.end <= WallClock.now() } == true }.map
-            { order in
+            orders.filter {
+                isForced || $0.failure(in: store).map { $0.end <= WallTime.currentSeconds() } == true
+            }.map { order in
                 var request = SiteRecord(.attempt, order.name)
                 request.isForced = isForced
                 return request
@@ -139,7 +141,7 @@ package struct SiteReport {
     ///
     /// - Parameter grace: a problem is believed only after this time.
     package mutating func wait(grace: Int, timeout: Int, for isChosen: (Row) -> Bool) throws -> [Row] {
-        let begin = monotonicMilliseconds()
+        let begin = MonotonicTime.awakeMilliseconds()
         var stamps: [[Int]] = []
         while true {
             let present = OrderScope.allCases.map { SiteStore.stamp(runner.paths.ordersDirectory($0)) }
@@ -154,7 +156,7 @@ package struct SiteReport {
             }
             status = SiteStatus(runner.paths)
             let chosen = rows.filter(isChosen)
-            let waited = monotonicMilliseconds() - begin
+            let waited = MonotonicTime.awakeMilliseconds() - begin
             let isOver = chosen.allSatisfy {
                 $0.state != .waiting && ($0.state.problem == nil || waited > grace)
             }

@@ -5,12 +5,13 @@ import HostClient
 import HostSupport
 import Placement
 import Primitives
+import SystemIO
 import Workloads
 
 enum SiteTroubles {
     static func note(_ plan: SitePlan, _ store: SiteStore, _ status: SiteStatus, _ paths: MeshPaths) {
         let names = plan.isWanted ? plan.byName.keys.sorted() : []
-        var troubles = names.compactMap { trouble(of: $0, plan, store, at: WallClock.now()) }
+        var troubles = names.compactMap { trouble(of: $0, plan, store, at: WallTime.currentSeconds()) }
         if plan.isWanted, status.problem ?? status.signingProblem != nil {
             troubles.append(Trouble(.site, on: "", "run mesh check on that host for details"))
         }
@@ -49,6 +50,7 @@ enum SiteTroubles {
         }
         guard end - now < warning else { return nil }
         return Trouble(
-            .certificate, "site \(name)", on: "", "it expires at \(WallClock.rfc3339(end)); \(advice)")
+            .certificate, "site \(name)", on: "", "it expires at \(WallTime.rfc3339(seconds: end)); \(advice)"
+        )
     }
 }

@@ -2,6 +2,8 @@
 
 import HostSupport
 import Identity
+import Primitives
+import SystemIO
 
 package struct PageSite {
     package let access: PageAccess
@@ -70,7 +72,7 @@ package struct PageSite {
     /// A line of JSON with the warnings, and then the report as it is.
     private static func body(_ answer: CommandOutput) -> [UInt8] {
         let facts: JSON = .object([
-            "host": .text(WorkloadName.hostLabel(ownHostName())), "now": .number(WallClock.now()),
+            "host": .text(WorkloadName.hostLabel(ownHostName())), "now": .number(WallTime.currentSeconds()),
             "errors": .text(answer.warning),
         ])
         return Array("\(facts)\n\(answer.text)".utf8)

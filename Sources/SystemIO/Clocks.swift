@@ -2,15 +2,25 @@ import Glibc
 import Primitives
 
 extension MonotonicTime {
-    /// CLOCK_BOOTTIME goes on while the machine sleeps, as leases must.
-    package static func current() -> MonotonicTime {
-        var time = timespec()
-        clock_gettime(CLOCK_BOOTTIME, &time)
-        return MonotonicTime(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
+    /// Continues while the machine is suspended, as leases must.
+    package static func current() -> MonotonicTime { MonotonicTime(clock: CLOCK_BOOTTIME) }
+
+    /// Stops while the machine is suspended, as the timeout for a local process must. Never compare it with `current()`.
+    package static func awake() -> MonotonicTime { MonotonicTime(clock: CLOCK_MONOTONIC) }
+
+    package static func awakeMilliseconds() -> Int { Int(awake().nanoseconds / 1_000_000) }
+
+    private init(clock: clockid_t) {
+        var time: timespec = timespec()
+        clock_gettime(clock, &time)
+        self.init(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
     }
 }
 
 extension WallTime {
+    /// Seconds since 1970.
+    package static func currentSeconds() -> Int { Int(current().seconds) }
+
     package static func current() -> WallTime {
         var time = timespec()
         clock_gettime(CLOCK_REALTIME, &time)

@@ -5,6 +5,8 @@ import HostClient
 import HostSupport
 import Orders
 import Placement
+import Primitives
+import SystemIO
 import Workloads
 
 package enum VolumeChecks {
@@ -108,7 +110,7 @@ package enum VolumeChecks {
             \.record)
         // Five rounds. A service with a long pause runs ten times as long between two.
         let pause: UInt64 = group.members.map(\.spec.placement.data.pauseSeconds).max() ?? 1
-        let oldest: Int = WallClock.now() - 5 * Int(max(60, pause * 11))
+        let oldest: Int = WallTime.currentSeconds() - 5 * Int(max(60, pause * 11))
         if usable.count(where: { Int($0.time / 1_000) >= oldest }) + 1 >= group.copies {
             return .ok("copies", text)
         }
@@ -130,7 +132,8 @@ package enum VolumeChecks {
         let settings = group.backups.first ?? BackupSettings()
         let state = (record(group.volumes[0])?.backups ?? .init()).counting(for: settings)
         func ago(_ time: UInt64) -> String {
-            time == 0 ? "never" : Amount.duration(seconds: max(0, WallClock.now() - Int(time))) + " ago"
+            time == 0
+                ? "never" : Amount.duration(seconds: max(0, WallTime.currentSeconds() - Int(time))) + " ago"
         }
         let text =
             "\(group.title): backed up \(ago(state.time)), restore tested \(ago(state.trialTime))"

@@ -26,7 +26,8 @@ package enum AlertDelivery {
         guard let message = [UInt8](hex: hex).flatMap(AlertMessage.init(canonical:)) else { exit(64) }
         if message.isProbe { exit(isReached(message.receiver) ? 0 : DeliveryFailure.unreachable.rawValue) }
         do throws(Failure) { try send(message) } catch {
-            let line = "\(WallClock.rfc3339(WallClock.now())) \(message.receiver.label): \(error.text)"
+            let line =
+                "\(WallTime.rfc3339(seconds: WallTime.currentSeconds())) \(message.receiver.label): \(error.text)"
             StandardError.write(Table.visible(line) + "\n")
             exit(error.kind.exitCode(retryAfter: error.retryAfter))
         }

@@ -15,8 +15,9 @@ struct DomainTroubles {
 
     /// Reasons are left out of the texts: they may name a user's files.
     mutating func note(_ groups: [VolumeGroup], _ view: VolumeView, _ domain: DomainHosts) throws {
-        guard monotonicMilliseconds() >= nextLookAt, let own = view.status(of: view.list.host) else { return }
-        nextLookAt = monotonicMilliseconds() + DomainTroubles.intervalMilliseconds
+        guard MonotonicTime.awakeMilliseconds() >= nextLookAt, let own = view.status(of: view.list.host)
+        else { return }
+        nextLookAt = MonotonicTime.awakeMilliseconds() + DomainTroubles.intervalMilliseconds
         var troubles: [Trouble] = []
         // The first living host reports the services that none runs.
         if view.hosts.first(where: { $0.isAlive && $0.hostStatus.details.lineages != nil })?.hostStatus.host

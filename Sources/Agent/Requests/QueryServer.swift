@@ -6,6 +6,7 @@ import HostClient
 import HostSupport
 import Identity
 import Inspection
+import Primitives
 import SystemIO
 import Volumes
 import Workloads
@@ -13,7 +14,7 @@ import Workloads
 final class QueryServer {
     let link: HostLink
     let paths: MeshPaths
-    private var checkedAt = monotonicMilliseconds()
+    private var checkedAt = MonotonicTime.awakeMilliseconds()
 
     init(_ link: HostLink, _ paths: MeshPaths) {
         self.link = link
@@ -84,11 +85,11 @@ final class QueryServer {
 
     /// Throws once the caller's key is revoked, or has ended.
     func checkKey() throws {
-        guard monotonicMilliseconds() - checkedAt >= 1_000 else { return }
+        guard MonotonicTime.awakeMilliseconds() - checkedAt >= 1_000 else { return }
         let before = link.peer.operates
         try link.checkPeer(paths)
         guard link.peer.operates == before else { throw refusal() }
-        checkedAt = monotonicMilliseconds()
+        checkedAt = MonotonicTime.awakeMilliseconds()
     }
 
     /// Ends the process where the caller has hung up.

@@ -4,6 +4,7 @@
 import Glibc
 import HostClient
 import HostSupport
+import Primitives
 import SystemIO
 import Workloads
 
@@ -42,12 +43,12 @@ struct ReleaseTrial {
     }
 
     private func run(_ programs: [(ReleaseFile, [String])], variables: [String]) throws(CommandError) {
-        let deadline: Int = monotonicMilliseconds() + 60_000
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + 60_000
         for (file, arguments) in programs {
             // The shell keeps `env` from taking a path with = for a variable.
             let run: ToolRun = try ToolRun.run(
                 ["env"] + variables + ["sh", "-c", "exec \"$@\"", "sh", file.path(in: directory)] + arguments,
-                hasStalled: { monotonicMilliseconds() > deadline })
+                hasStalled: { MonotonicTime.awakeMilliseconds() > deadline })
             guard !run.hasSucceeded else { continue }
             let said: String = run.errorOutput.split(separator: "\n").joined(separator: " ")
             throw CommandError(

@@ -3,6 +3,8 @@
 import Glibc
 import HostClient
 import HostSupport
+import Primitives
+import SystemIO
 import Workloads
 
 struct RunningSidecar {
@@ -163,9 +165,9 @@ struct RunningSidecar {
 
 /// False where the time has passed first.
 package func waitUntil(seconds: Int, _ isSo: () -> Bool) -> Bool {
-    let deadline = monotonicMilliseconds() + seconds * 1_000
+    let deadline = MonotonicTime.awakeMilliseconds() + seconds * 1_000
     while !isSo() {
-        guard monotonicMilliseconds() < deadline else { return false }
+        guard MonotonicTime.awakeMilliseconds() < deadline else { return false }
         usleep(20_000)
     }
     return true

@@ -7,6 +7,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Primitives
 import SystemIO
 import Workloads
 
@@ -90,7 +91,7 @@ package struct UpgradeService {
     /// Until the last report. `null` says that the work goes on.
     private func follow(_ request: UpgradeRequest, _ send: (JSON) throws -> Void) throws {
         var sent = request.skip
-        var sentAt = monotonicMilliseconds()
+        var sentAt = MonotonicTime.awakeMilliseconds()
         while true {
             let isOver = !isUnderWay
             let reports = (FileBytes.read(reportsFile, limit: 16 << 20) ?? []).split(separator: 10)
@@ -103,9 +104,9 @@ package struct UpgradeService {
                     HostUpgrade.failure(
                         CommandError("the upgrade was interrupted", fix: "run this command again")))
             }
-            if monotonicMilliseconds() - sentAt > 1_000 {
+            if MonotonicTime.awakeMilliseconds() - sentAt > 1_000 {
                 try send(.null)
-                sentAt = monotonicMilliseconds()
+                sentAt = MonotonicTime.awakeMilliseconds()
             }
             usleep(50_000)
         }

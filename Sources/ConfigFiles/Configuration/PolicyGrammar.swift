@@ -159,7 +159,7 @@ extension PolicyGrammar {
     /// `2026-01-31T12:00:00Z`, of whole seconds.
     package static func time(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem) -> WallTime {
         let text = try ConfigurationCompiler.text(value, key)
-        guard let seconds = WallClock.seconds(rfc3339: text), seconds >= 0 else {
+        guard let seconds = WallTime.seconds(rfc3339: text), seconds >= 0 else {
             throw ConfigurationProblem(
                 line: value.line, "\(key) is \(value.spelling), which is not a valid time",
                 fix: "write it in UTC, such as 2026-01-31T12:00:00Z")

@@ -19,7 +19,9 @@ struct Buildah {
                 "build: needs buildah, which isn't installed",
                 fix: "as root: apt install buildah; or build the image elsewhere and set image:")
         }
-        (self.paths, directory) = (paths, "\(paths.state)/builds/\(getpid())-\(monotonicMilliseconds())")
+        (self.paths, directory) = (
+            paths, "\(paths.state)/builds/\(getpid())-\(MonotonicTime.awakeMilliseconds())"
+        )
         // A build that was interrupted has left its directory, which may hold a secret and a whole image.
         for name in FileBytes.names(in: paths.state + "/builds") {
             guard let process = pid_t(name.prefix(while: \.isNumber)), kill(process, 0) < 0, errno == ESRCH

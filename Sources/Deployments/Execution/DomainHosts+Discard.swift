@@ -4,6 +4,7 @@ import AgentLogic
 import HostClient
 import HostSupport
 import Placement
+import Primitives
 import SystemIO
 import Volumes
 
@@ -24,7 +25,7 @@ extension DomainHosts {
 
     /// The next `up` chooses homes by the hosts' statuses, which mustn't list the former volumes.
     func waitUntilUnlisted(_ volumes: [String]) throws(CommandError) {
-        let deadline: Int = monotonicMilliseconds() + DomainHosts.reportMilliseconds
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + DomainHosts.reportMilliseconds
         try runner.wait(deadline: deadline) { () throws(CommandError) in
             try all().filter(\.isAlive).map(\.hostStatus).allSatisfy {
                 $0.volumes.isDisjoint(with: volumes) && $0.details.copies(of: volumes).isEmpty

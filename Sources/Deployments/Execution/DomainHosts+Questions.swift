@@ -8,6 +8,7 @@ import Identity
 import Orders
 import Placement
 import Planning
+import Primitives
 import SidecarProtocol
 import SystemIO
 import Workloads
@@ -18,14 +19,14 @@ extension DomainHosts {
 
     /// Whether this host would know of it if the domain ran something.
     func knowsDomain() throws(CommandError) -> Bool {
-        let begin: Int = monotonicMilliseconds()
+        let begin: Int = MonotonicTime.awakeMilliseconds()
         return try runner.wait(recheck: RunnerClient.clockRecheck) { () throws(CommandError) -> Bool? in
             let all: [Host] = try all()
             if try placed().isHeard, all.count > 1 { return all.isMajorityAlive }
             let others: [KnownHost] = ((try? NodeQuery.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
             guard others.contains(where: \.isHere) else { return false }
             // The other hosts are up, and take no part in deciding what runs.
-            return monotonicMilliseconds() - begin > DomainHosts.meetingMilliseconds ? true : nil
+            return MonotonicTime.awakeMilliseconds() - begin > DomainHosts.meetingMilliseconds ? true : nil
         }
     }
 
@@ -60,7 +61,7 @@ extension PathOwners {
     /// Asks each other host which of the paths it has.
     init(of asked: [String], _ domain: DomainHosts) throws(CommandError) {
         self.init()
-        let deadline: Int = monotonicMilliseconds() + PathOwners.timeoutMilliseconds
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + PathOwners.timeoutMilliseconds
         let here: String = try domain.placed().host
         for host in try domain.all() where host.hostStatus.host != here {
             let name: String = host.hostStatus.host
@@ -86,7 +87,7 @@ extension PathOwners {
                 return found
             }
             usleep(300_000)
-        } while monotonicMilliseconds() < deadline
+        } while MonotonicTime.awakeMilliseconds() < deadline
         return nil
     }
 }

@@ -23,7 +23,7 @@ struct FactGatherer {
     private let runner: RunnerClient?
     private let domain: DomainHosts?
     /// All questions about young programs share this deadline.
-    private let startDeadline: Int = monotonicMilliseconds() + 10_000
+    private let startDeadline: Int = MonotonicTime.awakeMilliseconds() + 10_000
     /// The archives of directories, by their digests.
     private(set) var archives: [String: [UInt8]] = [:]
     private var paths: MeshPaths { directories.paths }

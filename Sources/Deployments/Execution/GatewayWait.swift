@@ -7,6 +7,7 @@ import Identity
 import Orders
 import Placement
 import Primitives
+import SystemIO
 import Workloads
 
 package struct GatewayWait {
@@ -35,13 +36,13 @@ package struct GatewayWait {
     }
 
     private func failureElsewhere(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
-        let begin = monotonicMilliseconds()
+        let begin = MonotonicTime.awakeMilliseconds()
         let own = try hosts.placed().host
         var refusedSince: Int?
         var failure: DomainHosts.Outcome?
         try hosts.runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
             let all = try hosts.all()
-            let now = monotonicMilliseconds()
+            let now = MonotonicTime.awakeMilliseconds()
             let waiting = all.filter { $0.isAlive && $0.hostStatus.host != own }.lazy.compactMap { host in
                 host.hostStatus.details.ports.flatMap { state(of: spec, in: $0, on: host.hostStatus.host) }
                     .map {
@@ -73,13 +74,13 @@ package struct GatewayWait {
     }
 
     private func failureHere(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
-        let begin = monotonicMilliseconds()
+        let begin = MonotonicTime.awakeMilliseconds()
         var refusedSince = begin
         var failure: DomainHosts.Outcome?
         try hosts.runner.wait(deadline: nil, recheck: RunnerClient.sidecarRecheck) {
             () throws(CommandError) in
             let rows = try hosts.runner.list()
-            let now = monotonicMilliseconds()
+            let now = MonotonicTime.awakeMilliseconds()
             let gateway = rows.first { $0.workload == .gateway }
             guard let waiting = state(of: spec, in: published(by: gateway), on: "this host") else {
                 return true
@@ -108,7 +109,7 @@ package struct GatewayWait {
 
     /// Waits until the ports of workloads that have ended are free for others.
     package func untilClosed(_ names: [WorkloadName]) throws(CommandError) {
-        let deadline = monotonicMilliseconds() + 2 * GatewayWait.retryMilliseconds
+        let deadline = MonotonicTime.awakeMilliseconds() + 2 * GatewayWait.retryMilliseconds
         try hosts.runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) {
             () throws(CommandError) in
             guard let gateway = try hosts.runner.list().first(where: { $0.workload == .gateway }) else {

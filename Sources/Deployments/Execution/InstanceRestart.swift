@@ -30,7 +30,8 @@ enum InstanceRestart {
         -> String?
     {
         let spec = StoredOrders.spec(of: before.workload, in: runner.paths)
-        let deadline = monotonicMilliseconds() + Int(clamping: spec?.stopTimeout.milliseconds ?? 0) + 60_000
+        let deadline =
+            MonotonicTime.awakeMilliseconds() + Int(clamping: spec?.stopTimeout.milliseconds ?? 0) + 60_000
         var failure: String? = "did not restart"
         try runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) { () throws(CommandError) in
             guard let now = try runner.list().first(where: { $0.slot == before.slot }) else { return true }

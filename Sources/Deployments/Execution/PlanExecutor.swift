@@ -13,6 +13,7 @@ import Identity
 import Images
 import Orders
 import Planning
+import Primitives
 import SystemIO
 import Volumes
 import Workloads
@@ -32,7 +33,7 @@ package struct PlanExecutor {
     private static let statusMilliseconds: Int = 3_000
 
     package var outcomes = ManagedOutcomes()
-    /// Ends the waits for services, in `monotonicMilliseconds`.
+    /// Ends the waits for services, in `MonotonicTime.awakeMilliseconds`.
     package var deadline: Int?
     /// The last plan.
     package private(set) var plan: ChangePlan?
@@ -52,7 +53,7 @@ package struct PlanExecutor {
 
     /// Plans a command without running it.
     package mutating func preview(_ intent: Intent) throws -> ChangePlan {
-        let deadline: Int = monotonicMilliseconds() + PlanExecutor.statusMilliseconds
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + PlanExecutor.statusMilliseconds
         var gatherer = try FactGatherer(directories, source: source)
         var facts: DomainFacts = try gatherer.facts(for: intent)
         while true {
@@ -63,7 +64,7 @@ package struct PlanExecutor {
             case .needs(let questions):
                 for question in questions { facts.answers[question] = try gatherer.answer(question) }
             case .refusal(let refusal):
-                guard refusal.mayPassSoon, monotonicMilliseconds() < deadline else {
+                guard refusal.mayPassSoon, MonotonicTime.awakeMilliseconds() < deadline else {
                     throw refusal.error(directories.paths)
                 }
                 usleep(UInt32(RunnerClient.clockRecheck) * 1_000)

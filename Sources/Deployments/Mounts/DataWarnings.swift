@@ -8,6 +8,7 @@ import HostClient
 import HostSupport
 import Identity
 import Placement
+import Primitives
 import SystemIO
 import Volumes
 import Workloads
@@ -90,7 +91,7 @@ package struct DataWarnings {
         else { return [] }
         let share: Int = DataWarnings.countingMilliseconds / Set(roots).count
         let sizes: [(path: String, bytes: Int)] = Set(roots).sorted().map {
-            ($0, DataWarnings.bytes(in: $0, until: monotonicMilliseconds() + share))
+            ($0, DataWarnings.bytes(in: $0, until: MonotonicTime.awakeMilliseconds() + share))
         }
         let total: Int = sizes.reduce(0) { $0 + $1.bytes }
         guard total > max(0, room), let largest = sizes.max(by: { $0.bytes < $1.bytes }) else { return [] }
@@ -104,7 +105,7 @@ package struct DataWarnings {
     private static func bytes(in root: String, until deadline: Int) -> Int {
         var (rest, bytes): ([String], Int) = ([FilePath.resolved(root)], 0)
         var linked: Set<ino_t> = []
-        while let path = rest.popLast(), monotonicMilliseconds() < deadline {
+        while let path = rest.popLast(), MonotonicTime.awakeMilliseconds() < deadline {
             var status = stat()
             guard lstat(path, &status) == 0 else { continue }
             if status.st_mode & S_IFMT == S_IFDIR {

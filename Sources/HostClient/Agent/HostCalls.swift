@@ -11,6 +11,7 @@ import CLinuxShims
 import Glibc
 import HostSupport
 import Placement
+import Primitives
 import SystemIO
 import Workloads
 
@@ -24,7 +25,7 @@ package final class HostCalls {
     private struct Call {
         let process: pid_t?
         let stream: FramedStream
-        var heardAt = monotonicMilliseconds()
+        var heardAt = MonotonicTime.awakeMilliseconds()
         var isConnected = false
     }
 
@@ -63,8 +64,8 @@ package final class HostCalls {
     package func answers(to query: (String) -> HostQuery) -> [String: JSON] {
         for host in hosts { start(query(host), at: host) }
         var answers: [String: JSON] = [:]
-        let deadline: Int = monotonicMilliseconds() + 20_000
-        while !open.isEmpty, monotonicMilliseconds() < deadline {
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + 20_000
+        while !open.isEmpty, MonotonicTime.awakeMilliseconds() < deadline {
             for case (let host, .bytes(let bytes)) in events(of: open) {
                 answers[host] = JSON(parsing: bytes)
             }
@@ -74,8 +75,8 @@ package final class HostCalls {
 
     /// Calls the hosts again whose calls have failed, and whose heartbeats come.
     package func resume(_ query: (String) -> HostQuery) {
-        guard calls.count < hosts.count, monotonicMilliseconds() >= retriesAt else { return }
-        retriesAt = monotonicMilliseconds() + 2_000
+        guard calls.count < hosts.count, MonotonicTime.awakeMilliseconds() >= retriesAt else { return }
+        retriesAt = MonotonicTime.awakeMilliseconds() + 2_000
         for host in hosts where calls[host] == nil && isAlive(host) { start(query(host), at: host) }
     }
 
@@ -95,7 +96,7 @@ package final class HostCalls {
     }
 
     private func receive(from host: String) -> Event? {
-        calls[host]?.heardAt = monotonicMilliseconds()
+        calls[host]?.heardAt = MonotonicTime.awakeMilliseconds()
         switch try? calls[host].map({
             try HostMessage(canonical: try $0.stream.receive(atMost: HostMessage.bytesMaximum + 16))
         }) {
@@ -111,17 +112,18 @@ package final class HostCalls {
 
     private func silence(of host: String) -> Event? {
         guard let call = calls[host] else { return nil }
-        let quiet = monotonicMilliseconds() - call.heardAt
+        let quiet = MonotonicTime.awakeMilliseconds() - call.heardAt
         let isSilent =
             quiet > 2_000 && !isAlive(host) || quiet > HostCalls.timeoutMilliseconds && !call.isConnected
         return isSilent ? .failed(.silence) : nil
     }
 
     private func isAlive(_ host: String) -> Bool {
-        if monotonicMilliseconds() > living.at + 500 {
+        if MonotonicTime.awakeMilliseconds() > living.at + 500 {
             let all = (try? DomainHosts.running(paths)?.all()) ?? []
             living = (
-                all.isEmpty ? nil : Set(all.filter(\.isAlive).map(\.hostStatus.host)), monotonicMilliseconds()
+                all.isEmpty ? nil : Set(all.filter(\.isAlive).map(\.hostStatus.host)),
+                MonotonicTime.awakeMilliseconds()
             )
         }
         return living.hosts?.contains(host) ?? true

@@ -11,6 +11,7 @@ import CLinuxShims
 import Glibc
 import HostSupport
 import Identity
+import Primitives
 import SystemIO
 import Workloads
 
@@ -53,7 +54,7 @@ package final class SharedCaller {
             launch = try? HostSocket.launchCaller(of: wanted.sorted(), paths)
             if launch != nil { hosts = wanted }
         }
-        usedAt = monotonicMilliseconds()
+        usedAt = MonotonicTime.awakeMilliseconds()
         // The second descriptor spares the launcher a SIGPIPE once the agent has closed its own.
         if let launch { mesh_send(reply, [1] as [UInt8], 1, [launch.channel, launch.errorOutput], 2) }
     }
@@ -63,7 +64,7 @@ package final class SharedCaller {
         _ = launch.drainStandardError()
         let current: TrustFiles? = try? TrustFiles(paths)
         let hasEnded: Bool = Poll.events(of: Poll.Source(launch.channel, events: 0)) != 0
-        let isIdle: Bool = monotonicMilliseconds() - usedAt > SharedCaller.idleMilliseconds
+        let isIdle: Bool = MonotonicTime.awakeMilliseconds() - usedAt > SharedCaller.idleMilliseconds
         if hasEnded || isIdle || current?.bundle != trust?.bundle || current?.issuer != trust?.issuer {
             release()
         }

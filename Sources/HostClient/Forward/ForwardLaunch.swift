@@ -5,6 +5,7 @@ import CLinuxShims
 import Glibc
 import HostSupport
 import Identity
+import Primitives
 import SystemIO
 import Workloads
 
@@ -132,10 +133,10 @@ package struct ForwardLaunch {
     }
 
     private func ended(within milliseconds: Int) -> Bool {
-        let deadline = monotonicMilliseconds() + milliseconds
+        let deadline = MonotonicTime.awakeMilliseconds() + milliseconds
         while true {
             if ChildProcess.reapIfEnded(process) != nil { return true }
-            guard monotonicMilliseconds() < deadline else { return false }
+            guard MonotonicTime.awakeMilliseconds() < deadline else { return false }
             usleep(5_000)
         }
     }

@@ -126,11 +126,11 @@ package struct DomainManagers {
     /// - Returns: false where the bundle doesn't satisfy `isDone` in time.
     package static func wait(_ paths: MeshPaths, seconds: Int, until isDone: (ManagerRoster) -> Bool) -> Bool
     {
-        let deadline = monotonicMilliseconds() + seconds * 1000
+        let deadline = MonotonicTime.awakeMilliseconds() + seconds * 1000
         repeat {
             if let files = try? TrustFiles(paths), isDone(files.bundle.roster) { return true }
             usleep(10_000)
-        } while monotonicMilliseconds() < deadline
+        } while MonotonicTime.awakeMilliseconds() < deadline
         return false
     }
 }

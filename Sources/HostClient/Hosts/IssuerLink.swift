@@ -3,6 +3,7 @@ import HostSupport
 import Identity
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 /// A question to this host's issuer about other hosts.
@@ -10,8 +11,8 @@ package enum IssuerLink {
     /// Also waits for an issuer that is just making the first trust domain: a node that has just started opens its
     /// own socket before.
     package static func ask(_ order: HostOrder, _ paths: MeshPaths) throws(CommandError) {
-        let deadline = monotonicMilliseconds() + 5_000
-        while monotonicMilliseconds() < deadline {
+        let deadline = MonotonicTime.awakeMilliseconds() + 5_000
+        while MonotonicTime.awakeMilliseconds() < deadline {
             if let connection = try FrameConnection(
                 paths.issuerSocket, of: "issuer", frameBytesMaximum: Limits.nodeFrameBytesMaximum)
             {

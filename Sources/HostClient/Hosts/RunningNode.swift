@@ -19,9 +19,9 @@ package struct RunningNode {
             return
         }
         if !NodeUnit(paths).start() { try RunningNode.start(directories) }
-        let deadline = monotonicMilliseconds() + 10_000
+        let deadline = MonotonicTime.awakeMilliseconds() + 10_000
         while try NodeQuery(paths) == nil {
-            guard monotonicMilliseconds() < deadline else {
+            guard MonotonicTime.awakeMilliseconds() < deadline else {
                 throw CommandError(
                     "mesh-node is not responding at \(paths.topicsSocket)", fix: "see \(paths.nodeLog)")
             }
@@ -120,11 +120,11 @@ package struct RunningNode {
     /// Tells the node to admit a host that knows the secret. The node listens once it has a certificate.
     package func expect(_ secret: InvitationSecret, for duration: MonotonicTime.Duration) throws(CommandError)
     {
-        let deadline = monotonicMilliseconds() + 10_000
+        let deadline = MonotonicTime.awakeMilliseconds() + 10_000
         while true {
             guard case .refused(let reason) = try ask(.invite(secret, for: duration)) else { return }
             let problem = try status().configurationProblem
-            guard problem.isEmpty, monotonicMilliseconds() < deadline else {
+            guard problem.isEmpty, MonotonicTime.awakeMilliseconds() < deadline else {
                 throw problem.isEmpty
                     ? CommandError(refusal: reason)
                     : CommandError(
@@ -136,8 +136,8 @@ package struct RunningNode {
 
     /// Whether other hosts can connect to this one, as the inviting host has tried; nil where it hasn't said so.
     package func isReachable(within seconds: Int) throws(CommandError) -> Bool? {
-        let deadline = monotonicMilliseconds() + seconds * 1000
-        while monotonicMilliseconds() < deadline {
+        let deadline = MonotonicTime.awakeMilliseconds() + seconds * 1000
+        while MonotonicTime.awakeMilliseconds() < deadline {
             if let isReachable = try status().isReachable { return isReachable }
             usleep(5_000)
         }
@@ -146,9 +146,9 @@ package struct RunningNode {
 
     /// Waits until another host's node is connected.
     package func isLinked(within seconds: Int) throws(CommandError) -> Bool {
-        let deadline = monotonicMilliseconds() + seconds * 1000
+        let deadline = MonotonicTime.awakeMilliseconds() + seconds * 1000
         while try status().neighbours == 0 {
-            guard monotonicMilliseconds() < deadline else { return false }
+            guard MonotonicTime.awakeMilliseconds() < deadline else { return false }
             usleep(5_000)
         }
         return true

@@ -5,6 +5,7 @@ import HostSupport
 import Identity
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 package struct PolicyLink: ~Copyable {
@@ -36,8 +37,8 @@ package struct PolicyLink: ~Copyable {
     private func hand(over policy: SignedPolicy) throws(CommandError) {
         client.send(.policy(.request(policy.head, offset: 0)))
         client.send(.policy(.head(policy.head)))
-        let deadline = monotonicMilliseconds() + 30_000
-        while monotonicMilliseconds() < deadline {
+        let deadline = MonotonicTime.awakeMilliseconds() + 30_000
+        while MonotonicTime.awakeMilliseconds() < deadline {
             switch client.receive(within: 10) {
             case .message(.policy(.head(policy.head))): return
             case .message(.policy(.head(let head))) where head.epoch > policy.head.epoch:

@@ -7,13 +7,14 @@ import Orders
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 extension DomainHosts {
     /// Waits for the first status of each new host that may run workloads, so that a command decides with all hosts and their orders.
     package func waitForNewHosts() throws(CommandError) {
         guard scope == .domain else { return }
-        let begin = monotonicMilliseconds()
+        let begin = MonotonicTime.awakeMilliseconds()
         var isTold = false
         // The node knows which hosts are new, and doesn't report changes.
         try runner.wait(
@@ -21,7 +22,7 @@ extension DomainHosts {
         ) { () throws(CommandError) in
             let names = try silentNewHosts()
             if names.isEmpty { return true }
-            let duration = monotonicMilliseconds() - begin
+            let duration = MonotonicTime.awakeMilliseconds() - begin
             if duration > DomainHosts.silentMilliseconds, !isTold {
                 isTold = true
                 Notices.send(
@@ -54,7 +55,7 @@ extension DomainHosts {
 
     /// To a host that has just joined, all others are new.
     private func newHosts() -> [String] {
-        let now = Int64(WallClock.now()) * 1_000
+        let now = Int64(WallTime.currentSeconds()) * 1_000
         return otherHosts().filter { host in
             host.isHere && abs(now - host.firstSeen.milliseconds) < DomainHosts.beginningMilliseconds
         }.map(\.name)

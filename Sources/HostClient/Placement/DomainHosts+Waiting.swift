@@ -26,12 +26,12 @@ extension DomainHosts {
     ///   - version: that of the order which was sent; nil for the one that holds now.
     ///   - isChange: one instance has to show that the new version works.
     ///   - awaitsOnlyLaunch: an instance counts once its program has been executed, even if it has failed since.
-    ///   - deadline: in `monotonicMilliseconds`.
+    ///   - deadline: in `MonotonicTime.awakeMilliseconds`.
     package func waitUntilPlaced(
         _ name: WorkloadName, version: UInt64? = nil, isChange: Bool = false, awaitsHealth: Bool = false,
         awaitsOnlyLaunch: Bool = false, deadline: Int? = nil
     ) throws(CommandError) -> Outcome {
-        let begin = monotonicMilliseconds()
+        let begin = MonotonicTime.awakeMilliseconds()
         var version = version
         var isTold = false
         return try runner.wait(recheck: RunnerClient.clockRecheck) { () throws(CommandError) -> Outcome? in
@@ -43,14 +43,14 @@ extension DomainHosts {
             if awaitsOnlyLaunch, let found = try launched(name, view), found.count >= progress.wanted {
                 return .runs(found)
             }
-            if let deadline, monotonicMilliseconds() >= deadline {
+            if let deadline, MonotonicTime.awakeMilliseconds() >= deadline {
                 return .failed(
                     "was not ready within --wait-timeout", fix: "see mesh ps, and mesh logs \(name)")
             }
             let waitReason = try progress.waitReason.map { (waitReason) throws(CommandError) in
                 try resolved(waitReason)
             }
-            let duration = monotonicMilliseconds() - begin
+            let duration = MonotonicTime.awakeMilliseconds() - begin
             if scope == .host || duration > DomainHosts.answerMilliseconds,
                 let failure = try failure(
                     of: name, progress, waitReason, view,
@@ -115,7 +115,7 @@ extension DomainHosts {
     private func replaced(_ name: WorkloadName, _ version: UInt64?) throws(CommandError) -> Outcome {
         var found: (host: String, setback: Setback)?
         // Another host's status may come a moment after its order.
-        try runner.wait(deadline: monotonicMilliseconds() + (scope == .host ? 10 : 1_000)) {
+        try runner.wait(deadline: MonotonicTime.awakeMilliseconds() + (scope == .host ? 10 : 1_000)) {
             () throws(CommandError) in
             found = try view().setbacks.first { _, setback in
                 setback.workload == name && setback.version == version && setback.hasReplaced

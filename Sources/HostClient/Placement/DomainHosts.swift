@@ -145,7 +145,7 @@ package struct DomainHosts {
 
     /// Waits until this host has heard from the others, shortly after it begins to take part.
     package func waitUntilHeard() throws(CommandError) {
-        let deadline = monotonicMilliseconds() + DomainHosts.beginningMilliseconds
+        let deadline = MonotonicTime.awakeMilliseconds() + DomainHosts.beginningMilliseconds
         let isHeard = try runner.wait(deadline: deadline) { () throws(CommandError) in try !all().isEmpty }
         if isHeard { return try waitForOthers() }
         throw CommandError(
@@ -171,7 +171,7 @@ package struct DomainHosts {
     private func waitForOthers() throws(CommandError) {
         guard hasJustBegun else { return }
         let expected = otherHosts().count(where: \.isHere)
-        let deadline = monotonicMilliseconds() + 3_000
+        let deadline = MonotonicTime.awakeMilliseconds() + 3_000
         try runner.wait(deadline: deadline) { () throws(CommandError) in try all().count > expected }
     }
 

@@ -22,7 +22,7 @@ extension RunnerClient {
     /// Checks a condition now, after each change at the runner, and at the deadline.
     ///
     /// - Parameters:
-    ///   - deadline: by `monotonicMilliseconds`.
+    ///   - deadline: by `MonotonicTime.awakeMilliseconds`.
     ///   - recheck: the longest time between two checks, in milliseconds. The default serves to notice a runner that hangs.
     /// - Returns: false if the deadline came first.
     @discardableResult
@@ -31,14 +31,15 @@ extension RunnerClient {
     ) throws(Failure) -> Bool {
         var watch: RevisionWatch?
         while true {
-            let begin: Int = monotonicMilliseconds()
+            let begin: Int = MonotonicTime.awakeMilliseconds()
             if try isMet() { return true }
             if let deadline, begin >= deadline { return false }
-            let now: Int = monotonicMilliseconds()
+            let now: Int = MonotonicTime.awakeMilliseconds()
             // A large domain changes all the time, and its runner needs time for other work than these checks.
             usleep(UInt32(min(200, max(10, now - begin))) * 1_000)
             watch = watch ?? RevisionWatch(paths)
-            watch?.waitForChange(milliseconds: min(now + recheck, deadline ?? .max) - monotonicMilliseconds())
+            watch?.waitForChange(
+                milliseconds: min(now + recheck, deadline ?? .max) - MonotonicTime.awakeMilliseconds())
         }
     }
 

@@ -49,7 +49,7 @@ extension DomainHosts {
                 seen[host.name] = Int(host.lastSeen.seconds)
             }
         }
-        return VolumeView(list, hosts: hosts, seen: seen, now: WallClock.now())
+        return VolumeView(list, hosts: hosts, seen: seen, now: WallTime.currentSeconds())
     }
 
     /// - Parameter isWanted: which of the workloads with a home count.
@@ -73,7 +73,7 @@ extension DomainHosts {
         }
         let groups: [VolumeGroup] = VolumeGroup.all(of: members)
         guard scope == .domain, groups.contains(where: \.hasSeveralParts) else { return groups }
-        let view = VolumeView(try placed(), hosts: try all(), seen: [:], now: WallClock.now())
+        let view = VolumeView(try placed(), hosts: try all(), seen: [:], now: WallTime.currentSeconds())
         return groups.flatMap(view.units)
     }
 

@@ -5,6 +5,8 @@ import HostSupport
 import Identity
 import Orders
 import Placement
+import Primitives
+import SystemIO
 import Workloads
 
 package struct ForecastReport {
@@ -56,7 +58,8 @@ package struct ForecastReport {
         var status = HostStatus(host: list.host, begun: 0)
         status.details.volumeRecords = VolumeRecords(paths: paths).all
         let view = VolumeView(
-            list, hosts: [ViewedHost(hostStatus: status, isAlive: true)], seen: [:], now: WallClock.now())
+            list, hosts: [ViewedHost(hostStatus: status, isAlive: true)], seen: [:],
+            now: WallTime.currentSeconds())
         add(LossForecast(losing: status, groups, view), view)
     }
 

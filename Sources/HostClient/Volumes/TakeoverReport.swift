@@ -3,6 +3,8 @@
 import AgentLogic
 import HostSupport
 import Placement
+import Primitives
+import SystemIO
 import Workloads
 
 package struct TakeoverReport {
@@ -106,7 +108,7 @@ package struct TakeoverReport {
 extension VolumeRecord.TakeoverNote {
     /// - Parameter host: the one that has the volume now.
     package func wording(on host: String) -> String {
-        let ago = max(0, WallClock.now() - Int(time / 1_000))
+        let ago = max(0, WallTime.currentSeconds() - Int(time / 1_000))
         let age = Int((copyAge + 999) / 1_000)
         return "\(host) took over from \(source) \(Amount.duration(seconds: ago)) ago, with a copy that was"
             + " \(Amount.duration(seconds: age)) old; later writes stay on \(source)"
@@ -114,7 +116,7 @@ extension VolumeRecord.TakeoverNote {
 
     package var json: JSON {
         .object([
-            "from": .text(source), "time": .text(WallClock.rfc3339(Int(time / 1_000))),
+            "from": .text(source), "time": .text(WallTime.rfc3339(seconds: Int(time / 1_000))),
             "time_ms": .number(Int(time)), "copy_age_ms": .number(Int(copyAge)),
         ])
     }

@@ -72,5 +72,7 @@ package struct VolumeRecords {
 
 extension VolumeRecord {
     /// `42s`
-    package var age: String { Amount.duration(seconds: max(0, WallClock.now() - Int(time / 1_000))) }
+    package var age: String {
+        Amount.duration(seconds: max(0, WallTime.currentSeconds() - Int(time / 1_000)))
+    }
 }

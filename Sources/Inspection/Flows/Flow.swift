@@ -1,6 +1,8 @@
 import HostClient
 import HostSupport
 import Identity
+import Primitives
+import SystemIO
 import Workloads
 
 /// A flow's record, as its sidecar states it live and in its records file.
@@ -71,7 +73,7 @@ package struct FlowTable {
     private let isEnded: Bool
     private var table: Table
     /// Times of this day need no date.
-    private let today = WallClock.rfc3339(WallClock.now()).prefix(10)
+    private let today = WallTime.rfc3339(seconds: WallTime.currentSeconds()).prefix(10)
 
     /// - Parameter ended: whether these have ended, so that how and why matters too.
     package init(ended: Bool) {

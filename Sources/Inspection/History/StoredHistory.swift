@@ -114,5 +114,5 @@ extension StoredHistory.Event {
 
 extension WallTime {
     /// To the second.
-    package var shortText: String { WallClock.rfc3339(Int(seconds)) }
+    package var shortText: String { WallTime.rfc3339(seconds: Int(seconds)) }
 }

@@ -24,7 +24,7 @@ package struct HostsReport {
             table.add([
                 host.name + (host.isOwn ? " (this one)" : ""),
                 host.endpoints.isEmpty ? "-" : host.endpoints.map(\.description).joined(separator: ", "),
-                WallClock.rfc3339(Int(host.firstSeen.seconds)),
+                WallTime.rfc3339(seconds: Int(host.firstSeen.seconds)),
                 seen(host),
                 host.version.isEmpty ? "-" : host.version, managers?.role(of: host) ?? "-",
                 balance.text(of: host.name),
@@ -34,7 +34,7 @@ package struct HostsReport {
     }
 
     private func seen(_ host: KnownHost) -> String {
-        guard host.isHere else { return WallClock.rfc3339(Int(host.lastSeen.seconds)) }
+        guard host.isHere else { return WallTime.rfc3339(seconds: Int(host.lastSeen.seconds)) }
         return balance.silent.contains(host.name) ? "doesn't answer" : "now"
     }
 
@@ -44,8 +44,8 @@ package struct HostsReport {
                 .object([
                     "host": .text(host.name),
                     "addresses": .list(host.endpoints.map { .text($0.description) }),
-                    "first_seen": .text(WallClock.rfc3339(Int(host.firstSeen.seconds))),
-                    "last_seen": .text(WallClock.rfc3339(Int(host.lastSeen.seconds))),
+                    "first_seen": .text(WallTime.rfc3339(seconds: Int(host.firstSeen.seconds))),
+                    "last_seen": .text(WallTime.rfc3339(seconds: Int(host.lastSeen.seconds))),
                     "here": .bool(host.isHere), "own": .bool(host.isOwn),
                     "version": host.version.isEmpty ? .null : .text(host.version),
                     "issuer_key_id": .text(host.issuerKeyID.hex), "operates": .bool(host.mayOperate),

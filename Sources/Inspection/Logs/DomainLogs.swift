@@ -78,7 +78,7 @@ final class DomainLogs {
 
     /// - Returns: whether a line is held back.
     private func printEarliest(holds: Bool, to output: LogsReport.Output) throws -> Bool {
-        let now = monotonicMilliseconds()
+        let now = MonotonicTime.awakeMilliseconds()
         let fresh = Array(
             WallTime(milliseconds: WallTime.current().milliseconds - Int64(DomainLogs.holdMilliseconds))
                 .rfc3339.utf8)

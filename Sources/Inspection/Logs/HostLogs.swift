@@ -79,13 +79,13 @@ package final class HostLogs {
     /// Looks for more lines, and now and then for instances that are new.
     func wake() {
         output.wake()
-        if monotonicMilliseconds() >= nextCheckAt {
+        if MonotonicTime.awakeMilliseconds() >= nextCheckAt {
             for directory in newDirectories() { output.add(directory) }
         }
     }
 
     private func newDirectories() -> [OutputDirectory] {
-        nextCheckAt = monotonicMilliseconds() + 500
+        nextCheckAt = MonotonicTime.awakeMilliseconds() + 500
         let known = Set(directories.map(\.path))
         let candidates = OutputDirectory.all(in: paths).filter {
             !known.contains($0.path) && selection.matches($0.workload) && covers($0.workload)
@@ -113,7 +113,7 @@ package final class HostLogs {
     }
 
     package func serve(send: ([UInt8]) throws -> Void, pause: (_ milliseconds: Int) throws -> Void) throws {
-        var (told, pausesAt, hasSent, sentAt) = (0, 0, false, monotonicMilliseconds())
+        var (told, pausesAt, hasSent, sentAt) = (0, 0, false, MonotonicTime.awakeMilliseconds())
         while true {
             let isWritten = isWritten
             let time = WallTime.current().rfc3339
@@ -123,19 +123,19 @@ package final class HostLogs {
             told = origins.count
             while let batch = batch() {
                 try send(batch)
-                (hasSent, sentAt) = (true, monotonicMilliseconds())
+                (hasSent, sentAt) = (true, MonotonicTime.awakeMilliseconds())
             }
-            if hasSent || monotonicMilliseconds() >= pausesAt {
+            if hasSent || MonotonicTime.awakeMilliseconds() >= pausesAt {
                 let state = JSON.object([
                     "written": .bool(isWritten), "missed": .bool(hasMissed), "time": .text(time),
                 ])
                 try send([LogFrame.pause.rawValue] + state.bytes)
-                pausesAt = monotonicMilliseconds() + 1_000
+                pausesAt = MonotonicTime.awakeMilliseconds() + 1_000
                 hasSent = false
             }
             guard selection.follows else { return }
             // A host may serve hundreds of quiet logs. Their pause is shorter than the time that the reader holds a line.
-            try pause(monotonicMilliseconds() - sentAt > 2_000 ? 200 : 50)
+            try pause(MonotonicTime.awakeMilliseconds() - sentAt > 2_000 ? 200 : 50)
             wake()
         }
     }

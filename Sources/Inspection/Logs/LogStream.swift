@@ -1,6 +1,8 @@
 // Buffers a host's lines for `DomainLogs`, and tracks where to resume after an interruption.
 
 import HostSupport
+import Primitives
+import SystemIO
 import Workloads
 
 final class LogStream {
@@ -28,7 +30,7 @@ final class LogStream {
 
     func add(_ line: OutputLine, from number: Int) {
         guard origins.indices.contains(number) else { return }
-        if queue.isEmpty { (queue, arrivedAt) = ([], monotonicMilliseconds()) }
+        if queue.isEmpty { (queue, arrivedAt) = ([], MonotonicTime.awakeMilliseconds()) }
         queue.append((line, origins[number]))
     }
 

@@ -6,6 +6,8 @@ import HostSupport
 import Identity
 import Orders
 import Placement
+import Primitives
+import SystemIO
 import Workloads
 
 struct ManagedWatch {
@@ -22,9 +24,9 @@ struct ManagedWatch {
 
     mutating func goesOn() -> Bool {
         guard isActive else { return false }
-        if monotonicMilliseconds() > last.at + 1_000 {
+        if MonotonicTime.awakeMilliseconds() > last.at + 1_000 {
             let isKept = (try? isKept()) ?? last.answer
-            last = (isKept, monotonicMilliseconds())
+            last = (isKept, MonotonicTime.awakeMilliseconds())
         }
         return last.answer
     }

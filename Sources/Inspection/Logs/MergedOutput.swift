@@ -1,6 +1,7 @@
 // The entries of this host's instances, in the order of their times.
 
 import HostSupport
+import Primitives
 import Workloads
 
 struct MergedOutput {
@@ -39,7 +40,7 @@ struct MergedOutput {
     /// Adds a directory, which gets the next number.
     mutating func add(_ directory: OutputDirectory) {
         let second = since.flatMap {
-            WallClock.seconds(rfc3339: String(decoding: $0.prefix(19), as: UTF8.self) + "Z")
+            WallTime.seconds(rfc3339: String(decoding: $0.prefix(19), as: UTF8.self) + "Z")
         }
         // The kernel's times of files lag a little.
         readers.append(OutputReader(directory, filter: filter, since: second.map { $0 - 2 }))

@@ -3,6 +3,7 @@
 import Glibc
 import HostSupport
 import Identity
+import Primitives
 import SystemIO
 import Workloads
 
@@ -94,9 +95,9 @@ struct HostFirewall {
             let program = ProgramSearch.find(
                 name, directory: "/", searchPath: "/usr/local/sbin:/usr/sbin:/sbin:/usr/bin")
         else { return nil }
-        let deadline: Int = monotonicMilliseconds() + 10_000
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + 10_000
         let run: ToolRun? = try? ToolRun.run(
-            [program] + arguments, hasStalled: { monotonicMilliseconds() > deadline })
+            [program] + arguments, hasStalled: { MonotonicTime.awakeMilliseconds() > deadline })
         return run?.hasSucceeded == true ? run?.output : nil
     }
 

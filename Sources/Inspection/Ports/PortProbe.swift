@@ -39,11 +39,11 @@ enum PortProbe {
                 if let socket { waiting.append((group, socket)) }
             }
         }
-        let deadline: Int = monotonicMilliseconds() + timeoutMilliseconds
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + timeoutMilliseconds
         while !waiting.isEmpty {
             // A dropped answer wakes no process, so the sockets are polled.
             usleep(2_000)
-            let isLate: Bool = monotonicMilliseconds() > deadline
+            let isLate: Bool = MonotonicTime.awakeMilliseconds() > deadline
             for (group, socket) in waiting where mesh_handshake_was_answered(socket) != 0 {
                 answered.insert(group)
             }

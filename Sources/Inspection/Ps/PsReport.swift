@@ -7,6 +7,7 @@ import Identity
 import Orders
 import Placement
 import Primitives
+import SystemIO
 import Workloads
 
 package enum PsReport {
@@ -82,7 +83,7 @@ package enum PsReport {
 
     /// The row of a program, shown below its workload.
     private static func row(_ program: ProgramStatus, host: [String]) -> [String] {
-        let duration = program.isRunning ? WallClock.now() - Int(program.since / 1000) : 0
+        let duration = program.isRunning ? WallTime.currentSeconds() - Int(program.since / 1000) : 0
         let state = program.isRunning ? "running" : program.startsAgain ? "starts again" : "ended"
         return [
             "  \(program.name)", state, program.isRunning ? Amount.duration(seconds: max(0, duration)) : "",

@@ -196,7 +196,7 @@ package struct RecordSignatures {
             let mark = json["mark"].text.flatMap(RecordSignature.Mark.init(rawValue:)),
             let instance = json["instance"].text.flatMap({ [UInt8](hex: $0) }).flatMap(InstanceID.init),
             let incarnation = json["incarnation"].integer.flatMap({ UInt64(exactly: $0) }),
-            let time = json["time"].text.flatMap(WallClock.milliseconds(rfc3339:)),
+            let time = json["time"].text.flatMap(WallTime.milliseconds(rfc3339:)),
             let signature = json["signature"].text.flatMap({ [UInt8](hex: $0) })
         else { return nil }
         let statement = RecordSignature(

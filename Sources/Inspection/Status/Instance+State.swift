@@ -1,5 +1,7 @@
 import HostClient
 import HostSupport
+import Primitives
+import SystemIO
 
 extension Instance {
     /// `ready`, `waits` where its state does, `starting`, or why its sidecar says nothing.
@@ -36,8 +38,8 @@ extension Instance {
 
     /// Seconds until the certificate ends; negative once it has.
     package var certificateSecondsLeft: Int? {
-        report["certificate"]["not_after"].text.flatMap(WallClock.seconds(rfc3339:))
-            .map { $0 - WallClock.now() }
+        report["certificate"]["not_after"].text.flatMap(WallTime.seconds(rfc3339:))
+            .map { $0 - WallTime.currentSeconds() }
     }
 
     var certificateState: String {

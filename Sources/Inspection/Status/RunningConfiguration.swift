@@ -85,7 +85,7 @@ extension DecisionPreview.End {
         guard let told = WorkloadConfiguration(told: configuration) else { return nil }
         let head = status["policy_head"]
         let standing: (notAfter: WallTime, head: PolicyHead)?
-        if let end = status["certificate"]["not_after"].text.flatMap(WallClock.seconds(rfc3339:)),
+        if let end = status["certificate"]["not_after"].text.flatMap(WallTime.seconds(rfc3339:)),
             let epoch = head["epoch"].integer.flatMap({ UInt64(exactly: $0) }),
             let hash = head["hash"].text.flatMap({ [UInt8](hex: $0) }),
             let stated = PolicyHead(epoch: epoch, hash: hash)

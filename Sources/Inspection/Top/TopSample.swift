@@ -2,6 +2,8 @@
 
 import HostClient
 import HostSupport
+import Primitives
+import SystemIO
 import Workloads
 
 struct TopSample {
@@ -38,7 +40,7 @@ struct TopSample {
         let host = HostFigures(paths)
         return zip(instances, answers).map { instance, answer in
             var sample = TopSample(
-                instance, metrics: (try? answer.get())?.text ?? "", at: monotonicMilliseconds())
+                instance, metrics: (try? answer.get())?.text ?? "", at: MonotonicTime.awakeMilliseconds())
             sample.program = ProgramFigures(instance, host)
             return sample
         }

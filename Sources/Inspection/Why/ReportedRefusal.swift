@@ -72,7 +72,7 @@ package struct ReportedRefusal {
     }
 
     package func text(at now: Int) -> String {
-        let age = WallClock.seconds(rfc3339: time).map { Amount.duration(seconds: max(0, now - $0)) + " ago" }
+        let age = WallTime.seconds(rfc3339: time).map { Amount.duration(seconds: max(0, now - $0)) + " ago" }
         let often = count > 1 ? " (\(count) times)" : ""
         let caller = name("src").map(\.description) ?? workload
         let by = (isOutbound ? "" : ", by \(workload)") + (host.map { ", on \($0)" } ?? "")

@@ -3,6 +3,8 @@
 import HostClient
 import HostSupport
 import Identity
+import Primitives
+import SystemIO
 import Workloads
 
 package struct WhyReport {
@@ -52,7 +54,7 @@ package struct WhyReport {
         let states = Table.visibleLines(reports.compactMap { $0.report["text"].text }.joined())
         let none =
             Table.visible("No refused connections recorded\(workload.map { " for \($0)" } ?? "").") + "\n"
-        let now = WallClock.now()
+        let now = WallTime.currentSeconds()
         return view.completing(
             CommandOutput(
                 text: (placed?.text ?? "") + states

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Glibc
 import HostSupport
+import Primitives
 import SystemIO
 
 struct BundleCommand: Command {
@@ -26,8 +27,8 @@ struct BundleCommand: Command {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
-        let now = WallClock.now()
-        let stamp = WallClock.rfc3339(now).filter { $0.isNumber || $0 == "T" || $0 == "Z" }
+        let now = WallTime.currentSeconds()
+        let stamp = WallTime.rfc3339(seconds: now).filter { $0.isNumber || $0 == "T" || $0 == "Z" }
         let path = output ?? "mesh-bundle-\(stamp).tar.gz"
         var content = BundleContent(options.directories)
         try content.gather()

@@ -39,7 +39,8 @@ struct BundleContent {
     func manifest(at now: Int) -> String {
         var table = Table(["FILE", ">BYTES"])
         for file in files { table.add([file.name, "\(file.text.utf8.count)"]) }
-        return "mesh bundle of \(WallClock.rfc3339(now)), mesh \(Release.version)\n\(redacted) values "
+        return
+            "mesh bundle of \(WallTime.rfc3339(seconds: now)), mesh \(Release.version)\n\(redacted) values "
             + "that look like secrets were redacted; no key was read.\n\n" + table.text
     }
 

@@ -122,7 +122,7 @@ enum DirectoryChecks {
             }
             let kind = files.hasRootKey ? "local, root key on this disk" : "root key stored elsewhere"
             let domain = "\(files.bundle.trustDomain) (\(kind))"
-            let now = WallClock.now()
+            let now = WallTime.currentSeconds()
             let ends = (files.bundle.roots + (files.issuer.map { [$0] } ?? [])).map {
                 Int($0.notAfter.seconds)
             }
@@ -146,7 +146,7 @@ enum DirectoryChecks {
                                 ?? "run mesh trust request, sign and install")
                 }
             }
-            return .ok("trust", "\(domain), valid until \(WallClock.rfc3339(end))")
+            return .ok("trust", "\(domain), valid until \(WallTime.rfc3339(seconds: end))")
         } catch {
             return .bad("trust", error.what, fix: error.fix)
         }

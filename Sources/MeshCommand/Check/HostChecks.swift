@@ -3,11 +3,15 @@
 import CLinuxShims
 import Glibc
 import HostSupport
+import Primitives
 import SystemIO
 
 enum HostChecks {
     static func findings() -> [Finding] {
-        [kernel(kernelRelease), seccomp(), clock(WallClock.now()), descriptors(), lockedMemory(), programs()]
+        [
+            kernel(kernelRelease), seccomp(), clock(WallTime.currentSeconds()), descriptors(), lockedMemory(),
+            programs(),
+        ]
             + [appArmor(), load()].compactMap { $0 }
     }
 
@@ -84,7 +88,7 @@ enum HostChecks {
 
     /// Certificates last an hour, so that a clock that is wrong by more than that ends every flow.
     static func clock(_ now: Int) -> Finding {
-        let text = WallClock.rfc3339(now)
+        let text = WallTime.rfc3339(seconds: now)
         // 2025-01-01 and 2100-01-01.
         guard (1_735_689_600..<4_102_444_800).contains(now) else {
             return .bad("clock", "the system time \(text) is implausible", fix: "set the clock")

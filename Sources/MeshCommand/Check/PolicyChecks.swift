@@ -5,6 +5,7 @@ import HostSupport
 import Identity
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 enum PolicyChecks {
@@ -48,8 +49,8 @@ enum PolicyChecks {
         do throws(CommandError) {
             let key = try PolicyKey.installed(paths)
             let end = Int(key.certificate.notAfter.seconds)
-            let text = "certified until \(WallClock.rfc3339(end))"
-            let left = end - WallClock.now()
+            let text = "certified until \(WallTime.rfc3339(seconds: end))"
+            let left = end - WallTime.currentSeconds()
             let life = end - Int(key.certificate.notBefore.seconds)
             guard left * 3 > life else {
                 return [.note("policy key", text, fix: "renew its certificate: mesh trust policy-key")]

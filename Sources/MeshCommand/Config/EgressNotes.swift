@@ -33,7 +33,7 @@ enum EgressNotes {
         let listed = Set(configuration.egress.compactMap(\.host)).filter { !NetworkLiteral.isAddress($0) }
         let hosts = listed.filter { host == nil || $0 == host }.sorted()
         let answers = hosts.map { Lookup.begin($0) }
-        let deadline = monotonicMilliseconds() + 3_000
+        let deadline = MonotonicTime.awakeMilliseconds() + 3_000
         return zip(hosts, answers).flatMap { host, answer in
             let addresses = answer?.wait(until: deadline) ?? []
             return EgressPolicy.inwardLines(configuration, host: host, leadsTo: addresses).map { (host, $0) }
@@ -83,7 +83,7 @@ private struct Lookup {
     /// Nil where the answer takes longer.
     func wait(until deadline: Int) -> [IPAddress]? {
         defer { close(reader) }
-        let left = max(0, deadline - monotonicMilliseconds())
+        let left = max(0, deadline - MonotonicTime.awakeMilliseconds())
         guard Poll.wait(for: .input(reader), milliseconds: left) == .ready else { return nil }
         var numbers = [UInt32](repeating: 0, count: 64)
         let count = numbers.withUnsafeMutableBytes { read(reader, $0.baseAddress, $0.count) }

@@ -18,6 +18,7 @@ import Orders
 import Placement
 import Planning
 import Primitives
+import SystemIO
 import Volumes
 import Workloads
 
@@ -226,7 +227,8 @@ private struct Ejection {
 
     private mutating func copy(_ volume: EjectedVolume, isReplaced: Bool) throws(CommandError) {
         if isReplaced {
-            let other = "\(volume.name).before-\(WallClock.rfc3339(WallClock.now()).filter(\.isNumber))"
+            let other =
+                "\(volume.name).before-\(WallTime.rfc3339(seconds: WallTime.currentSeconds()).filter(\.isNumber))"
             if !isDry { try engine.setAside(volume.name, as: other) }
             tell("aside", volume.name, "kept as docker's volume \(other)")
         }

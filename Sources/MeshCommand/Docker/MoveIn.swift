@@ -19,6 +19,7 @@ import Identity
 import Images
 import Placement
 import Planning
+import Primitives
 import SystemIO
 import Volumes
 import Workloads
@@ -237,7 +238,7 @@ struct MoveIn {
     private func awaitStatus(with volumes: Set<String>) throws {
         guard DomainHosts.couldTakePart(paths), let own = ImageHost.ownName(paths) else { return }
         let hosts: DomainHosts = try DomainHosts.needed(directories)
-        let isShown: Bool = try hosts.runner.wait(deadline: monotonicMilliseconds() + 60_000) {
+        let isShown: Bool = try hosts.runner.wait(deadline: MonotonicTime.awakeMilliseconds() + 60_000) {
             () throws(CommandError) in
             try hosts.all().contains {
                 $0.hostStatus.host == own && volumes.isSubset(of: $0.hostStatus.volumes)

@@ -6,6 +6,7 @@ import Identity
 import Inspection
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 struct Explain: Command {
@@ -117,7 +118,8 @@ struct Explain: Command {
 
     static var now: Now {
         Now(
-            monotonic: MonotonicTime(nanoseconds: UInt64(clamping: monotonicMilliseconds()) * 1_000_000),
-            wall: WallTime(seconds: Int64(WallClock.now())))
+            monotonic: MonotonicTime(
+                nanoseconds: UInt64(clamping: MonotonicTime.awakeMilliseconds()) * 1_000_000),
+            wall: WallTime(seconds: Int64(WallTime.currentSeconds())))
     }
 }

@@ -4,7 +4,9 @@ import HostClient
 import HostSupport
 import Identity
 import Inspection
+import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 struct ForwardStatus {
@@ -104,7 +106,7 @@ struct ForwardStatus {
             // A client may try again and again.
             guard refusal.count >= max(1, 2 * (told[key] ?? 0)) else { continue }
             told[key] = refusal.count
-            text += refusal.text(at: WallClock.now())
+            text += refusal.text(at: WallTime.currentSeconds())
         }
         return text
     }

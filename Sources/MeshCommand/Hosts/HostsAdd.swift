@@ -13,6 +13,7 @@ import HostClient
 import HostSupport
 import Identity
 import Placement
+import Primitives
 import SystemIO
 import Workloads
 
@@ -87,7 +88,7 @@ struct HostsAdd: Command {
 
     private func awaitHeartbeat(of name: String) throws {
         let hosts: DomainHosts = try DomainHosts.needed(options.directories.value)
-        let isHeard: Bool = try hosts.runner.wait(deadline: monotonicMilliseconds() + 60_000) {
+        let isHeard: Bool = try hosts.runner.wait(deadline: MonotonicTime.awakeMilliseconds() + 60_000) {
             () throws(CommandError) in
             try hosts.all().contains { $0.hostStatus.host == name && $0.isAlive }
         }

@@ -166,7 +166,7 @@ struct HostsRestore: Command {
     }
 
     private func report(_ label: BackupLabel, _ notes: [String], isLinked: Bool) -> CommandOutput {
-        let made = WallClock.rfc3339(Int(label.made.seconds))
+        let made = WallTime.rfc3339(seconds: Int(label.made.seconds))
         let domain = label.identity.bundle.trustDomain
         let facts: JSON = .object([
             "host": .text(label.host), "trust_domain": .text(domain), "made": .text(made),

@@ -7,6 +7,7 @@ import HostSupport
 import Identity
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 struct Invitation {
@@ -93,7 +94,7 @@ struct Invitation {
         _ code: JoinToken, _ bundle: TrustBundle, _ patterns: [IdentityPattern],
         _ life: MonotonicTime.Duration
     ) -> CommandOutput {
-        let end = WallClock.rfc3339(WallClock.now() + Int(life.milliseconds / 1000))
+        let end = WallTime.rfc3339(seconds: WallTime.currentSeconds() + Int(life.milliseconds / 1000))
         if isJSON {
             let facts: JSON = .object([
                 "code": .text(code.text), "expires": .text(end), "hosts": .number(hosts),

@@ -5,6 +5,7 @@ import HostSupport
 import Identity
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 struct Join: Command {
@@ -181,8 +182,8 @@ struct Join: Command {
 
     /// The node gets the keys signed by the host with the root, which a host of an earlier release doesn't do.
     private static func hasKeys(_ paths: MeshPaths, within seconds: Int) -> Bool {
-        let deadline = monotonicMilliseconds() + seconds * 1000
-        while monotonicMilliseconds() < deadline {
+        let deadline = MonotonicTime.awakeMilliseconds() + seconds * 1000
+        while MonotonicTime.awakeMilliseconds() < deadline {
             if (try? OperatorKey.own(paths)) != nil, (try? PolicyKey.installed(paths)) != nil { return true }
             usleep(10_000)
         }

@@ -56,12 +56,12 @@ struct JoinCall {
         let attempts = code.addresses.flatMap { address in
             JoinCall.endpoints(of: address).map { Attempt(address, $0) }
         }
-        let deadline = monotonicMilliseconds() + 20_000
+        let deadline = MonotonicTime.awakeMilliseconds() + 20_000
         // After this time, addresses that haven't accepted the connection aren't waited for.
-        let timeout = monotonicMilliseconds() + 5_000
-        while monotonicMilliseconds() < deadline {
+        let timeout = MonotonicTime.awakeMilliseconds() + 5_000
+        while MonotonicTime.awakeMilliseconds() < deadline {
             var waited = attempts.filter { if case .over = $0.state { false } else { true } }
-            if monotonicMilliseconds() > timeout { waited.removeAll { $0.state == .connecting } }
+            if MonotonicTime.awakeMilliseconds() > timeout { waited.removeAll { $0.state == .connecting } }
             guard !waited.isEmpty else { break }
             var polls = waited.map {
                 Poll.Source($0.socket, events: $0.state == .connecting ? POLLOUT : POLLIN)

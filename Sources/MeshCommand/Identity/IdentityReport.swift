@@ -3,6 +3,8 @@
 import Glibc
 import HostClient
 import HostSupport
+import Primitives
+import SystemIO
 
 struct IdentityFailure: Error {
     let text: String
@@ -42,7 +44,7 @@ enum RenewalOrder {
         var results: [Result<JSON, IdentityFailure>?] = orders.map { order in
             if case .failure(let failure) = order { .failure(failure) } else { nil }
         }
-        let deadline = monotonicMilliseconds() + timeout
+        let deadline = MonotonicTime.awakeMilliseconds() + timeout
         while true {
             let open = results.indices.filter { results[$0] == nil }
             if open.isEmpty { break }
@@ -51,7 +53,7 @@ enum RenewalOrder {
                 guard let before = try? orders[index].get() else { continue }
                 results[index] = judge(report.report, since: before)
             }
-            guard monotonicMilliseconds() < deadline else { break }
+            guard MonotonicTime.awakeMilliseconds() < deadline else { break }
             usleep(5_000)
         }
         return results.map { $0 ?? .failure(IdentityFailure(text: "has no new certificate after 5 s")) }

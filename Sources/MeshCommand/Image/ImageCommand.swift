@@ -1,6 +1,7 @@
 import ArgumentParser
 import HostSupport
 import Images
+import Primitives
 import Workloads
 
 struct ImageCommand: ParsableCommand {
@@ -16,7 +17,7 @@ extension StoredImage {
     var json: JSON {
         .object([
             "name": .text(name), "digest": .text(digest), "bytes": .number(Int(clamping: bytes)),
-            "arrived": .text(WallClock.rfc3339(Int(clamping: arrived / 1_000))),
+            "arrived": .text(WallTime.rfc3339(seconds: Int(clamping: arrived / 1_000))),
             "architecture": .text(architecture),
             "entrypoint": .list(entrypoint.map(JSON.text)), "command": .list(command.map(JSON.text)),
             "user": .text(user), "folder": .text(directory), "volumes": .list(volumes.map(JSON.text)),

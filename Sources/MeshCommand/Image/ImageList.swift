@@ -1,6 +1,8 @@
 import ArgumentParser
 import HostSupport
 import Images
+import Primitives
+import SystemIO
 import Workloads
 
 struct ImageList: Command {
@@ -21,7 +23,7 @@ struct ImageList: Command {
         }
         var table = Table(["IMAGE", "DIGEST", ">SIZE", ">AGE"])
         for image in images {
-            let age = WallClock.now() - Int(clamping: image.arrived / 1_000)
+            let age = WallTime.currentSeconds() - Int(clamping: image.arrived / 1_000)
             table.add([
                 image.title, String(image.hash.prefix(12)), Amount.bytes(Int(clamping: image.bytes)),
                 Amount.duration(seconds: max(0, age)),

@@ -17,7 +17,7 @@ enum LogTime {
             ?? (try? ConfigurationGrammar.duration(text))
         {
             time = WallTime(milliseconds: now.milliseconds - Int64(duration.milliseconds))
-        } else if let milliseconds = WallClock.milliseconds(rfc3339: text) {
+        } else if let milliseconds = WallTime.milliseconds(rfc3339: text) {
             time = WallTime(milliseconds: Int64(milliseconds))
         } else if let (seconds, offset) = date(text) {
             time = WallTime(seconds: Int64(seconds - (offset ?? 0)))
@@ -36,7 +36,7 @@ enum LogTime {
         var (time, parts): (time_t, tm) = (seconds, tm())
         gmtime_r(&time, &parts)
         parts.tm_isdst = -1
-        return WallClock.rfc3339(mktime(&parts))
+        return WallTime.rfc3339(seconds: mktime(&parts))
     }
 
     /// Parses `2026-03-01`, followed by any part of `T12:30:00`, and by an optional `Z` or `+02:00`.
@@ -49,7 +49,7 @@ enum LogTime {
         guard
             [10, 13, 16, 19].contains(written.count)
                 || fraction.first == "." && fraction.dropFirst().allSatisfy(\.isNumber),
-            let seconds = WallClock.seconds(
+            let seconds = WallTime.seconds(
                 rfc3339: written + String("T00:00:00".dropFirst(written.count - 10)) + "Z")
         else { return nil }
         guard !zone.isEmpty, zone != "Z" else { return (seconds, zone.isEmpty ? nil : 0) }

@@ -5,7 +5,9 @@ import HostClient
 import HostSupport
 import Identity
 import Orders
+import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 enum DomainPart {
@@ -20,7 +22,7 @@ enum DomainPart {
         // A host that has just heard of its removal is still ending its programs.
         let isDismissed = HostMembership.dismissal(runner.paths) != nil
         if isDismissed {
-            try runner.wait(deadline: monotonicMilliseconds() + 60_000) { () throws(CommandError) in
+            try runner.wait(deadline: MonotonicTime.awakeMilliseconds() + 60_000) { () throws(CommandError) in
                 try runner.list().allSatisfy { $0.process == 0 && $0.state != .waiting }
             }
         }

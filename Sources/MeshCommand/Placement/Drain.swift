@@ -7,6 +7,8 @@ import Identity
 import Images
 import Orders
 import Placement
+import Primitives
+import SystemIO
 import Volumes
 import Workloads
 
@@ -95,7 +97,7 @@ struct Drain: Command {
     ///
     /// - Returns: why the others stay.
     private func waitForWork(_ hosts: DomainHosts) throws -> [String] {
-        let begin = monotonicMilliseconds()
+        let begin = MonotonicTime.awakeMilliseconds()
         var told: Set<String> = []
         return try hosts.runner.wait(recheck: RunnerClient.clockRecheck) { () throws -> [String]? in
             let left = try HostDuty.left(on: host, hosts)
@@ -105,7 +107,7 @@ struct Drain: Command {
                 view.answers(to: name).filter { $0.host == host }.flatMap(\.waits)
             }
             for wait in left.flatMap(waits).map(\.wording)
-            where monotonicMilliseconds() - begin > 2_000 && told.insert(wait).inserted {
+            where MonotonicTime.awakeMilliseconds() - begin > 2_000 && told.insert(wait).inserted {
                 StandardError.write("mesh: \(Table.visible(wait))\n")
             }
             let once = Set(
@@ -115,7 +117,8 @@ struct Drain: Command {
                 once.contains(name) || waits(name).contains(where: \.isPermanent)
                     || !view.answers(to: name).contains { $0.host != host && $0.isWilling }
             }
-            guard stuck.count == left.count, hosts.scope == .host || monotonicMilliseconds() - begin > 5_000
+            guard stuck.count == left.count,
+                hosts.scope == .host || MonotonicTime.awakeMilliseconds() - begin > 5_000
             else { return nil }
             let reasons = stuck.map { name in
                 guard !once.contains(name) else {

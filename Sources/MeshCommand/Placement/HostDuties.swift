@@ -7,6 +7,8 @@ import HostClient
 import HostSupport
 import Orders
 import Placement
+import Primitives
+import SystemIO
 import Workloads
 
 struct Cordon: Command {
@@ -89,7 +91,7 @@ extension HostDuty {
             .host(
                 name, duty: duty.rawValue, labels: try (former ?? HostDuty.hostStatus(of: name, hosts)).labels
             ))
-        let isDone = try hosts.runner.wait(deadline: monotonicMilliseconds() + 5_000) {
+        let isDone = try hosts.runner.wait(deadline: MonotonicTime.awakeMilliseconds() + 5_000) {
             try hosts.all().contains { $0.hostStatus.host == name && $0.hostStatus.duty == duty }
         }
         let text = isDone ? duty.rawValue : "is not responding; the change applies when it reconnects"

@@ -39,7 +39,7 @@ struct Lock: Command {
         let known = KnownNames(paths, try Instance.all(in: paths))
         let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
         var answer = rollout.answer(
-            "\(pattern) is locked until \(WallClock.rfc3339(Int(until.seconds)))", notes: draft.notes,
+            "\(pattern) is locked until \(WallTime.rfc3339(seconds: Int(until.seconds)))", notes: draft.notes,
             json: options.json)
         if !known.has(pattern) {
             let fix = known.suggestion(for: identity) ?? "it may run on another host"

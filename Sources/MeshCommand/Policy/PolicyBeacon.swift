@@ -74,7 +74,7 @@ struct PolicyBeacon: ParsableCommand {
         if options.json {
             let facts = JSON.object([
                 "sent": .number("\(sent)"), "taken": .bool(isTaken),
-                "time": .text(WallClock.rfc3339(WallClock.now())),
+                "time": .text(WallTime.rfc3339(seconds: WallTime.currentSeconds())),
             ])
             try StandardOutput.write(Array("\(facts)\n".utf8))
         } else if !isTaken {

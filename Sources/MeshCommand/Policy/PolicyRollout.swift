@@ -6,6 +6,7 @@ import HostSupport
 import Identity
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 struct PolicyRollout {
@@ -32,7 +33,7 @@ struct PolicyRollout {
     /// Hands the policy over, and waits up to `seconds` for every sidecar here to decide by it.
     init(_ policy: SignedPolicy, _ paths: MeshPaths, within seconds: Int) throws {
         self.policy = policy
-        let start = monotonicMilliseconds()
+        let start = MonotonicTime.awakeMilliseconds()
         waitsOnDisk = try !PolicyLink.send(policy, paths)
         // A node writes a policy before it confirms it.
         if try !HeldPolicy.all(paths).contains(where: {
@@ -43,7 +44,7 @@ struct PolicyRollout {
         while true {
             let instances = try Instance.all(in: paths)
             places = instances.map { place($0) }
-            milliseconds = monotonicMilliseconds() - start
+            milliseconds = MonotonicTime.awakeMilliseconds() - start
             if places.allSatisfy(\.isDone) || milliseconds >= seconds * 1000 {
                 flowsCut = PolicyRollout.flowsCut(instances, by: policy.head)
                 return

@@ -36,9 +36,9 @@ struct PolicyShow: Command {
         }
         var head = """
             # epoch \(policy.head.epoch), \(policy.head.hash.hex)
-            # issued \(WallClock.rfc3339(Int(policy.document.issuedAt.seconds))) with the key \
+            # issued \(WallTime.rfc3339(seconds: Int(policy.document.issuedAt.seconds))) with the key \
             \(policy.certificate.signingKey.keyID.hex), certified until \
-            \(WallClock.rfc3339(Int(policy.certificate.notAfter.seconds)))
+            \(WallTime.rfc3339(seconds: Int(policy.certificate.notAfter.seconds)))
 
             """
         for policy in held.dropFirst() {
@@ -60,7 +60,7 @@ struct PolicyShow: Command {
     private func json(_ policy: SignedPolicy, _ document: PolicyDocument, _ others: [Instance]) -> JSON {
         .object([
             "epoch": .number("\(policy.head.epoch)"), "hash": .text(policy.head.hash.hex),
-            "issued_at": .text(WallClock.rfc3339(Int(policy.document.issuedAt.seconds))),
+            "issued_at": .text(WallTime.rfc3339(seconds: Int(policy.document.issuedAt.seconds))),
             "key_id": .text(policy.certificate.signingKey.keyID.hex),
             "mode": .text(document.mode.name), "unmatched": .text(document.unmatched.name),
             "discover": .text(document.discovery.name),
@@ -86,7 +86,7 @@ extension PolicyLock {
     var json: JSON {
         .object([
             "identity": .text(pattern.description),
-            "until": .text(WallClock.rfc3339(Int(until.seconds))), "reason": .text(reason),
+            "until": .text(WallTime.rfc3339(seconds: Int(until.seconds))), "reason": .text(reason),
         ])
     }
 }

@@ -99,5 +99,5 @@ enum PolicyText {
     }
 
     /// In quotes: another reader of YAML would take it for a time of its own.
-    static func time(_ time: WallTime) -> String { "\"\(WallClock.rfc3339(Int(time.seconds)))\"" }
+    static func time(_ time: WallTime) -> String { "\"\(WallTime.rfc3339(seconds: Int(time.seconds)))\"" }
 }

@@ -22,7 +22,7 @@ struct Attachment {
     /// The workloads that the command stops.
     private let watched: [AppliedWorkload]
     private let shown: [WorkloadName]
-    private let begin: Int = monotonicMilliseconds()
+    private let begin: Int = MonotonicTime.awakeMilliseconds()
     private let startTime: WallTime = .current()
 
     /// Checks the services that the options name, so call it before anything changes.
@@ -81,7 +81,7 @@ struct Attachment {
         // Another machine's clock may differ, so that machine gets a duration, with a margin for the login.
         let since: String =
             try SSHHost.named() == nil
-            ? startTime.rfc3339 : "\((monotonicMilliseconds() - begin) / 1_000 + 1)s"
+            ? startTime.rfc3339 : "\((MonotonicTime.awakeMilliseconds() - begin) / 1_000 + 1)s"
         let form: [String] =
             [request.has(.noLogPrefix) ? "--no-prefix" : "--prefix"]
             + (request.has(.timestamps) ? ["--timestamps"] : [])

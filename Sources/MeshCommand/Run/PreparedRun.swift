@@ -59,7 +59,8 @@ struct PreparedRun {
     func save() throws -> String {
         for name in FileBytes.names(in: directory)
         where name.hasSuffix(".sent")
-            && FileStatus("\(directory)/\(name)")?.modified ?? 0 < WallClock.now() - PreparedRun.savedSeconds
+            && FileStatus("\(directory)/\(name)")?.modified ?? 0 < WallTime.currentSeconds()
+                - PreparedRun.savedSeconds
         {
             unlink("\(directory)/\(name)")
         }

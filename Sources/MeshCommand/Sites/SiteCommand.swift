@@ -3,6 +3,7 @@ import ArgumentParser
 import HostClient
 import HostSupport
 import Identity
+import Primitives
 import Sites
 import Workloads
 
@@ -39,7 +40,7 @@ struct SiteList: Command {
                 case .own: "own"
                 case .acme(let directory): String(directory.split(separator: "/").dropFirst().first ?? "")
                 }
-            let end = row.end.map(WallClock.rfc3339)
+            let end = row.end.map(WallTime.rfc3339(seconds:))
             let problem = row.state.problem
             table.add([
                 row.address, row.route.call.spelling, issuer, end.map { String($0.prefix(10)) } ?? "",

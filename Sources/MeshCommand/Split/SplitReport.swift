@@ -34,7 +34,9 @@ struct SplitReport {
             }
         }
         // Without its last letter, so that what came within the same second counts.
-        if let split { count(since: String(WallClock.rfc3339(Int(split.since.seconds)).dropLast()), paths) }
+        if let split {
+            count(since: String(WallTime.rfc3339(seconds: Int(split.since.seconds)).dropLast()), paths)
+        }
     }
 
     private mutating func count(since: String, _ paths: MeshPaths) {

@@ -5,6 +5,8 @@ import HostClient
 import HostSupport
 import Inspection
 import Placement
+import Primitives
+import SystemIO
 
 struct Top: Command {
     static let configuration = CommandConfiguration(
@@ -45,7 +47,7 @@ struct Top: Command {
             kind: .top, name: subject.workload, details: .object(["milliseconds": .number(milliseconds)]))
         let calls = try view.call(query, lasts: true)
         var others: [String: JSON] = [:]
-        var drawsAt = monotonicMilliseconds()
+        var drawsAt = MonotonicTime.awakeMilliseconds()
         while true {
             repeat {
                 guard let calls else { continue }
@@ -55,9 +57,9 @@ struct Top: Command {
                         if case .bytes(let bytes) = event { JSON(parsing: bytes) ?? .null } else { .null }
                 }
             } while calls != nil
-                && (monotonicMilliseconds() < drawsAt || view.hosts.contains { others[$0] == nil })
-            usleep(UInt32(max(0, drawsAt - monotonicMilliseconds()) * 1_000))
-            drawsAt = monotonicMilliseconds() + milliseconds
+                && (MonotonicTime.awakeMilliseconds() < drawsAt || view.hosts.contains { others[$0] == nil })
+            usleep(UInt32(max(0, drawsAt - MonotonicTime.awakeMilliseconds()) * 1_000))
+            drawsAt = MonotonicTime.awakeMilliseconds() + milliseconds
             let reports = others.sorted { $0.key < $1.key }.map {
                 (host: String?.some($0.key), report: $0.value)
             }
@@ -123,7 +125,7 @@ struct Top: Command {
             $0 &+ ($1["flows_open"].integer ?? 0)
         }
         return machines + troubles
-            + "\(rows.count) instances, \(open) flows open, \(WallClock.rfc3339(WallClock.now()))\n"
+            + "\(rows.count) instances, \(open) flows open, \(WallTime.rfc3339(seconds: WallTime.currentSeconds()))\n"
             + table.text + fold.note(on: rows.count - shown.count)
     }
 

@@ -10,6 +10,7 @@ import Orders
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 enum SignatureRenewal {
@@ -59,7 +60,7 @@ enum SignatureRenewal {
             let runner = try? RunnerClient.started(directories.value),
             let hosts = try? DomainHosts(runner, begins: true), (try? hosts.waitUntilHeard()) != nil
         else { return }
-        let deadline = monotonicMilliseconds() + 5_000
+        let deadline = MonotonicTime.awakeMilliseconds() + 5_000
         runner.wait(deadline: deadline) { (try? hosts.all().count) ?? 0 >= 2 }
     }
 

@@ -75,7 +75,7 @@ struct TrustOperatorKey: Command {
 
     private func said(_ certificate: Certificate) -> CommandOutput {
         let names = certificate.contents.names.map(\.description)
-        let end = WallClock.rfc3339(Int(certificate.notAfter.seconds))
+        let end = WallTime.rfc3339(seconds: Int(certificate.notAfter.seconds))
         return options.json
             ? CommandOutput(
                 text:

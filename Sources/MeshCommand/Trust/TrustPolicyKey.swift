@@ -115,7 +115,7 @@ struct TrustPolicyKey: Command {
     ) throws(CommandError) -> CommandOutput {
         try KeyFiles.replace(paths.policyCertificateFile, certificate.encoded)
         let keyID = certificate.signingKey.keyID.hex
-        let end = WallClock.rfc3339(Int(certificate.notAfter.seconds))
+        let end = WallTime.rfc3339(seconds: Int(certificate.notAfter.seconds))
         let facts: JSON = .object([
             "key_id": .text(keyID), "public_key": .text(certificate.signingKey.bytes.hex),
             "not_after": .text(end), "trust_domain": .text(bundle.trustDomain),

@@ -46,7 +46,7 @@ struct TrustShow: Command {
                 files.bundle.roster.statements.first { $0.subject == id }.map { ", of \($0.host)" } ?? ""
             facts.add([
                 "root",
-                "\(id.hex) until \(WallClock.rfc3339(Int(root.notAfter.seconds)))\(host)"
+                "\(id.hex) until \(WallTime.rfc3339(seconds: Int(root.notAfter.seconds)))\(host)"
                     + (files.bundle.roster.isRemoved(id) ? ", removed" : ""),
             ])
         }
@@ -55,7 +55,7 @@ struct TrustShow: Command {
             facts.add([
                 "issuer",
                 "\(issuer.identity?.description ?? "?") for \(names) until "
-                    + WallClock.rfc3339(Int(issuer.notAfter.seconds)),
+                    + WallTime.rfc3339(seconds: Int(issuer.notAfter.seconds)),
             ])
             facts.add(["", "signed by \(issuer.issuerKeyID.hex)"])
         } else {
@@ -70,8 +70,8 @@ struct TrustShow: Command {
             .object([
                 "identity": certificate.identity.map { .text($0.description) } ?? .null,
                 "key_id": .text(certificate.signingKey.keyID.hex),
-                "not_before": .text(WallClock.rfc3339(Int(certificate.notBefore.seconds))),
-                "not_after": .text(WallClock.rfc3339(Int(certificate.notAfter.seconds))),
+                "not_before": .text(WallTime.rfc3339(seconds: Int(certificate.notBefore.seconds))),
+                "not_after": .text(WallTime.rfc3339(seconds: Int(certificate.notAfter.seconds))),
                 "names": .list(certificate.names.map { .text($0.description) }),
                 "issuer_key_id": .text(certificate.issuerKeyID.hex),
             ])

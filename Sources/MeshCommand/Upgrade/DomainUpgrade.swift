@@ -142,18 +142,18 @@ final class DomainUpgrade {
 
     /// - Returns: its last report.
     private func follow(_ host: String, _ first: UpgradeRequest) throws -> JSON {
-        var (request, heardAt) = (first, monotonicMilliseconds())
+        var (request, heardAt) = (first, MonotonicTime.awakeMilliseconds())
         var end: JSON?
         while true {
             try? ask(host, request) { report in
-                heardAt = monotonicMilliseconds()
+                heardAt = MonotonicTime.awakeMilliseconds()
                 guard report != .null else { return }
                 request.skip += 1
                 if let line = report["line"].text { try? print("\(host): \(line)") }
                 if report["end"].bool == true { end = report }
             }
             if let end { return end }
-            guard monotonicMilliseconds() - heardAt < DomainUpgrade.silenceMilliseconds else {
+            guard MonotonicTime.awakeMilliseconds() - heardAt < DomainUpgrade.silenceMilliseconds else {
                 throw CommandError(
                     "the host stopped responding", fix: "run mesh upgrade --local --plan there")
             }

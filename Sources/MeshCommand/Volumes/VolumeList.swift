@@ -5,6 +5,8 @@ import HostSupport
 import Identity
 import Orders
 import Placement
+import Primitives
+import SystemIO
 import Volumes
 import Workloads
 
@@ -149,8 +151,8 @@ struct VolumeList: Command {
         let list = copies.map { host, record -> JSON in
             let seconds = Int(record.time / 1_000)
             return .object([
-                "host": .text(host), "time": .text(WallClock.rfc3339(seconds)),
-                "age_seconds": .number(max(0, WallClock.now() - seconds)),
+                "host": .text(host), "time": .text(WallTime.rfc3339(seconds: seconds)),
+                "age_seconds": .number(max(0, WallTime.currentSeconds() - seconds)),
                 "epoch": .number(Int(record.epoch)),
             ])
         }

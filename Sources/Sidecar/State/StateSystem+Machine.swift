@@ -1,16 +1,14 @@
 import CLinuxShims
 import Glibc
+import Primitives
 import ReplicatedState
+import SystemIO
 
 extension StateSystem {
     /// This machine's clock and random numbers, and the time of this process.
     static var machine: StateSystem {
         var system = StateSystem()
-        system.clock = {
-            var time = timespec()
-            clock_gettime(CLOCK_MONOTONIC, &time)
-            return UInt64(time.tv_sec) &* 1_000_000_000 &+ UInt64(time.tv_nsec)
-        }
+        system.clock = { MonotonicTime.awake().nanoseconds }
         system.processorTime = {
             var usage = rusage()
             getrusage(RUSAGE_SELF.rawValue, &usage)

@@ -73,7 +73,7 @@ package struct CertificateFacts: Equatable {
         let parts = [0..<4, 4..<6, 6..<8, 8..<10, 10..<12, 12..<15].map {
             String(decoding: digits[$0], as: UTF8.self)
         }
-        return WallClock.seconds(
+        return WallTime.seconds(
             rfc3339: parts[..<3].joined(separator: "-") + "T" + parts[3...].joined(separator: ":"))
     }
 }

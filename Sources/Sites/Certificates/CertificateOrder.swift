@@ -71,7 +71,7 @@ package struct CertificateOrder {
         let text: String = said.lowercased()
         guard let mark = text.firstRange(of: "retry after ") else { return nil }
         let time: Substring = text[mark.upperBound...].prefix(19)
-        return WallClock.seconds(rfc3339: time.prefix(10) + "T" + time.suffix(8) + "Z").map {
+        return WallTime.seconds(rfc3339: time.prefix(10) + "T" + time.suffix(8) + "Z").map {
             min($0, now + 7 * 86_400)
         }
     }
@@ -82,7 +82,7 @@ package struct CertificateOrder {
             var attempt = SiteRecord(.attempt, name)
             (attempt.what, attempt.fix) = (CommandError(error).what, CommandError(error).fix)
             (attempt.source, attempt.failures) = (settings, (failure(in: store)?.failures ?? 0) + 1)
-            attempt.end = CertificateOrder.retryTime(in: attempt.what, at: WallClock.now()) ?? 0
+            attempt.end = CertificateOrder.retryTime(in: attempt.what, at: WallTime.currentSeconds()) ?? 0
             attempt.isForced = store.attempt(for: name)?.isForced == true
             try store.add([attempt])
         }
@@ -127,10 +127,10 @@ package struct CertificateOrder {
         for (key, value) in site.variables { setenv(key, value, 1) }
         setenv("HOME", scratch.path, 1)
         if let roots { setenv("LEGO_CA_CERTIFICATES", roots, 1) }
-        let deadline = monotonicMilliseconds() + CertificateOrder.timeoutMilliseconds
+        let deadline = MonotonicTime.awakeMilliseconds() + CertificateOrder.timeoutMilliseconds
         let run = try ToolRun.run(
             [lego] + (isFifth ? ["run"] + words : words + ["run"]),
-            hasStalled: { monotonicMilliseconds() > deadline })
+            hasStalled: { MonotonicTime.awakeMilliseconds() > deadline })
         guard run.hasSucceeded else {
             throw failure(String(decoding: run.output, as: UTF8.self) + run.errorOutput)
         }

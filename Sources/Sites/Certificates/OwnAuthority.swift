@@ -50,7 +50,7 @@ package enum OwnAuthority {
             files.insert(file)
             let kept = (try? CBOR(canonical: try FileContent.read("\(directory)/\(file)", atMost: 1 << 20)))
                 .flatMap { SiteRecord($0) }
-            if let kept, (kept.begin..<max(kept.begin, kept.renewsAt)).contains(WallClock.now()) {
+            if let kept, (kept.begin..<max(kept.begin, kept.renewsAt)).contains(WallTime.currentSeconds()) {
                 found.append(kept)
                 continue
             }

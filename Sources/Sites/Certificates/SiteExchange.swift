@@ -10,6 +10,7 @@ import HostSupport
 import Identity
 import Orders
 import Primitives
+import SystemIO
 import Workloads
 
 package struct SiteExchange {
@@ -66,8 +67,8 @@ package struct SiteExchange {
     {
         let exchange = try SiteExchange(with: peer, paths)
         let request = try exchange.take(bytes)
-        let deadline = monotonicMilliseconds() + timeoutMilliseconds
-        while !request.awaited.isEmpty, monotonicMilliseconds() < deadline {
+        let deadline = MonotonicTime.awakeMilliseconds() + timeoutMilliseconds
+        while !request.awaited.isEmpty, MonotonicTime.awakeMilliseconds() < deadline {
             let latest = try SiteExchange(with: peer, paths)
             if let status = SiteStatus(paths), latest.commonDigest == request.awaited,
                 status.domainPlan == latest.plan.digest(.domain), status.store == latest.store.digest

@@ -6,13 +6,14 @@ import Glibc
 import HostClient
 import HostSupport
 import Placement
+import Primitives
 import SystemIO
 import Workloads
 
 /// A part of the agent's work, in a process of its own, so that a slow host or authority holds up nothing else.
 final class SiteJob {
-    /// By `monotonicMilliseconds`.
-    let begin = monotonicMilliseconds()
+    /// By `MonotonicTime.awakeMilliseconds`.
+    let begin = MonotonicTime.awakeMilliseconds()
     private var process: pid_t?
     private var pipe: [Int32] = [-1, -1]
 

@@ -8,6 +8,7 @@ import AgentLogic
 import HostSupport
 import Orders
 import Primitives
+import SystemIO
 import Workloads
 
 package struct SiteRenewal {
@@ -55,7 +56,7 @@ package struct SiteRenewal {
     }
 
     private func tasks(_ plan: SitePlan, _ store: SiteStore) -> [Task] {
-        let now = WallClock.now()
+        let now = WallTime.currentSeconds()
         var tasks: [Task] = store[.authority] == nil && !plan.ownAuthorityNames.isEmpty ? [.authority] : []
         let orders = plan.acmeNames.compactMap { CertificateOrder($0, in: plan) }
         if !orders.isEmpty, store[.account].map({ $0.time <= lastRemoval && lastRemoval < now }) ?? true {

@@ -55,7 +55,7 @@ package final class ScratchDirectory {
     static func sweep(_ paths: MeshPaths) {
         for name in FileBytes.names(in: parent(paths)) {
             let path = "\(parent(paths))/\(name)"
-            if FileStatus(path)?.modified ?? 0 < WallClock.now() - 3_600 {
+            if FileStatus(path)?.modified ?? 0 < WallTime.currentSeconds() - 3_600 {
                 _ = try? removeTree(path)
             }
         }

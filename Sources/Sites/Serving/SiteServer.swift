@@ -176,7 +176,7 @@ struct SiteServer {
 
     private mutating func configuration(_ plan: SitePlan, _ store: SiteStore) -> CaddyConfiguration {
         let source = "\(CBOR.texts((plan.routes + plan.closures).map(\.id)).shortHash) \(store.digest)"
-        let now: Int = WallClock.now()
+        let now: Int = WallTime.currentSeconds()
         if let made, source == made.source, made.from <= now, now < made.until { return made.configuration }
         var records = plan.acmeNames.compactMap { store[.certificate, $0] }
         var (from, until) = (0, Int.max)

@@ -1,6 +1,7 @@
 // The wait until descriptors are ready, by poll(2). Loops over many sockets use epoll instead.
 
 import Glibc
+import Primitives
 
 package enum Poll {
     /// A descriptor and the events to wait for. An error or a hang-up always ends the wait.
@@ -72,14 +73,9 @@ extension Poll {
     struct Deadline {
         private let end: Int
 
-        init(milliseconds: Int) { end = Deadline.now + milliseconds }
+        init(milliseconds: Int) { end = MonotonicTime.awakeMilliseconds() + milliseconds }
 
-        var millisecondsLeft: Int { max(0, end - Deadline.now) }
+        var millisecondsLeft: Int { max(0, end - MonotonicTime.awakeMilliseconds()) }
 
-        private static var now: Int {
-            var time = timespec()
-            clock_gettime(CLOCK_MONOTONIC, &time)
-            return time.tv_sec * 1_000 + time.tv_nsec / 1_000_000
-        }
     }
 }

@@ -6,6 +6,7 @@ import HostClient
 import HostSupport
 import Images
 import Placement
+import Primitives
 import SystemIO
 import Workloads
 
@@ -15,7 +16,7 @@ extension ManagedVolume {
 
     /// `20261224-120300`
     static var stamp: String {
-        let time = WallClock.rfc3339(WallClock.now()).filter(\.isNumber)
+        let time = WallTime.rfc3339(seconds: WallTime.currentSeconds()).filter(\.isNumber)
         return "\(time.prefix(8))-\(time.dropFirst(8))"
     }
 

@@ -8,6 +8,8 @@ import HostSupport
 import Identity
 import Orders
 import Placement
+import Primitives
+import SystemIO
 import Workloads
 
 package enum BackupRestore {
@@ -81,7 +83,7 @@ package enum BackupRestore {
         // After a crash between two volumes the services must not start on data from two times.
         for volume in volumes where volumes.count > 1 { try volume.vacate(paths) }
         for volume in volumes { try volume.restore(by: "\(tree)/\(volume.name)", paths) }
-        return (volumes, max(0, WallClock.now() - backup.seconds))
+        return (volumes, max(0, WallTime.currentSeconds() - backup.seconds))
     }
 
     /// A service that has become independent since the backup keeps its data. The key tells that even during a move.

@@ -9,6 +9,7 @@
 
 import Glibc
 import HostSupport
+import Primitives
 import SystemIO
 import Workloads
 
@@ -63,8 +64,8 @@ extension Restic {
     /// Hosts that mount one directory agree by a lock in it. At other places they take turns by their names.
     private func make(afterSeconds wait: Int) throws {
         guard let directory else {
-            let deadline = monotonicMilliseconds() + wait * 1_000
-            while monotonicMilliseconds() < deadline {
+            let deadline = MonotonicTime.awakeMilliseconds() + wait * 1_000
+            while MonotonicTime.awakeMilliseconds() < deadline {
                 sleep(2)
                 if (try? identity(by: command)) != nil { return }
             }

@@ -7,6 +7,8 @@ import Glibc
 import HostClient
 import HostSupport
 import Placement
+import Primitives
+import SystemIO
 import Workloads
 
 final class Restic {
@@ -104,7 +106,7 @@ final class Restic {
             (JSON(parsing: output)?.list ?? []).compactMap { backup in
                 backup["id"].text.map {
                     BackupRules.Backup(
-                        id: $0, seconds: WallClock.seconds(rfc3339: backup["time"].text ?? "") ?? 0,
+                        id: $0, seconds: WallTime.seconds(rfc3339: backup["time"].text ?? "") ?? 0,
                         tags: backup["tags"].list.compactMap(\.text))
                 }
             })
@@ -151,7 +153,7 @@ final class Restic {
         _ words: [String], in directory: String = "/", writingTo only: String? = nil, waitingSeconds: Int
     ) throws -> [UInt8]? {
         let takesLock = !words.contains("--no-lock")
-        let deadline = monotonicMilliseconds() + waitingSeconds * 1_000
+        let deadline = MonotonicTime.awakeMilliseconds() + waitingSeconds * 1_000
         // Two hosts that meet both withdraw their locks, so a failure without one is no proof yet.
         var triesWithoutLock = 3
         while true {
@@ -164,7 +166,7 @@ final class Restic {
                 throw failure
             }
             if takesLock, (try? command.run(["list", "locks", "--no-lock"]))?.isEmpty == false {
-                guard monotonicMilliseconds() < deadline else { return nil }
+                guard MonotonicTime.awakeMilliseconds() < deadline else { return nil }
             } else {
                 triesWithoutLock -= 1
                 guard triesWithoutLock > 0 else { throw failure }

@@ -155,9 +155,9 @@ struct RestoreCheck {
         for check in RestoreCheck.checks(of: spec) {
             let duration =
                 check.startPeriod.milliseconds + UInt64(check.retries) * check.interval.milliseconds
-            let deadline = monotonicMilliseconds() + 120_000 + Int(clamping: duration)
+            let deadline = MonotonicTime.awakeMilliseconds() + 120_000 + Int(clamping: duration)
             while let illness = ask(check) {
-                guard !hasEnded(), monotonicMilliseconds() < deadline else {
+                guard !hasEnded(), MonotonicTime.awakeMilliseconds() < deadline else {
                     return "its health check failed: \(illness)"
                 }
                 usleep(500_000)
@@ -212,8 +212,8 @@ private final class Child {
     }
 
     func wait(milliseconds: Int) {
-        let begin = monotonicMilliseconds()
-        while status == nil, monotonicMilliseconds() - begin < milliseconds { usleep(20_000) }
+        let begin = MonotonicTime.awakeMilliseconds()
+        while status == nil, MonotonicTime.awakeMilliseconds() - begin < milliseconds { usleep(20_000) }
     }
 
     func end() {

@@ -1,11 +1,13 @@
 // The progress of a long restore. Neither tar nor every restic reports one, so it is the room that the disk has lost.
 
 import HostSupport
+import Primitives
+import SystemIO
 
 package final class RestoreProgress {
     private let directory: String
     private var free: Int
-    private var progress = TransferProgress("restored", at: monotonicMilliseconds())
+    private var progress = TransferProgress("restored", at: MonotonicTime.awakeMilliseconds())
 
     package init(into directory: String, expecting bytes: Int? = nil) {
         self.directory = directory
@@ -16,7 +18,9 @@ package final class RestoreProgress {
     /// Sends a notice where one is due.
     package func report() {
         let now: Int = min(free, DiskSpace.room(at: directory) ?? free)
-        if now < free, let line = progress.add(free - now, at: monotonicMilliseconds()) { Notices.send(line) }
+        if now < free, let line = progress.add(free - now, at: MonotonicTime.awakeMilliseconds()) {
+            Notices.send(line)
+        }
         free = now
     }
 }

@@ -9,6 +9,7 @@ import Identity
 import Images
 import Placement
 import Primitives
+import SystemIO
 import Workloads
 
 package struct ScheduledBackup {
@@ -130,7 +131,7 @@ package struct ScheduledBackup {
         // A service that was applied again after a loss must not bury the backup that is about to be restored.
         if !new.isEmpty, let found = try new.compactMap(restic.backups().last(of:)).first {
             try note {
-                ($0.time, $0.foundTime) = (UInt64(max(1, found.seconds)), UInt64(WallClock.now()))
+                ($0.time, $0.foundTime) = (UInt64(max(1, found.seconds)), UInt64(WallTime.currentSeconds()))
                 $0.jointKey = volumes.allSatisfy(found.volumes.contains) ? jointKey : ""
             }
             return false
@@ -153,14 +154,14 @@ package struct ScheduledBackup {
         let trials = RestoreCheck.all(of: group, paths)
         let last = trials.isEmpty ? state.trialTime : state.startTime
         // An hour early, or a daily backup would put it off by a day.
-        guard WallClock.now() + 3_600 - Int(last) >= ScheduledBackup.trialSeconds else { return }
+        guard WallTime.currentSeconds() + 3_600 - Int(last) >= ScheduledBackup.trialSeconds else { return }
         guard let backup = try restic.backups().last(of: volumes[0]) else {
             throw CommandError("the repository doesn't list the new backup", fix: "inspect it with restic")
         }
         let tree = try restic.restore(backup, into: store)
-        try note { $0.trialTime = UInt64(WallClock.now()) }
+        try note { $0.trialTime = UInt64(WallTime.currentSeconds()) }
         for trial in trials { try trial.run(on: tree) }
-        if !trials.isEmpty { try note { $0.startTime = UInt64(WallClock.now()) } }
+        if !trials.isEmpty { try note { $0.startTime = UInt64(WallTime.currentSeconds()) } }
     }
 
     private func runBefore(of owner: WorkloadSpec) throws {

@@ -76,7 +76,7 @@ package struct GroupMove {
         let begin: Int = try takeSteps(MoveController(group, to: host, returns: returns))
         try awaitStart()
         guard host != group.home else { return "is on \(host)" }
-        let away = Amount.duration(milliseconds: monotonicMilliseconds() - begin)
+        let away = Amount.duration(milliseconds: MonotonicTime.awakeMilliseconds() - begin)
         return "has moved to \(host) with its data"
             + (group.members.allSatisfy(\.isStopped) ? "" : ", and was away for \(away)")
     }
@@ -105,7 +105,7 @@ package struct GroupMove {
         }
     }
 
-    /// - Returns: when the group was stopped, by `monotonicMilliseconds`.
+    /// - Returns: when the group was stopped, by `MonotonicTime.awakeMilliseconds`.
     private func takeSteps(_ first: MoveController) throws -> Int {
         var controller: MoveController = first
         let volume: String = group.volumes[0]
@@ -136,7 +136,7 @@ package struct GroupMove {
                 case .stop(let current):
                     // Ctrl-C could leave the service stopped.
                     handlers = [SIGINT, SIGHUP, SIGTERM].map { ($0, signal($0, SIG_IGN)) }
-                    stoppedAt = monotonicMilliseconds()
+                    stoppedAt = MonotonicTime.awakeMilliseconds()
                     let stop = try MoveStop(current, hosts)
                     try ask(group.home, .hold(volume: volume, orders: stop.resumptions))
                     resumptions = stop.resumptions

@@ -202,7 +202,7 @@ package struct HeldCopy {
 
     /// The directories of first copies, moves and adoptions that broke off, and that nobody has gone on with for an hour.
     package static func abandoned(
-        besides copies: [VolumeRecord], _ paths: MeshPaths, at now: Int = WallClock.now()
+        besides copies: [VolumeRecord], _ paths: MeshPaths, at now: Int = WallTime.currentSeconds()
     )
         -> [String]
     {

@@ -6,6 +6,7 @@ import AgentLogic
 import HostClient
 import HostSupport
 import Placement
+import Primitives
 import SystemIO
 import Workloads
 
@@ -17,7 +18,7 @@ package enum SplitEnd {
         try refuse(group, of: split, on: host, hosts)
         try group.rehome(on: host, hosts)
         // The home may hold its volumes back for a copy of the other half, which the person has just decided against.
-        let deadline: Int = monotonicMilliseconds() + timeoutMilliseconds
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + timeoutMilliseconds
         try hosts.runner.wait(deadline: deadline) { () throws(CommandError) in
             let details: HostStatus.Details? = try hosts.volumeView().status(of: host)?.details
             return try HeldVolume(among: group.volumes, home: host, hosts) != nil

@@ -83,10 +83,12 @@ package enum HostInventory {
         flock(lock, LOCK_EX)
         let hosts: [String] = statuses.filter { $0.details.lineages != nil && $0.host != own }.map(\.host)
         let stale: [String] = hosts.filter { host in
-            FileStatus("\(directory)/\(host)").map { abs(WallClock.now() - $0.modified) > freshSeconds }
+            FileStatus("\(directory)/\(host)").map {
+                abs(WallTime.currentSeconds() - $0.modified) > freshSeconds
+            }
                 ?? true
         }
-        let deadline: Int = monotonicMilliseconds() + timeoutMilliseconds
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + timeoutMilliseconds
         var children: [pid_t] = stale.compactMap { host in
             try? FileBytes.replace("\(directory)/\(host)", with: [], isDurable: false)
             return WorkerProcess.start(SIGKILL) {
@@ -96,7 +98,7 @@ package enum HostInventory {
                     paths) ? 0 : 1
             }
         }
-        while !children.isEmpty, monotonicMilliseconds() < deadline {
+        while !children.isEmpty, MonotonicTime.awakeMilliseconds() < deadline {
             usleep(20_000)
             children.removeAll { ChildProcess.reapIfEnded($0) != nil }
         }
@@ -122,7 +124,7 @@ package enum HostInventory {
                     != nil
             }
             usleep(500_000)
-        } while monotonicMilliseconds() < deadline
+        } while MonotonicTime.awakeMilliseconds() < deadline
         return false
     }
 }

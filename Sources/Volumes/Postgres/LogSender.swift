@@ -6,6 +6,7 @@ import HostClient
 import HostSupport
 import Placement
 import Primitives
+import SystemIO
 import Workloads
 
 package struct LogSender {
@@ -64,7 +65,7 @@ package struct LogSender {
         let link = try HostLink(to: host, paths)
         try link.send(.log(volume: group.volumes[0], hasLineages: hasLineages))
         var points: VolumePoints?
-        var checksAt = monotonicMilliseconds() + LogSender.checkMilliseconds
+        var checksAt = MonotonicTime.awakeMilliseconds() + LogSender.checkMilliseconds
         var snapshotAt = 0
         var rest = UInt32(0)
         var former = [[UInt8]]()
@@ -76,14 +77,14 @@ package struct LogSender {
             try worker.stream.send(position)
             let bytes = try worker.stream.receive(atMost: LogBatch.bytesMaximum)
             let batch = try LogBatch(canonical: bytes)
-            let needsSnapshot = batch.outcome == .gap && monotonicMilliseconds() >= snapshotAt
-            if needsSnapshot || monotonicMilliseconds() >= checksAt {
+            let needsSnapshot = batch.outcome == .gap && MonotonicTime.awakeMilliseconds() >= snapshotAt
+            if needsSnapshot || MonotonicTime.awakeMilliseconds() >= checksAt {
                 guard let (group, view) = try current() else { return }
-                checksAt = monotonicMilliseconds() + LogSender.checkMilliseconds
+                checksAt = MonotonicTime.awakeMilliseconds() + LogSender.checkMilliseconds
                 if needsSnapshot {
                     // `renew` records its own failure.
                     _ = try? CopySender.renew(group, in: view, tries: 1, paths)
-                    snapshotAt = monotonicMilliseconds() + LogSender.snapshotMilliseconds
+                    snapshotAt = MonotonicTime.awakeMilliseconds() + LogSender.snapshotMilliseconds
                 }
             }
             let isIdle = batch.pages == former && batch.outcome != .gap

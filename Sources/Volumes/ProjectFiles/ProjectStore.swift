@@ -90,7 +90,7 @@ package struct ProjectStore {
             let time: Int =
                 [path, paths.projectArchive(digest)].compactMap { FileStatus($0)?.modified }.max() ?? 0
             let isDraft: Bool = name != digest && path != paths.projectTree(digest)
-            let isOld: Bool = abs(WallClock.now() - time) > ProjectStore.graceSeconds
+            let isOld: Bool = abs(WallTime.currentSeconds() - time) > ProjectStore.graceSeconds
             guard isDraft ? isOld : !used.contains(digest) && (isOld || over.contains(digest)) else {
                 continue
             }

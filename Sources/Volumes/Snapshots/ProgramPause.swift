@@ -10,6 +10,7 @@
 import CLinuxShims
 import Glibc
 import HostSupport
+import Primitives
 import SystemIO
 import Workloads
 
@@ -17,7 +18,7 @@ struct ProgramPause {
     /// Leaves a tenth of a second for the programs to go on.
     static func milliseconds(within seconds: Int) -> Int { seconds * 1_000 - 100 }
 
-    /// By `monotonicMilliseconds`.
+    /// By `MonotonicTime.awakeMilliseconds`.
     let deadline: Int
     /// The holder locks these files, so that the runner lets the health checks rest.
     private let marks: [String]
@@ -32,7 +33,9 @@ struct ProgramPause {
             )
         }
         let (own, other) = try FramedStream.pair()
-        (stream, deadline) = (own, monotonicMilliseconds() + ProgramPause.milliseconds(within: seconds))
+        (stream, deadline) = (
+            own, MonotonicTime.awakeMilliseconds() + ProgramPause.milliseconds(within: seconds)
+        )
         marks = seconds > 1 ? writers.launches.map(paths.pauseMark) : []
         holder = WorkerProcess.start(nil) { [deadline, marks] in
             for mark in marks { flock(open(mark, O_RDONLY | O_CREAT, 0o600), LOCK_EX) }
@@ -82,15 +85,15 @@ struct ProgramPause {
             // A thread finishes its system call first. No stop is waited for by wait(2), which would swallow a signal.
             for thread in fresh where held.contains(thread) {
                 while VolumeWriters.state(of: thread) != "t", !isOver(thread),
-                    monotonicMilliseconds() < deadline
+                    MonotonicTime.awakeMilliseconds() < deadline
                 {
                     usleep(200)
                 }
             }
-            guard monotonicMilliseconds() < deadline else { return 1 }
+            guard MonotonicTime.awakeMilliseconds() < deadline else { return 1 }
         }
         try? stream.send([])
-        let left = max(0, deadline - monotonicMilliseconds())
+        let left = max(0, deadline - MonotonicTime.awakeMilliseconds())
         return Poll.wait(for: .input(stream.descriptor), milliseconds: left) == .ready ? 0 : 1
     }
 

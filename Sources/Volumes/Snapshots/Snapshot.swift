@@ -94,13 +94,13 @@ struct Snapshot {
         for _ in 0..<3 {
             let generation = VolumeWriters.generation(paths)
             let writers = VolumeWriters(of: volumes, in: paths)
-            let begin = monotonicMilliseconds()
+            let begin = MonotonicTime.awakeMilliseconds()
             time = WallTime.current()
             if try worker.pass(writers) == .same { return true }
             isUnchanged = false
             // Without a writer there is no time limit, and one pass is enough.
             if writers.launches.isEmpty, VolumeWriters.generation(paths) == generation { return true }
-            if monotonicMilliseconds() - begin < 200 { break }
+            if MonotonicTime.awakeMilliseconds() - begin < 200 { break }
         }
         guard worker.overrun == nil else { return false }
         let writers = VolumeWriters(of: volumes, in: paths)
@@ -110,8 +110,8 @@ struct Snapshot {
     private mutating func takePaused(
         _ volumes: [String], _ writers: VolumeWriters, _ worker: ScanSession, _ paths: MeshPaths
     ) throws -> Bool {
-        let begin = monotonicMilliseconds()
-        defer { pauseMilliseconds = max(pauseMilliseconds, monotonicMilliseconds() - begin) }
+        let begin = MonotonicTime.awakeMilliseconds()
+        defer { pauseMilliseconds = max(pauseMilliseconds, MonotonicTime.awakeMilliseconds() - begin) }
         guard let pause = try ProgramPause(writers, seconds: worker.pauseSeconds, paths) else { return false }
         time = WallTime.current()
         let processes = Set(writers.processes())

@@ -1,6 +1,7 @@
 import Foundation
 import Glibc
 import Placement
+import Primitives
 import SeededInput
 import SystemIO
 import Testing
@@ -65,7 +66,7 @@ struct HeldCopyTests {
         try scene.write("table", blocks: [1, 2])
         #expect(throws: CopyScene.Cut.self) { try scene.send(cutAfter: 1) }
         let record = VolumeRecord(volumes: ["shop/data"], epoch: 0)
-        let later = WallClock.now() + 3_601
+        let later = WallTime.currentSeconds() + 3_601
         #expect(HeldCopy.abandoned(besides: [], scene.paths).isEmpty)
         #expect(HeldCopy.abandoned(besides: [record], scene.paths, at: later).isEmpty)
         #expect(HeldCopy.abandoned(besides: [], scene.paths, at: later) == [scene.copy])

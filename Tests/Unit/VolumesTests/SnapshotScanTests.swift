@@ -2,6 +2,7 @@ import CLinuxShims
 import Foundation
 import Glibc
 import HostSupport
+import Primitives
 import SeededInput
 import SystemIO
 import Testing
@@ -150,7 +151,7 @@ struct WatchedScanTests {
             var count = 0
             repeat {
                 count += 1
-                let deadline = count % 2 == 0 ? monotonicMilliseconds() + 1 : nil
+                let deadline = count % 2 == 0 ? MonotonicTime.awakeMilliseconds() + 1 : nil
                 do { _ = try volume.scan.run(.init(open: [], deadline: deadline)) } catch is SnapshotScan.Late
                 {}
             } while end.wait(timeout: .now()) == .timedOut

@@ -71,8 +71,8 @@ struct ScanServer {
 
     /// - Returns: false where the worker is to end.
     private func awaitSession(_ watch: DirectoryWatch?, _ inode: UInt64?) -> Bool {
-        let end = monotonicMilliseconds() + ScanServer.idleMilliseconds
-        while monotonicMilliseconds() < end, socketInode == inode {
+        let end = MonotonicTime.awakeMilliseconds() + ScanServer.idleMilliseconds
+        while MonotonicTime.awakeMilliseconds() < end, socketInode == inode {
             var sources = [STDIN_FILENO, STDOUT_FILENO, watch?.descriptor ?? -1].map(Poll.Source.input)
             Poll.wait(for: &sources, milliseconds: 1_000)
             if sources[1].isReady { return false }

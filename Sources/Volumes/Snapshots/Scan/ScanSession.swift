@@ -4,6 +4,7 @@
 import CLinuxShims
 import Glibc
 import HostSupport
+import Primitives
 import SystemIO
 
 final class ScanSession {
@@ -79,7 +80,7 @@ final class ScanSession {
         _ = try ask(.begin(roots))
     }
 
-    /// - Parameter deadline: by `monotonicMilliseconds`; nil outside of a pause.
+    /// - Parameter deadline: by `MonotonicTime.awakeMilliseconds`; nil outside of a pause.
     func pass(_ writers: VolumeWriters, until deadline: Int? = nil) throws -> ScanMessage.Outcome {
         isSaved = false
         // Without a program to wait, a move's last pass and the like can afford not to trust the watches.

@@ -25,7 +25,7 @@ final class SnapshotScan {
         var mapped: Set<UInt64> = []
         /// Those of the files that they have open for writing; nil where they are unknown.
         var open: Set<UInt64>?
-        /// By `monotonicMilliseconds`; nil outside of a pause.
+        /// By `MonotonicTime.awakeMilliseconds`; nil outside of a pause.
         var deadline: Int?
         /// Visits every name, whatever the watches say.
         var isThorough = false
@@ -60,7 +60,7 @@ final class SnapshotScan {
     /// The roots' real paths, by their names.
     private(set) var places: [String: String] = [:]
     private var mounts: [[UInt8]] = []
-    /// Until when the watches alone may be trusted, by `monotonicMilliseconds`; nil where they may have missed something.
+    /// Until when the watches alone may be trusted, by `MonotonicTime.awakeMilliseconds`; nil where they may have missed something.
     private var trustedUntil: Int?
     private var formerlyOpen: Set<UInt64> = []
     /// Names that are to be visited, by their directory's node.
@@ -157,7 +157,7 @@ final class SnapshotScan {
         guard let trustedUntil, pass.open != nil, !pass.isThorough, former == (places, mounts) else {
             return false
         }
-        return pass.deadline != nil || monotonicMilliseconds() < trustedUntil
+        return pass.deadline != nil || MonotonicTime.awakeMilliseconds() < trustedUntil
     }
 
     private func visitAll() throws {
@@ -172,7 +172,7 @@ final class SnapshotScan {
         try tree.collect(step)
         if tree.watch == nil { tree.suspects = [] }
         if tree.watch != nil, pass.open != nil {
-            trustedUntil = monotonicMilliseconds() + settings.trustMilliseconds
+            trustedUntil = MonotonicTime.awakeMilliseconds() + settings.trustMilliseconds
         }
     }
 
@@ -195,7 +195,7 @@ final class SnapshotScan {
 
     /// Is called between two pieces of work.
     func step() throws {
-        let now = monotonicMilliseconds()
+        let now = MonotonicTime.awakeMilliseconds()
         if let deadline = pass.deadline, now >= deadline { throw Late() }
         guard now >= drainAt else { return }
         drainAt = now + 20
@@ -345,7 +345,7 @@ final class SnapshotScan {
         try tree.describe(id, as: node)
         // The node gets its name before the pass can run out of time.
         try note(name, in: parent, is: id)
-        let begin = monotonicMilliseconds()
+        let begin = MonotonicTime.awakeMilliseconds()
         if node.isFile, settings.keepsContent,
             pass.deadline == nil || !clonable.contains(id) || !content.clone(file, size: node.size, for: id)
         {
@@ -356,7 +356,7 @@ final class SnapshotScan {
         } else {
             fresh.insert(id)
             guard pass.deadline == nil else { return }
-            forecast.note(id, named: name, on: status.st_dev, took: monotonicMilliseconds() - begin)
+            forecast.note(id, named: name, on: status.st_dev, took: MonotonicTime.awakeMilliseconds() - begin)
         }
     }
 }

@@ -4,6 +4,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Primitives
+import SystemIO
 
 struct SnapshotSender {
     /// Reads some blocks of a node from the volume itself.
@@ -45,7 +46,7 @@ struct SnapshotSender {
         case .more: try link.send(try index.whole().encoded())
         default: throw HostMessage.unexpected
         }
-        var progress = TransferProgress("sent to \(link.otherHost)", at: monotonicMilliseconds())
+        var progress = TransferProgress("sent to \(link.otherHost)", at: MonotonicTime.awakeMilliseconds())
         while true {
             switch try link.answer() {
             case .pages(let hashes): for hash in hashes { try link.send(try index.bytes(of: hash)) }
@@ -54,7 +55,7 @@ struct SnapshotSender {
                 for numbers in files {
                     try read(blocks: numbers) { block in
                         try link.send(block)
-                        if let line = progress.add(block.count, at: monotonicMilliseconds()) {
+                        if let line = progress.add(block.count, at: MonotonicTime.awakeMilliseconds()) {
                             Notices.send(line)
                         }
                     }

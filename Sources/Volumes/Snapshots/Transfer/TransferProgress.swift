@@ -2,6 +2,8 @@
 
 import HostClient
 import HostSupport
+import Primitives
+import SystemIO
 
 package struct TransferProgress {
     /// Such as `sent to b`.
@@ -12,7 +14,7 @@ package struct TransferProgress {
     /// Nil where the holder doesn't tell, as 0.2.0.
     var expected: Int?
 
-    /// - Parameter now: by `monotonicMilliseconds`.
+    /// - Parameter now: by `MonotonicTime.awakeMilliseconds`.
     init(_ action: String, at now: Int) {
         self.action = action
         begin = now

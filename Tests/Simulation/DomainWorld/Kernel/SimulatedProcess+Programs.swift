@@ -2,6 +2,7 @@
 
 import Glibc
 import HostSupport
+import Primitives
 import SystemIO
 import Volumes
 
@@ -64,7 +65,7 @@ private struct SimulatedRestic {
                 .list(
                     world.backups.map { backup in
                         .object([
-                            "id": .text(backup.id), "time": .text(WallClock.rfc3339(backup.seconds)),
+                            "id": .text(backup.id), "time": .text(WallTime.rfc3339(seconds: backup.seconds)),
                             "tags": .list(backup.tags.map(JSON.text)),
                         ])
                     }))

@@ -56,7 +56,7 @@ private struct SignedSeries {
             mark: mark, instance: instance, incarnation: 1, time: time, chain: other ?? chain)
         let certificates = ([credential.certificate] + credential.chain).map { "\"\($0.encoded.hex)\"" }
         add(
-            #"{"time":"\#(WallClock.rfc3339(Int(time.seconds)).dropLast()).000Z","event":"signature","#
+            #"{"time":"\#(WallTime.rfc3339(seconds: Int(time.seconds)).dropLast()).000Z","event":"signature","#
                 + #""mark":"\#(mark.rawValue)","instance":"\#(instance)","incarnation":1,"#
                 + #""certificates":[\#(certificates.joined(separator: ","))],"#
                 + #""signature":"\#(statement.signature(by: credential.signingKey).hex)""#)

@@ -1,3 +1,4 @@
+import Primitives
 import Testing
 
 @testable import HostSupport
@@ -25,9 +26,9 @@ import Testing
             ("2099-12-31T23:59:59Z", 4_102_444_799),
         ])
     func times(text: String, seconds: Int) {
-        #expect(WallClock.seconds(rfc3339: text) == seconds)
-        #expect(WallClock.rfc3339(seconds) == text)
-        #expect(WallClock.seconds(rfc3339: text.replacing("Z", with: ".123Z")) == seconds)
+        #expect(WallTime.seconds(rfc3339: text) == seconds)
+        #expect(WallTime.rfc3339(seconds: seconds) == text)
+        #expect(WallTime.seconds(rfc3339: text.replacing("Z", with: ".123Z")) == seconds)
     }
 
     @Test(
@@ -37,7 +38,7 @@ import Testing
             "2026-03-01 00:00:00Z",
             "----------T--------Z", "2026-03-01T-1:00:00Z",
         ])
-    func noTimes(text: String) { #expect(WallClock.seconds(rfc3339: text) == nil) }
+    func noTimes(text: String) { #expect(WallTime.seconds(rfc3339: text) == nil) }
 
     @Test("columns are aligned, numbers at their right, with nothing after the last")
     func table() {

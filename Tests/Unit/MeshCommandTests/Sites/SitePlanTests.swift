@@ -150,7 +150,7 @@ import Workloads
     func certificate() throws {
         let facts = try #require(CertificateFacts(pem: SiteMutationTests.certificate))
         #expect(
-            [facts.begin, facts.end].map(WallClock.rfc3339) == [
+            [facts.begin, facts.end].map(WallTime.rfc3339(seconds:)) == [
                 "2026-12-26T03:14:52Z", "2054-05-13T03:14:52Z",
             ])
         #expect(
@@ -181,7 +181,7 @@ import Workloads
         #expect(
             order.failure("2026/12/29 10:00:00 unrecognized DNS provider: cloudflare\n").fix.contains(
                 "MESH_LEGO"))
-        let now = try #require(WallClock.seconds(rfc3339: "2026-12-29T10:00:00Z"))
+        let now = try #require(WallTime.seconds(rfc3339: "2026-12-29T10:00:00Z"))
         let said = "too many failed authorizations, retry after 2026-12-29 11:30:00 UTC: see the limits"
         #expect(CertificateOrder.retryTime(in: said, at: now) == now + 5_400)
         #expect(CertificateOrder.retryTime(in: "retry after a while", at: now) == nil)

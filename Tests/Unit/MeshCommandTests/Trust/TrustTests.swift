@@ -10,7 +10,7 @@ import Testing
 @Suite struct TrustTests {
     /// Writes a trust domain's public files, as a node would, valid until the given year's first day.
     private func write(_ mesh: FakeMesh, until year: Int = 2099, rootKey hasRootKey: Bool = true) throws {
-        let end = try #require(WallClock.seconds(rfc3339: "\(year)-01-01T00:00:00Z"))
+        let end = try #require(WallTime.seconds(rfc3339: "\(year)-01-01T00:00:00Z"))
         let start = WallTime(seconds: 0)
         let root = SigningKeyPair(seed: [UInt8](repeating: 1, count: 32))
         let issuer = SigningKeyPair(seed: [UInt8](repeating: 2, count: 32))
