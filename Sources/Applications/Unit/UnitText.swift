@@ -162,25 +162,12 @@ enum UnitText {
 
     /// `90`, `1min 30s`, `500ms`; nil for `infinity` and anything that isn't a duration.
     static func duration(_ text: String) -> MonotonicTime.Duration? {
-        let units: [(String, UInt64)] = [
-            ("ms", 1), ("msec", 1), ("s", 1000), ("sec", 1000), ("second", 1000), ("seconds", 1000),
-            ("m", 60_000), ("min", 60_000), ("minute", 60_000), ("minutes", 60_000), ("h", 3_600_000),
-            ("hr", 3_600_000), ("hour", 3_600_000), ("hours", 3_600_000), ("", 1000),
+        let units: [String: Double] = [
+            "ms": 1, "msec": 1, "s": 1000, "sec": 1000, "second": 1000, "seconds": 1000,
+            "m": 60_000, "min": 60_000, "minute": 60_000, "minutes": 60_000, "h": 3_600_000,
+            "hr": 3_600_000, "hour": 3_600_000, "hours": 3_600_000, "": 1000,
         ]
-        var total: UInt64 = 0
-        var rest = text.filter { $0 != " " }[...]
-        guard !rest.isEmpty else { return nil }
-        while !rest.isEmpty {
-            let digits = rest.prefix { $0.isASCII && $0.isNumber || $0 == "." }
-            let name = rest.dropFirst(digits.count).prefix { $0.isLetter }
-            guard let count = Double(digits), count < 0x1p32,
-                let unit = units.first(where: { $0.0 == name })?.1
-            else {
-                return nil
-            }
-            total = min(total + UInt64((count * Double(unit)).rounded()), 365 * 86_400_000)
-            rest = rest.dropFirst(digits.count + name.count)
-        }
-        return .milliseconds(total)
+        guard let total = DurationText.milliseconds(text, units: units), total < 0x1p54 else { return nil }
+        return .milliseconds(UInt64(min(total, 365 * 86_400_000).rounded()))
     }
 }

@@ -9,14 +9,15 @@ import Workloads
 package enum PolicyGrammar {
     /// `90s`, `10m`, `2h` or `7d`.
     package static func duration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Duration {
-        let units: [Character: UInt64] = ["s": 1, "m": 60, "h": 3600, "d": 86_400]
-        guard let unit = text.last.flatMap({ units[$0] }), let count = UInt64(text.dropLast()),
-            (1...31_536_000 / unit).contains(count), text.dropLast().allSatisfy(\.isNumber)
+        let units: [String: Double] = ["s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000]
+        guard text.dropLast().allSatisfy(\.isNumber),
+            let total = DurationText.milliseconds(text, units: units),
+            (1_000...31_536_000_000).contains(total)
         else {
             throw ConfigurationError(
                 "\"\(text)\" is not a valid duration", fix: "write 90s, 10m, 2h or 7d, up to one year")
         }
-        return .seconds(count * unit)
+        return .milliseconds(UInt64(total))
     }
 
     package static func reason(_ text: String) throws(ConfigurationError) -> String {

@@ -142,25 +142,10 @@ extension ConfigurationGrammar {
     /// `1m30s`, `500ms`, `1.5h`, as docker has them; a number alone counts seconds.
     package static func duration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Duration {
         let fix = "write 30s, 1m30s or 500ms, up to one day"
-        let units: [(String, Double)] = [
-            ("ms", 1), ("us", 0.001), ("s", 1_000), ("m", 60_000), ("h", 3_600_000),
-        ]
-        var rest = text.lowercased().filter { $0 != " " }[...]
-        var milliseconds = 0.0
-        if let seconds = Double(rest), seconds >= 0 {
-            milliseconds = seconds * 1_000
-            rest = ""
-        } else if rest.isEmpty {
+        let units: [String: Double] = ["ms": 1, "us": 0.001, "s": 1_000, "m": 60_000, "h": 3_600_000]
+        let plain: Double? = Double(text.filter { $0 != " " }).flatMap { $0 >= 0 ? $0 * 1_000 : nil }
+        guard let milliseconds = plain ?? DurationText.milliseconds(text.lowercased(), units: units) else {
             throw ConfigurationError("\"\(text)\" is not a valid duration", fix: fix)
-        }
-        while !rest.isEmpty {
-            let digits = rest.prefix { $0.isASCII && $0.isNumber || $0 == "." }
-            rest = rest.dropFirst(digits.count)
-            guard let count = Double(digits), let unit = units.first(where: { rest.hasPrefix($0.0) }) else {
-                throw ConfigurationError("\"\(text)\" is not a valid duration", fix: fix)
-            }
-            rest = rest.dropFirst(unit.0.count)
-            milliseconds += count * unit.1
         }
         guard milliseconds.isFinite, milliseconds <= Double(Limits.healthDurationMaximum.milliseconds) else {
             throw ConfigurationError("\(text) is too long", fix: fix)
