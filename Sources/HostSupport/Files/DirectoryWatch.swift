@@ -110,26 +110,22 @@ package final class DirectoryWatch {
 
     // MARK: Mounts
 
-    /// The lines of `/proc/self/mountinfo` for the mounts that hold these paths or lie beneath them. No event reports a new one.
-    package static func mounts(of paths: [String], in table: [UInt8]) throws -> [[UInt8]] {
-        let mounts = table.split(separator: 10).map { line in
-            let place = MountTable.places(Array(line)).first ?? ""
-            return (line: Array(line), prefix: place == "/" ? place : place + "/")
-        }
-        var found: [[UInt8]] = []
+    /// The mounts that hold these paths or lie beneath them. No event reports a new one.
+    package static func mounts(of paths: [String], in table: [MountTable.Entry]) throws -> [MountTable.Entry]
+    {
+        let mounts = table.map { (entry: $0, prefix: $0.point == "/" ? "/" : $0.point + "/") }
+        var found: [MountTable.Entry] = []
         for path in paths.map({ $0 + "/" }) {
             let above = mounts.filter { path.hasPrefix($0.prefix) }
             let beneath = mounts.filter { $0.prefix.hasPrefix(path) }
             let holder = above.reversed().max { $0.prefix.count < $1.prefix.count }
-            for line in [holder?.line ?? []] + beneath.map(\.line) {
-                let fields = line.split(separator: 32).map { String(decoding: $0, as: UTF8.self) }
-                let type = fields.drop { $0 != "-" }.dropFirst().first ?? "an unknown file system"
+            for type in [holder?.entry.type ?? "an unknown file system"] + beneath.map(\.entry.type) {
                 guard !localTypes.contains(type) else { continue }
                 throw Obstacle(
                     reason: CommandError(
                         "\(type) doesn't report all changes", fix: "keep the volume on a local disk"))
             }
-            found += (above + beneath).map(\.line)
+            found += (above + beneath).map(\.entry)
         }
         return found
     }

@@ -40,12 +40,8 @@ enum PersistentRuntime {
         guard stat(directory, &status) == 0 else { return false }
         let device = "\(status.st_dev >> 8 & 0xFFF):\(status.st_dev & 0xFF | status.st_dev >> 12 & 0xFFF00)"
         let remote = ["nfs", "cifs", "smb", "9p", "ceph", "afs", "lustre", "fuse", "virtiofs"]
-        let mounts = String(decoding: FileBytes.read("/proc/self/mountinfo") ?? [], as: UTF8.self)
-        // "36 35 98:0 / /home rw - nfs4 server:/home rw"
-        return !mounts.split(separator: "\n").contains { line in
-            let fields = line.split(separator: " ")
-            let type = fields.drop { $0 != "-" }.dropFirst().first ?? ""
-            return fields.count > 2 && fields[2] == device && remote.contains { type.hasPrefix($0) }
+        return !MountTable.current().contains { mount in
+            mount.device == device && remote.contains { mount.type.hasPrefix($0) }
         }
     }
 }

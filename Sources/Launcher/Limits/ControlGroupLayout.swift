@@ -18,8 +18,8 @@ struct ControlGroupLayout: Equatable {
 
     /// - Parameters:
     ///   - groups: the content of /proc/self/cgroup.
-    ///   - mounts: the content of /proc/self/mountinfo.
-    init(groups: String, mounts: String) {
+    ///   - mounts: the mounts of the process's namespace.
+    init(groups: String, mounts: [MountTable.Entry]) {
         var paths: [Substring: Substring] = [:]
         for line in groups.split(separator: "\n") {
             let parts = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
@@ -28,17 +28,14 @@ struct ControlGroupLayout: Equatable {
             for name in parts[1].split(separator: ",") { paths[name] = parts[2] }
             if parts[1].isEmpty { paths[""] = parts[2] }
         }
-        for line in mounts.split(separator: "\n") {
-            let halves = line.split(separator: " ")
-            guard let end = halves.firstIndex(of: "-"), end > 4, halves.count > end + 3 else { continue }
-            let root = halves[3]
-            let place = halves[4]
-            let kind = halves[end + 1]
-            func own(_ path: Substring) -> String? { ControlGroupLayout.path(path, from: root, at: place) }
-            if kind == "cgroup2", unified == nil, let own = paths[""].flatMap(own) {
-                unified = (String(place), own)
-            } else if kind == "cgroup" {
-                for option in halves[end + 3].split(separator: ",") where older[String(option)] == nil {
+        for mount in mounts {
+            func own(_ path: Substring) -> String? {
+                ControlGroupLayout.path(path, from: mount.root, at: mount.point)
+            }
+            if mount.type == "cgroup2", unified == nil, let own = paths[""].flatMap(own) {
+                unified = (mount.point, own)
+            } else if mount.type == "cgroup" {
+                for option in mount.options.split(separator: ",") where older[String(option)] == nil {
                     older[String(option)] = paths[option].flatMap(own)
                 }
             }
@@ -46,14 +43,14 @@ struct ControlGroupLayout: Equatable {
     }
 
     /// Nil where the group lies outside of what is mounted.
-    private static func path(_ group: Substring, from root: Substring, at place: Substring) -> String? {
+    private static func path(_ group: Substring, from root: String, at place: String) -> String? {
         var rest = group
         if root != "/" {
             guard group == root || group.hasPrefix(root + "/") else { return nil }
             rest = group.dropFirst(root.count)
         }
         guard !rest.hasPrefix("/..") else { return nil }
-        return rest == "/" || rest.isEmpty ? String(place) : "\(place)\(rest)"
+        return rest == "/" || rest.isEmpty ? place : "\(place)\(rest)"
     }
 
     static func == (left: ControlGroupLayout, right: ControlGroupLayout) -> Bool {
@@ -64,6 +61,6 @@ struct ControlGroupLayout: Equatable {
     static func current() -> ControlGroupLayout {
         ControlGroupLayout(
             groups: FileBytes.text("/proc/self/cgroup") ?? "",
-            mounts: FileBytes.text("/proc/self/mountinfo") ?? "")
+            mounts: MountTable.current())
     }
 }

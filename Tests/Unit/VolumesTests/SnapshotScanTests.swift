@@ -24,7 +24,7 @@ private final class WatchedVolume {
     }
 
     static var isWatchable: Bool {
-        (try? DirectoryWatch.mounts(of: ["/tmp"], in: FileBytes.read("/proc/self/mountinfo") ?? [])) != nil
+        (try? DirectoryWatch.mounts(of: ["/tmp"], in: MountTable.current())) != nil
     }
 
     subscript(name: String) -> String { "\(scene.volume)/\(name)" }
@@ -297,8 +297,8 @@ struct ScanRootTests {
     @Test("only local file systems are watched, and a new mount inside a volume is noticed")
     func mounts() throws {
         let disk = "1 0 8:1 / / rw - ext4 /dev/sda rw\n2 1 0:9 / /srv/share rw shared:1 - nfs4 nas:/ rw\n"
-        func mounts(_ path: String, _ more: String = "") throws -> [[UInt8]] {
-            try DirectoryWatch.mounts(of: [path], in: Array((disk + more).utf8))
+        func mounts(_ path: String, _ more: String = "") throws -> [MountTable.Entry] {
+            try DirectoryWatch.mounts(of: [path], in: MountTable.parse(Array((disk + more).utf8)))
         }
         for path in ["/srv/share", "/srv/share/data", "/srv"] {
             #expect(throws: DirectoryWatch.Obstacle.self) { try mounts(path) }

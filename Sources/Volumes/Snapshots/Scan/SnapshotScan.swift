@@ -59,7 +59,7 @@ final class SnapshotScan {
     private(set) var obstacle: CommandError?
     /// The roots' real paths, by their names.
     private(set) var places: [String: String] = [:]
-    private var mounts: [[UInt8]] = []
+    private var mounts: [MountTable.Entry] = []
     /// Until when the watches alone may be trusted, by `MonotonicTime.awakeMilliseconds`; nil where they may have missed something.
     private var trustedUntil: Int?
     private var formerlyOpen: Set<UInt64> = []
@@ -145,8 +145,7 @@ final class SnapshotScan {
             for directory in tree.directories.values { directory.watch = -1 }
             tree.watch = try DirectoryWatch(watchesMaximum: settings.watchesMaximum)
         }
-        let table = FileBytes.read("/proc/self/mountinfo", limit: 64 << 20) ?? []
-        mounts = try DirectoryWatch.mounts(of: places.values.sorted(), in: table)
+        mounts = try DirectoryWatch.mounts(of: places.values.sorted(), in: MountTable.current())
         // A file that was open at the last pass may have been written and closed under a name that it no longer has.
         for inode in pass.mapped.union(pass.open ?? []).union(formerlyOpen) {
             for device in devices.indices { tree.suspects.insert(SnapshotScan.identity(inode, on: device)) }

@@ -1,3 +1,4 @@
+import SystemIO
 import Testing
 
 @testable import Launcher
@@ -59,5 +60,11 @@ import Testing
         #expect(number(start) == 12 && message[(start + 4)...].starts(with: "mesh-1.scope\0".utf8))
         let process = message.indices.filter { message[$0...].starts(with: [4, 0, 0, 0, 2, 1, 0, 0]) }
         #expect(process.count == 1 && process[0] % 4 == 0)
+    }
+}
+
+extension ControlGroupLayout {
+    fileprivate init(groups: String, mounts: String) {
+        self.init(groups: groups, mounts: MountTable.parse(Array(mounts.utf8)))
     }
 }

@@ -1,4 +1,4 @@
-import HostSupport
+import SystemIO
 import Testing
 
 @Suite("Places where something is mounted")
@@ -10,7 +10,8 @@ struct MountTableTests {
             36 35 98:0 /m /srv/a\\040b\\134c rw,noatime master:1 - ext3 /dev/root rw
             short line
             """
-        #expect(MountTable.places(Array(table.utf8)) == ["/proc", "/srv/a b\\c"])
-        #expect(MountTable.places([]) == [])
+        #expect(MountTable.parse(Array(table.utf8)).map(\.point) == ["/proc", "/srv/a b\\c"])
+        #expect(MountTable.parse([]) == [])
+        #expect(MountTable.parse(Array("1 0 0:5 / /a rw - tmpfs  rw".utf8)).map(\.type) == ["tmpfs"])
     }
 }
