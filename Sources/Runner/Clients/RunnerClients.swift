@@ -1,5 +1,6 @@
 // The runner's listening socket, its open connections, and the clients that watch its state.
 
+import Orders
 import Glibc
 import Identity
 import Primitives

@@ -1,5 +1,6 @@
 // Executes the supervisor's orders, and reports exits and check results back to it.
 
+import Orders
 import CLinuxShims
 import Glibc
 import Identity

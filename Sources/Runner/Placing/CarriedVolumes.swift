@@ -1,6 +1,7 @@
 // Writes the files embedded in an order to this host's volumes. Frozen files never replace data
 // (`GeneratedVolume`).
 
+import Orders
 import Glibc
 import Identity
 import Placement

@@ -1,6 +1,7 @@
 // Lets programs that depend on a lease run only while this host holds it, and passes the deadline to each
 // launch.
 
+import Orders
 import Glibc
 import Placement
 import Primitives

@@ -2,6 +2,7 @@
 // Workloads that only this host can run are stopped, and their copies are updated a last time. A single
 // instance whose container files look like data isn't handed over, and restarts here after the reboot.
 
+import Orders
 import Glibc
 import Identity
 import Placement

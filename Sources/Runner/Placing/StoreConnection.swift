@@ -1,5 +1,6 @@
 // The runner's connection to `StoreRelay`, through which it writes to the domain's store.
 
+import Orders
 import Glibc
 import Identity
 import Placement

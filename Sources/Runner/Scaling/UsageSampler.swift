@@ -1,5 +1,6 @@
 // Measures the instances of autoscaled workloads. The placer decides their number.
 
+import Orders
 import Placement
 import Primitives
 import SystemIO
