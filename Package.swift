@@ -54,25 +54,44 @@ let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
 let yams: Target.Dependency = .product(name: "Yams", package: "Yams")
 
+/// The directories of Sources that group Swift modules. The other modules are at its top.
+let groups: [String: [String]] = [
+    "Base": ["Identity", "Primitives", "SystemIO", "Workloads"],
+    "Connections": ["SidecarLogic", "Transport"],
+    "Discovery": ["Node", "NodeLogic", "Overlay", "Rendezvous"],
+    "State": ["ReplicatedState", "StateFiles"],
+    "Scheduling": ["Orders", "Placement", "Runner"],
+    "Services": [
+        "Agent", "AgentLogic", "DockerAPI", "Images", "Inspection", "Sites", "StatusPage", "Volumes",
+    ],
+    "Projects": ["Applications", "Deployments", "Planning"],
+    "Host": ["ConfigFiles", "HostClient", "HostSupport"],
+]
+
+func path(of module: String) -> String {
+    "Sources/" + (groups.first { $0.value.contains(module) }.map { $0.key + "/" } ?? "") + module
+}
+
 /// A module of the pure core: state machines without I/O.
 func pure(_ name: String, _ imports: [Target.Dependency], _ settings: [SwiftSetting] = busy) -> Target {
-    .target(name: name, dependencies: imports, swiftSettings: common + lean + settings)
+    .target(name: name, dependencies: imports, path: path(of: name), swiftSettings: common + lean + settings)
 }
 
 /// A module that does I/O for launcher, sidecar, node or runner.
 func shell(_ name: String, _ imports: [Target.Dependency], _ settings: [SwiftSetting] = []) -> Target {
-    .target(name: name, dependencies: imports, swiftSettings: common + lean + settings)
+    .target(name: name, dependencies: imports, path: path(of: name), swiftSettings: common + lean + settings)
 }
 
 /// A module that only the `mesh` executable links.
 func command(_ name: String, _ imports: [Target.Dependency], _ settings: [SwiftSetting] = []) -> Target {
-    .target(name: name, dependencies: imports, swiftSettings: common + small + settings)
+    .target(name: name, dependencies: imports, path: path(of: name), swiftSettings: common + small + settings)
 }
 
 /// An executable of the product: a main of a few lines.
 func executable(_ name: String, _ module: Target.Dependency) -> Target {
     .executableTarget(
-        name: name, dependencies: [module], swiftSettings: common, linkerSettings: systemLibraries)
+        name: name, dependencies: [module], path: "Sources/Executables/" + name, swiftSettings: common,
+        linkerSettings: systemLibraries)
 }
 
 func lastComponent(of path: String) -> String { path.split(separator: "/").suffix(1).joined() }
@@ -103,13 +122,13 @@ func probe(
 /// docs/internals/architecture.md describes these modules.
 let productTargets: [Target] = [
     // C: system libraries by module map, and our own shims.
-    .systemLibrary(name: "CSodium"),
-    .systemLibrary(name: "CSlirp"),
-    .systemLibrary(name: "CNetlink", pkgConfig: "libnl-route-3.0"),
-    .target(name: "CCrypto"),
-    .target(name: "CLinuxShims"),
+    .systemLibrary(name: "CSodium", path: "Sources/C/CSodium"),
+    .systemLibrary(name: "CSlirp", path: "Sources/C/CSlirp"),
+    .systemLibrary(name: "CNetlink", path: "Sources/C/CNetlink", pkgConfig: "libnl-route-3.0"),
+    .target(name: "CCrypto", path: "Sources/C/CCrypto"),
+    .target(name: "CLinuxShims", path: "Sources/C/CLinuxShims"),
     // Lua for scripts of the state, loaded when the first one comes.
-    .target(name: "CLua", linkerSettings: [.linkedLibrary("dl")]),
+    .target(name: "CLua", path: "Sources/C/CLua", linkerSettings: [.linkedLibrary("dl")]),
 
     // Primitives is small, and every parser's loops over bytes run in it, so each build optimizes it.
     pure("Primitives", [], optimized),

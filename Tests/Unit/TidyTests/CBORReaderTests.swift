@@ -10,7 +10,7 @@ struct CBORReaderTests {
             [".\($0)(let ", ".\($0)(var ", "case let .\($0)("]
         }
         for file in SourceTree.sources
-        where file.parts[1] != "Primitives" && !file.code.lines(holding: "CBOR").isEmpty {
+        where file.moduleParts[0] != "Primitives" && !file.code.lines(holding: "CBOR").isEmpty {
             for (index, line) in file.code.lines.enumerated()
             where patterns.contains(where: { line.contains($0) }) {
                 Issue.record("\(file.path):\(index + 1): read CBOR with CBORFields")

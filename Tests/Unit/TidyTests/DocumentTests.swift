@@ -102,8 +102,8 @@ struct DocumentTests {
         let text = try #require(SourceTree.text(of: "docs/internals/architecture.md"))
         let core = ["Identity", "Workloads", "SidecarProtocol", "SidecarLogic", "ReplicatedState"]
         let directories = Set(
-            SourceTree.sources.filter { $0.parts.count > 3 && core.contains($0.parts[1]) }
-                .map { "\($0.parts[1])/\($0.parts[2])" })
+            SourceTree.sources.filter { $0.moduleParts.count > 2 && core.contains($0.moduleParts[0]) }
+                .map { "\($0.moduleParts[0])/\($0.moduleParts[1])" })
         #expect(directories.count > 15)
         for directory in directories.sorted() {
             #expect(text.contains("| `\(directory)/` |"), "the table of folders lacks \(directory)/")

@@ -54,7 +54,7 @@ struct FileAndProcessTests {
             return
         }
         var unused: Set<String> = Set(exceptions.keys)
-        for file in SourceTree.sources where !file.path.hasPrefix("Sources/SystemIO/") {
+        for file in SourceTree.sources where !file.path.hasPrefix("Sources/Base/SystemIO/") {
             guard !ImportTests.core.contains(where: file.path.hasPrefix),
                 expression.firstMatch(
                     in: file.text, range: NSRange(location: 0, length: file.text.utf16.count)) != nil

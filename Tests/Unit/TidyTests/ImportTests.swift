@@ -15,52 +15,58 @@ struct ImportTests {
     static let services = client.union(["Images", "Sites", "Volumes"])
     /// The directories of the pure core.
     static let core = [
-        "Sources/Primitives/", "Sources/Overlay/", "Sources/SidecarProtocol/", "Sources/ReplicatedState/",
-        "Sources/Applications/", "Sources/Placement/", "Sources/Rendezvous/", "Sources/Identity/",
-        "Sources/Workloads/", "Sources/SidecarLogic/", "Sources/NodeLogic/", "Sources/AgentLogic/",
-        "Sources/Planning/", "Sources/Orders/",
+        "Sources/Base/Primitives/", "Sources/Discovery/Overlay/", "Sources/SidecarProtocol/",
+        "Sources/State/ReplicatedState/",
+        "Sources/Projects/Applications/", "Sources/Scheduling/Placement/", "Sources/Discovery/Rendezvous/",
+        "Sources/Base/Identity/",
+        "Sources/Base/Workloads/", "Sources/Connections/SidecarLogic/", "Sources/Discovery/NodeLogic/",
+        "Sources/Services/AgentLogic/",
+        "Sources/Projects/Planning/", "Sources/Scheduling/Orders/",
     ]
 
     /// The modules that each directory may import; a longer prefix stands before the shorter one that contains it.
     static let rules: [(prefix: String, allowed: Set<String>)] = [
-        ("Sources/Primitives/", []),
-        ("Sources/Overlay/", ["Primitives"]),
-        ("Sources/Rendezvous/", ["Primitives"]),
-        ("Sources/Identity/Crypto/", ["Primitives", "CSodium", "CCrypto"]),
-        ("Sources/Identity/", ["Primitives"]),
-        ("Sources/Workloads/", ["Primitives", "Identity"]),
+        ("Sources/Base/Primitives/", []),
+        ("Sources/Discovery/Overlay/", ["Primitives"]),
+        ("Sources/Discovery/Rendezvous/", ["Primitives"]),
+        ("Sources/Base/Identity/Crypto/", ["Primitives", "CSodium", "CCrypto"]),
+        ("Sources/Base/Identity/", ["Primitives"]),
+        ("Sources/Base/Workloads/", ["Primitives", "Identity"]),
         ("Sources/SidecarProtocol/", messages.union(["Overlay"])),
-        ("Sources/SidecarLogic/", messages),
-        ("Sources/NodeLogic/", messages.union(["Overlay"])),
-        ("Sources/ReplicatedState/", ["Primitives"]),
-        ("Sources/SystemIO/", ["Glibc", "CLinuxShims", "Primitives"]),
-        ("Sources/Transport/", nio.union(protocols)),
-        ("Sources/StateFiles/", system.union(["ReplicatedState"])),
+        ("Sources/Connections/SidecarLogic/", messages),
+        ("Sources/Discovery/NodeLogic/", messages.union(["Overlay"])),
+        ("Sources/State/ReplicatedState/", ["Primitives"]),
+        ("Sources/Base/SystemIO/", ["Glibc", "CLinuxShims", "Primitives"]),
+        ("Sources/Connections/Transport/", nio.union(protocols)),
+        ("Sources/State/StateFiles/", system.union(["ReplicatedState"])),
         (
             "Sources/Sidecar/",
             nio.union(protocols).union([
                 "ReplicatedState", "SidecarLogic", "StateFiles", "Transport", "CSlirp", "CLua",
             ])
         ),
-        ("Sources/Node/", nio.union(protocols).union(["NodeLogic", "Rendezvous", "Transport"])),
+        ("Sources/Discovery/Node/", nio.union(protocols).union(["NodeLogic", "Rendezvous", "Transport"])),
         ("Sources/Launcher/", protocols.union(["CNetlink"])),
-        ("Sources/Orders/", ["Primitives", "Identity", "Workloads"]),
-        ("Sources/Applications/", messages.union(["Orders"])),
-        ("Sources/Placement/", ["Primitives", "Identity", "Workloads", "Orders"]),
-        ("Sources/AgentLogic/", messages.union(["Orders", "Placement"])),
-        ("Sources/Planning/", messages.union(["AgentLogic", "Applications", "Orders", "Placement"])),
-        ("Sources/Runner/", protocols.union(["Orders", "Placement"])),
-        ("Sources/HostSupport/", protocols),
-        ("Sources/ConfigFiles/", support.union(["Yams"])),
-        ("Sources/HostClient/", client),
-        ("Sources/Images/", client),
-        ("Sources/Sites/", client.subtracting(["Applications"])),
-        ("Sources/Inspection/", client),
-        ("Sources/Volumes/", client.union(["Images"])),
-        ("Sources/DockerAPI/", services.union(["Inspection"])),
-        ("Sources/StatusPage/", services.union(["Inspection"])),
-        ("Sources/Agent/", services.union(["Inspection"])),
-        ("Sources/Deployments/", services.union(["Planning", "Yams"])),
+        ("Sources/Scheduling/Orders/", ["Primitives", "Identity", "Workloads"]),
+        ("Sources/Projects/Applications/", messages.union(["Orders"])),
+        ("Sources/Scheduling/Placement/", ["Primitives", "Identity", "Workloads", "Orders"]),
+        ("Sources/Services/AgentLogic/", messages.union(["Orders", "Placement"])),
+        (
+            "Sources/Projects/Planning/",
+            messages.union(["AgentLogic", "Applications", "Orders", "Placement"])
+        ),
+        ("Sources/Scheduling/Runner/", protocols.union(["Orders", "Placement"])),
+        ("Sources/Host/HostSupport/", protocols),
+        ("Sources/Host/ConfigFiles/", support.union(["Yams"])),
+        ("Sources/Host/HostClient/", client),
+        ("Sources/Services/Images/", client),
+        ("Sources/Services/Sites/", client.subtracting(["Applications"])),
+        ("Sources/Services/Inspection/", client),
+        ("Sources/Services/Volumes/", client.union(["Images"])),
+        ("Sources/Services/DockerAPI/", services.union(["Inspection"])),
+        ("Sources/Services/StatusPage/", services.union(["Inspection"])),
+        ("Sources/Services/Agent/", services.union(["Inspection"])),
+        ("Sources/Projects/Deployments/", services.union(["Planning", "Yams"])),
         (
             "Sources/MeshCommand/",
             services.union([
@@ -68,11 +74,11 @@ struct ImportTests {
                 "StateFiles", "DockerAPI", "StatusPage", "ArgumentParser",
             ])
         ),
-        ("Sources/mesh-launch/", ["Launcher"]),
-        ("Sources/mesh-sidecar/", ["Sidecar"]),
-        ("Sources/mesh-node/", ["Node"]),
-        ("Sources/mesh-runner/", ["Runner"]),
-        ("Sources/mesh/", ["MeshCommand"]),
+        ("Sources/Executables/mesh-launch/", ["Launcher"]),
+        ("Sources/Executables/mesh-sidecar/", ["Sidecar"]),
+        ("Sources/Executables/mesh-node/", ["Node"]),
+        ("Sources/Executables/mesh-runner/", ["Runner"]),
+        ("Sources/Executables/mesh/", ["MeshCommand"]),
         (
             "Tests/Simulation/Simulator/",
             messages.union([
@@ -115,7 +121,7 @@ struct ImportTests {
     @Test("nothing is public, and nothing is built with unchecked arithmetic")
     func accessStaysInThePackage() {
         // Generic code becomes a module's own, and as quick, only where it is public.
-        let generic = ["Sources/Primitives/Boxed.swift", "Sources/Primitives/TimerQueue.swift"]
+        let generic = ["Sources/Base/Primitives/Boxed.swift", "Sources/Base/Primitives/TimerQueue.swift"]
         for file in SourceTree.sources where !generic.contains(file.path) {
             let lines = file.code.lines(holding: "public")
             #expect(lines.isEmpty, "\(file.path):\(lines.first ?? 0): use `package` instead of `public`")
@@ -131,7 +137,9 @@ struct ImportTests {
             "SnapshotWorker", "StateRelay",
         ]
         for file in SourceTree.sources
-        where file.parts[1] != "MeshCommand" && !mains.contains(where: { file.parts.last == $0 + ".swift" }) {
+        where file.moduleParts[0] != "MeshCommand"
+            && !mains.contains(where: { file.parts.last == $0 + ".swift" })
+        {
             for call in ["StandardOutput.write", "StandardError.write"] where file.text.contains(call) {
                 Issue.record("\(file.path): return a CommandOutput or use Notices, in place of \(call)")
             }

@@ -3,7 +3,7 @@ import Testing
 /// Flags, addresses and interrupted calls are easy to get wrong, so one directory deals with them for all modules.
 @Suite("Socket calls")
 struct SocketCallTests {
-    private static let home = "Sources/SystemIO/Sockets/"
+    private static let home = "Sources/Base/SystemIO/Sockets/"
 
     /// Methods and cases have these names, too. They follow a dot or a keyword, or label their first argument.
     private static func callsC(_ function: String, in line: String) -> Bool {

@@ -21,6 +21,12 @@ struct SourceTree: Sendable {
         var code: SwiftCode { SourceTree.code[path] ?? SwiftCode("") }
         /// The directories of the path, and the file's name last.
         var parts: [String] { path.split(separator: "/").map(String.init) }
+        /// The parts of a source file's path, starting with its module.
+        var moduleParts: [String] {
+            Array(
+                parts.dropFirst(
+                    ["Launcher", "MeshCommand", "Sidecar", "SidecarProtocol"].contains(parts[1]) ? 1 : 2))
+        }
     }
 
     static let root = URL(filePath: #filePath).deletingLastPathComponent()

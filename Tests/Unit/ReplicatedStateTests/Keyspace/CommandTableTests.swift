@@ -25,7 +25,7 @@ struct CommandTableTests {
         var lines = [
             "# Commands of the state", "",
             "The commands that `state.mesh:6379` answers. The semantics and the errors are those of Redis 7.0; this",
-            "page is written from the command table (Sources/ReplicatedState/Keyspace/Table), and a test compares",
+            "page is written from the command table (Sources/State/ReplicatedState/Keyspace/Table), and a test compares",
             "it. *Conditional*: under `consistency: eventual` the command is atomic on its own replica only.",
             "",
         ]

@@ -74,7 +74,7 @@ enum ConfigurationPage {
 
         `mesh config check FILE` reports each error with its line and a fix.
         `mesh-launch --config FILE --print-config` prints every key with its effective value. This page is generated from the
-        tables of keys (Sources/Workloads/Configuration), and a test compares it.
+        tables of keys (Sources/Base/Workloads/Configuration), and a test compares it.
 
         ## A workload's file
         """.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
