@@ -131,8 +131,3 @@ package final class HostSocket {
         ResolvedAddress(service: callee).flatMap { Socket.connected(to: $0, isBlocking: true) }
     }
 }
-
-extension CommandError {
-    /// The error for another host that doesn't answer.
-    package static let silence = CommandError("it doesn't answer", fix: "see mesh hosts")
-}

@@ -23,7 +23,7 @@ extension FramedStream {
 
     private static func explained(_ failure: Failure) -> CommandError {
         switch failure {
-        case .timedOut: CommandError("it doesn't answer", fix: "see mesh hosts")
+        case .timedOut: .silence
         case .closed, .truncated: CommandError("the connection was lost", fix: "see mesh hosts")
         case .tooLong(let frame):
             CommandError(
@@ -31,4 +31,9 @@ extension FramedStream {
                 fix: "install the same version of mesh on all hosts")
         }
     }
+}
+
+extension CommandError {
+    /// The error for another host that doesn't answer.
+    package static let silence = CommandError("the host doesn't answer", fix: "see mesh hosts")
 }
