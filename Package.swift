@@ -436,10 +436,16 @@ func chosen(among targets: [Target]) -> [Target] {
     return targets.filter { names.contains($0.name) }
 }
 
+/// SwiftPM warns about a pinned package that no target uses. The condition is never true, so nothing more is compiled.
+let pinnedProducts: [Target.Dependency] = [
+    .product(name: "Atomics", package: "swift-atomics", condition: .when(platforms: [.windows])),
+    .product(name: "SystemPackage", package: "swift-system", condition: .when(platforms: [.windows])),
+]
+
 /// `Scripts/build` builds this target first, so that MeshCommand compiles beside the other executables' modules.
 let commandDependencies: Target = .target(
     name: "CommandDependencies",
-    dependencies: productTargets.first { $0.name == "MeshCommand" }?.dependencies ?? [],
+    dependencies: (productTargets.first { $0.name == "MeshCommand" }?.dependencies ?? []) + pinnedProducts,
     path: "Scripts/CommandDependencies")
 
 let package = Package(
