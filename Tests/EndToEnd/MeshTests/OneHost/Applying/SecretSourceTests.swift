@@ -64,7 +64,7 @@ struct SecretSourceTests {
             try store("echo hush-4")
             let plan = try await mesh.host("mesh", "plan", file, environment: keys)
             #expect(
-                plan.output.contains("takes asked from ./store") && !"\(plan)".contains("hush-"), "\(plan)")
+                plan.output.contains("reads asked from ./store") && !"\(plan)".contains("hush-"), "\(plan)")
             #expect(plan.error.contains("the values of A are used literally"), "\(plan)")
             #expect(read(mesh.work + "/shop/runs").isEmpty)
             let first = try await apply()
