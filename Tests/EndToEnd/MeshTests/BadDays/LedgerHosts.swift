@@ -77,7 +77,7 @@ struct LedgerHosts {
         try await eventually("\(host.name) to hear \(other.name)", within: Self.slow) {
             let lines = try await outcome(host, "why", "bank/ledger").output.split(separator: "\n")
             let line = lines.first { $0.hasPrefix("bank/ledger: \(other.name) ") }
-            return line?.hasSuffix("doesn't answer") == false
+            return line?.hasSuffix("is not responding") == false
         }
     }
 

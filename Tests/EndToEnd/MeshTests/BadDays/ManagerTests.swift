@@ -55,7 +55,7 @@ struct ManagerTests {
 
             let removal = try await b.mesh("hosts", "remove", first)
             try #require(removal.isSuccess, "\(removal)")
-            #expect(removal.error.hasSuffix("again:\n  default/w2: TOKEN\n"), "\(removal)")
+            #expect(removal.error.hasSuffix("then reapply:\n  default/w2: TOKEN\n"), "\(removal)")
             let removed = removal.output
             #expect(removed.contains("its root is revoked, and the managers are b, c"), "\(removed)")
             #expect(removed.contains("mesh join --leave"), "\(removed)")
@@ -212,7 +212,7 @@ struct ManagerTests {
                     let told = try await host.mesh("ps").output
                     return told.contains("default/w2 was changed on c by a host that has since been removed")
                         && told.contains("default/w3 was deployed on c by a host that has since been removed")
-                        && told.contains("default/w4 holds on c")
+                        && told.contains("default/w4 was deployed on c")
                 }
             }
             let launch = try await c.launch("x", [], ["true"]).outcome()
@@ -220,7 +220,7 @@ struct ManagerTests {
             try await a.does(["rm", "w3"])
             try await c.does(["apply", try c.sleeper("w4", "hosts: [c]")])
             try await eventually("no order of b to be left") {
-                try await !a.mesh("ps").output.contains("holds on c")
+                try await !a.mesh("ps").output.contains("was deployed on c")
             }
             #expect(try await c.places("w3").isEmpty)
             try await c.does(["unlock", "by-c"])

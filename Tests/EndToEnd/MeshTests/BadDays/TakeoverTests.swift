@@ -154,7 +154,7 @@ struct TakeoverTests {
             #expect(
                 full.ending == .exited(1) && full.error.contains("stays on a: b: "), "\(full)"
             )
-            #expect(full.error.contains("room"), "\(full)")
+            #expect(full.error.contains("free disk space"), "\(full)")
             try await eventually("the room to be given back") { try await !isUnderWay() }
             try await bank.grows()
 

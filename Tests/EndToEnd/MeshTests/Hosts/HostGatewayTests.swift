@@ -57,7 +57,7 @@ struct HostGatewayTests {
 
             let other = try a.start(["python3", "-u", "-m", "http.server", "82"], as: "other")
             try await other.says("Serving")
-            for (port, reason) in [(80, "default/web has it"), (82, "ss -lnp")] {
+            for (port, reason) in [(80, "it is in use by default/web"), (82, "ss -lnp")] {
                 let file = try echo(
                     "local", on: a, at: "127.0.0.1", "publish: [\"\(port):7000\"]", "accepts: [web]")
                 let refused = try await a.mesh("apply", file)
