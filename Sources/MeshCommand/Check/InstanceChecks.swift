@@ -103,7 +103,8 @@ enum InstanceChecks {
         instance.report["peers"].list.filter { $0["lacks_bbr"].bool == true }.map {
             .note(
                 "\(instance.workload) (\(instance.label)) link",
-                "the link to \($0["endpoint"].text ?? "a peer") loses packets, and is slow without BBR",
+                "the link to \($0["endpoint"].text ?? "a peer") loses packets, and is slow without BBR"
+                    + " congestion control",
                 fix: "as root: modprobe tcp_bbr; later sessions use it")
         }
     }

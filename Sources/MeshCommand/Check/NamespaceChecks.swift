@@ -20,7 +20,8 @@ enum NamespaceChecks {
     static func namespaces(_ probe: NamespaceProbe) -> Finding {
         let subject = "user namespaces"
         guard let code = probe.namespaces else {
-            return .bad(subject, "the test failed to run", fix: "run mesh check again")
+            return .bad(
+                subject, "cannot test whether this user can create namespaces", fix: "run mesh check again")
         }
         if code == 0, let refused = probe.maps, refused != 0 { return withoutMaps(refused) }
         guard code != 0 else {

@@ -68,7 +68,9 @@ enum PolicyChecks {
         guard case .success = instance.status else { return nil }
         if report["conflict"].bool == true, !held.allSatisfy(\.document.hasLedger) || held.count < 2 {
             return .bad(
-                subject, "two policies of epoch \(instance.policyHead?.epoch ?? 0) conflict",
+                subject,
+                "two policies of epoch \(instance.policyHead?.epoch ?? 0) conflict: "
+                    + "they have the same version number but different contents",
                 fix: "replace both with a new policy: mesh policy apply FILE")
         }
         if report["revoked"].bool == true {
@@ -83,12 +85,15 @@ enum PolicyChecks {
         }
         if report["freshness"].bool == true, report["fresh_for_ms"].integer ?? 0 <= 0 {
             return .bad(
-                subject, "no fresh beacon, so all its traffic is blocked",
+                subject,
+                "the policy requires a periodic signed heartbeat, but the workload has "
+                    + "no fresh beacon, so all its traffic is blocked",
                 fix: "run mesh policy beacon on the host that has the beacon key")
         }
         guard let policy = held.first, let head = instance.policyHead, head != policy.head else { return nil }
         return .note(
-            subject, "the sidecar enforces \(head), but this host's node has \(policy.head)",
+            subject,
+            "policy versions differ: the sidecar enforces \(head), but this host's node has \(policy.head)",
             fix: "if this persists, see its sidecar.log")
     }
 }

@@ -244,7 +244,11 @@ struct MoveIn {
                 $0.hostStatus.host == own && volumes.isSubset(of: $0.hostStatus.volumes)
             }
         }
-        if !isShown { throw CommandError("this host doesn't report its new volumes", fix: "see mesh check") }
+        if !isShown {
+            throw CommandError(
+                "timed out after 60 s waiting for this host to report the volumes copied from docker",
+                fix: "see mesh check")
+        }
     }
 
     // MARK: Going back

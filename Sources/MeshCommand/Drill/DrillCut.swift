@@ -52,7 +52,9 @@ struct DrillCut: Command {
             }
         }
         guard let figures = DrillFigures(drill.samples) else {
-            throw CommandError("no cut was measured", fix: "see the sidecar's log")
+            throw CommandError(
+                "the drill has no result: the sidecar reported no timings for closing its test flows",
+                fix: "see the sidecar's log")
         }
         return CommandOutput(
             text: options.json ? "\(drill.json(figures))\n" : drill.text(figures),

@@ -51,7 +51,8 @@ struct Forward: ParsableCommand {
         }
         guard !wanted.contains(where: { $0.callee == own }) else {
             throw CommandError(
-                "\(own) can't call itself", fix: "choose another caller with --as NAME", exitCode: 64)
+                "\(own) can't call itself: it is both this command's identity and the forwarding target",
+                fix: "choose another caller with --as NAME", exitCode: 64)
         }
         let opened = try wanted.map { (port) throws(CommandError) in try OpenedPort(port) }
         let paths = options.directories.paths
@@ -161,7 +162,8 @@ struct Forward: ParsableCommand {
 
     private static func die(by signal: Int32?) -> Never {
         guard let signal else {
-            StandardError.write("mesh: mesh-launch exited; run this command again\n")
+            StandardError.write(
+                "mesh: port forwarding stopped because mesh-launch exited; run this command again\n")
             Glibc.exit(1)
         }
         var taken = sigset_t()

@@ -86,7 +86,7 @@ struct HostRemoval {
         if isForced {
             guard managers.files.bundle.isLocal else {
                 throw CommandError(
-                    "this domain's root is kept offline, so no host can take over",
+                    "this domain's root key is kept offline, so no host can take over as manager",
                     fix: "request a policy key for this host: mesh trust policy-key")
             }
             if let alive = waits.first(where: \.host.isHere)?.host ?? (host.isHere ? host : nil) {

@@ -172,7 +172,8 @@ struct HostsPromote: Command {
             !names.contains(.everything)
         {
             throw CommandError(
-                "the host \(name) wasn't invited to run everything, and so can't be a manager",
+                "the host \(name) wasn't invited to run everything, and so can't be a manager: "
+                    + "its join token was limited with --may-run",
                 fix: "invite it again, or invite another host: mesh invite --managers")
         }
         try IssuerLink.ask(.promote(host: name), paths)

@@ -67,7 +67,8 @@ struct Invite: Command {
                 "--hosts \(hosts) is out of range; use 1 to \(Limits.invitationHostsMaximum)")
         }
         guard !managers || names.isEmpty || names.contains("*/*") else {
-            throw ValidationError("a manager may run everything; omit --may-run or --managers")
+            throw ValidationError(
+                "a manager cannot be limited to certain workloads; omit --may-run or --managers")
         }
         guard names.count <= Limits.certificateListMaximum else {
             throw ValidationError("--may-run may be given \(Limits.certificateListMaximum) times at most")

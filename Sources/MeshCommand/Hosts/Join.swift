@@ -119,7 +119,8 @@ struct Join: Command {
         let name = former.hostName ?? ""
         guard host == nil || host == name else {
             throw CommandError(
-                "this host is \(name) in \(bundle.trustDomain), and is renewed under that name",
+                "this host is \(name) in \(bundle.trustDomain), "
+                    + "and its certificate can only be renewed under that name",
                 fix: "omit --host, or join as a new host: mesh join --leave")
         }
         let listening = try ListeningPort(paths, desired: port)
@@ -131,7 +132,8 @@ struct Join: Command {
         // An inviter of 0.2.0 takes the request for that of a new host.
         guard grant.bundle.id == bundle.id, grant.issuer.subject == former.subject else {
             throw CommandError(
-                "\(inviter) hasn't renewed \(name) of \(bundle.trustDomain); nothing has changed here",
+                "\(inviter) hasn't renewed the certificate of \(name) in \(bundle.trustDomain); "
+                    + "nothing has changed here",
                 fix: "upgrade mesh there and create a new token, or join as a new host: mesh join --leave")
         }
         try DomainChange.write(grant, secret, paths)

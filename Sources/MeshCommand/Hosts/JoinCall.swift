@@ -92,7 +92,8 @@ struct JoinCall {
             }
             if let objection = grant.objection(to: key, at: KeyFiles.now()) {
                 throw CommandError(
-                    "the grant signed by \(inviter) is invalid: \(objection)", fix: "create a new join token")
+                    "cannot join: the certificate that \(inviter) issued is invalid: \(objection)",
+                    fix: "create a new join token")
             }
             return (grant, inviter, manages)
         }

@@ -121,7 +121,7 @@ private struct UpdateRound {
     private mutating func fetch(for name: WorkloadName) throws(CommandError) {
         guard hosts.mayOperate(name) else {
             throw CommandError(
-                "this host has no operator key for the workload",
+                "not authorized to update the image: this host has no operator key for the workload",
                 fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
         }
         let store = ImageStore(paths: paths)

@@ -30,7 +30,8 @@ struct PolicyBeacon: ParsableCommand {
 
     func validate() throws {
         guard (1...20).contains(every) else {
-            throw ValidationError("--every \(every) is out of range; use 1 to 20, less than the lease")
+            throw ValidationError(
+                "--every \(every) is out of range; use 1 to 20, since a beacon expires after 30 s")
         }
     }
 
@@ -65,7 +66,8 @@ struct PolicyBeacon: ParsableCommand {
         guard let policy = try HeldPolicy.read(paths) else { return }
         guard policy.document.freshnessKeys.contains(key) else {
             throw CommandError(
-                "the current policy doesn't list the key \(key.keyID.hex) in freshness",
+                "the current policy doesn't list the key \(key.keyID.hex) in freshness, "
+                    + "so beacons signed with that key would have no effect",
                 fix: "add freshness: {keys: [self]} to the policy, and apply it")
         }
     }

@@ -146,7 +146,7 @@ struct PolicyRuleReader {
                 throw ConfigurationProblem(
                     line: value.line,
                     party.executables == nil
-                        ? "self requires a digest" : "self is \(value.spelling)",
+                        ? "self requires a digest" : "self is \(value.spelling), but must be true",
                     fix: "write self: true next to digest, or omit it")
             }
             party.believesOwnWord = true
@@ -224,7 +224,8 @@ extension PolicyGrammar {
     ) throws(ConfigurationProblem) -> [String: String] {
         guard case .mapping(let pairs) = value.content, !pairs.isEmpty else {
             throw ConfigurationProblem(
-                line: value.line, "\(key) is \(value.spelling)", fix: "write {tier: gold}")
+                line: value.line, "\(key) is \(value.spelling), but must be a non-empty mapping",
+                fix: "write {tier: gold}")
         }
         var texts: [String: String] = [:]
         for pair in pairs {

@@ -116,7 +116,7 @@ struct ProjectRequest {
         case .run: CommandOutput(text: try RunPreparation(self, receiver).prepare().save() + "\n")
         default:
             throw CommandError(
-                "\(verb.rawValue) does not accept a project",
+                "\(verb.rawValue) does not accept a project sent from another machine",
                 fix: "install the same mesh version on all hosts", exitCode: 64)
         }
     }

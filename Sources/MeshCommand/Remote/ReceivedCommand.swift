@@ -40,7 +40,8 @@ enum ReceivedCommand {
             defer { receiver.end() }
             guard let command = try Mesh.parseAsRoot(receiver.project.words) as? any ProjectCommand else {
                 throw CommandError(
-                    "mesh \(receiver.project.words.first ?? "") does not accept a project on this host",
+                    "mesh \(receiver.project.words.first ?? "") does not accept a project on this host "
+                        + "when called through MESH_HOST",
                     fix: "see mesh upgrade",
                     exitCode: 64)
             }

@@ -76,7 +76,9 @@ struct PreparedRun {
 
     init(savedAt path: String) throws {
         guard path.hasSuffix(".sent") else {
-            throw CommandError("\(path) is not a prepared run", fix: "use mesh run", exitCode: 64)
+            throw CommandError(
+                "\(path) is not a .sent file, which mesh run creates for its internal use",
+                fix: "use mesh run", exitCode: 64)
         }
         let bytes: [UInt8] = try FileContent.read(path, atMost: 16 << 20)
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "prepared run", atLeast: 6)

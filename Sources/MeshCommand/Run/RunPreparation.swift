@@ -133,11 +133,11 @@ final class RunPreparation: ProjectSource {
         let name: WorkloadName = try ManagedNames.workloads([text], among: specs.mapValues(\.source))[0]
         guard let spec = specs[name], !spec.isOutline else {
             throw failure(
-                "this host may not read the deployment order of \(name)",
+                "this host may not read the deployed configuration of \(name)",
                 fix: "run this command on a host that may run the workload (mesh hosts)")
         }
         guard let configuration = spec.readConfiguration() else {
-            throw failure("cannot read the spec of \(name)", fix: "apply its file again")
+            throw failure("cannot read the deployed configuration of \(name)", fix: "apply its file again")
         }
         return AppliedWorkload(spec: spec, configuration: configuration)
     }

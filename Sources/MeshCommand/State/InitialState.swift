@@ -22,7 +22,9 @@ struct InitialState {
         let seed = UInt64.random(in: .min ... .max)
         let name: [UInt8]
         do { name = try log.directory.replicaName() } catch {
-            throw CommandError("cannot determine the replica's name: \(error.detail)", fix: "check the disk")
+            throw CommandError(
+                "cannot determine the name of the state replica in \(log.directory.path): \(error.detail)",
+                fix: "check the disk")
         }
         func take(_ group: UInt64) throws {
             let taken: StateContents
@@ -55,7 +57,7 @@ extension StateGroup {
     ) throws(CommandError) -> StateGroup {
         guard FileStatus(paths.trustBundleFile) != nil else {
             throw CommandError(
-                "there is no trust domain in \(paths.state) yet, and a state requires one",
+                "there is no trust domain in \(paths.state) yet, and replicated state requires one",
                 fix: "join a domain (mesh trust install), or launch a workload to create a local one",
                 exitCode: 1)
         }

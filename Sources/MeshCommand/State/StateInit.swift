@@ -37,7 +37,7 @@ struct StateInit: Command {
         }
         guard isNew else {
             throw CommandError(
-                "\(workload) has a strong state here already",
+                "\(workload) already has strongly consistent state on this host",
                 fix: "start the workload, or move \(directory) away first",
                 exitCode: 2)
         }

@@ -25,7 +25,8 @@ struct StateLogRun {
     /// The chunks become the snapshot.
     mutating func restore(_ chunks: [[UInt8]]) throws(CommandError) {
         guard log.beginSnapshot() != nil else {
-            throw CommandError("the log cannot start a snapshot now", fix: "try again")
+            throw CommandError(
+                "cannot start a snapshot of the state in \(directory.path) now", fix: "try again")
         }
         for chunk in chunks {
             while !log.appendSnapshot(chunk) { try flush() }
@@ -33,7 +34,9 @@ struct StateLogRun {
         log.endSnapshot()
         try flush()
         if let snapshotEnd {
-            throw CommandError("cannot write a snapshot: \(snapshotEnd)", fix: "free disk space")
+            throw CommandError(
+                "cannot write a snapshot of the state to \(directory.path): \(snapshotEnd)",
+                fix: "free disk space")
         }
     }
 
@@ -42,7 +45,8 @@ struct StateLogRun {
             if log.refusal(of: payload.count) != nil { try flush() }
             _ = try log.append(payload, type: type)
         } catch let error as StateLogRefusal {
-            throw CommandError("cannot write a record: \(error)", fix: "fix this error first")
+            throw CommandError(
+                "cannot write to the state files in \(directory.path): \(error)", fix: "fix this error first")
         } catch let error as CommandError {
             throw error
         } catch {
@@ -77,7 +81,8 @@ struct StateLogRun {
                     log.handle(directory.perform(job), at: StateLogRun.now, effects: &effects)
                 case .opened(let found): opening = found
                 case .refused(let refusal):
-                    throw CommandError("cannot open the log", fix: refusal.description)
+                    throw CommandError(
+                        "cannot open the state files in \(directory.path)", fix: refusal.description)
                 case .crash(let why): throw CommandError(why, fix: "check the disk, and try again")
                 case .full:
                     throw CommandError(

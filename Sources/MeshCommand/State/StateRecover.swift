@@ -76,7 +76,7 @@ struct StateRecover: Command {
         }
         guard let best else {
             throw CommandError(
-                "no replica on this host has a readable strong state",
+                "no replica on this host has a readable copy of the strongly consistent state",
                 fix: "see `mesh state verify \(subject)`", exitCode: 2)
         }
         return best

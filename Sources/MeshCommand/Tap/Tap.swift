@@ -48,7 +48,7 @@ struct TapTurn {
             // Root sees other users' sockets here, but their records lie in their own state directories.
             guard instances.contains(where: { $0.directory.hasPrefix(paths.instancesDirectory + "/") }) else {
                 throw CommandError(
-                    "\(workload) and its records belong to another user",
+                    "\(workload) and its flow records belong to another user",
                     fix: "specify that user's state directory with --state-dir")
             }
         }

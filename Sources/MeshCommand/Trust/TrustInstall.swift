@@ -31,7 +31,8 @@ struct TrustInstall: Command {
         let given: TrustGrant
         do { given = try TrustGrant(canonical: bytes) } catch {
             throw CommandError(
-                "\(grant) isn't a trust grant: \(error)", fix: "create it with mesh trust sign")
+                "\(grant) isn't a trust grant (a host's signed certificate file): \(error)",
+                fix: "create it with mesh trust sign")
         }
         let secret = try requestedKey(paths)
         let key = SigningKeyPair(seed: secret)
@@ -67,7 +68,7 @@ struct TrustInstall: Command {
         let bundle = current.map { $0.sequence > given.bundle.sequence ? $0 : given.bundle } ?? given.bundle
         guard bundle.root(of: given.issuer) != nil else {
             throw CommandError(
-                "the grant is signed by a root that is no longer in this host's bundle",
+                "cannot install \(grant): it is signed by a root certificate that this host no longer trusts",
                 fix: "create and sign a new request")
         }
         let root = given.issuer.issuerKeyID.hex
@@ -97,7 +98,8 @@ struct TrustInstall: Command {
         }
         guard bundle.sequence > current.bundle.sequence else {
             throw CommandError(
-                "\(grant) is bundle number \(bundle.sequence), but this host already has number "
+                "the trust bundle is not newer than the installed one: "
+                    + "\(grant) is bundle number \(bundle.sequence), but this host already has number "
                     + "\(current.bundle.sequence)",
                 fix: "install the latest bundle")
         }
@@ -105,7 +107,8 @@ struct TrustInstall: Command {
             bundle.root(of: issuer) != nil
         else {
             throw CommandError(
-                "the issuer of this host is signed by a root that is not in \(grant)",
+                "the new trust bundle would invalidate this host's certificates: "
+                    + "the issuer of this host is signed by a root that is not in \(grant)",
                 fix: "renew the issuer first: mesh trust request, sign and install")
         }
         let instances = try Instance.all(in: paths)
@@ -140,7 +143,10 @@ struct TrustInstall: Command {
                 + "\n"
         } catch let failure as CommandError {
             throw failure
-        } catch { throw CommandError("cannot sign the deployment orders again: \(error)", fix: "try again") }
+        } catch {
+            throw CommandError(
+                "cannot re-sign the deployed workloads for the new trust bundle: \(error)", fix: "try again")
+        }
     }
 
     private func refusal(of bundle: TrustBundle, _ instances: [Instance]) throws(CommandError)
@@ -154,6 +160,7 @@ struct TrustInstall: Command {
         for file in [paths.requestedKeyFile, paths.issuerKeyFile] where FileStatus(file) != nil {
             return try KeyFiles.key(file)
         }
-        throw CommandError("this host has made no request", fix: "run mesh trust request first")
+        throw CommandError(
+            "this host has made no request for a certificate", fix: "run mesh trust request first")
     }
 }

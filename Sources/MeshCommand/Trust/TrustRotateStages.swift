@@ -41,7 +41,7 @@ struct TrustRotateAdd: Command {
                 notBefore: now - Limits.certificateBackdating, notAfter: now + .seconds(days * 86_400),
                 serial: try KeyFiles.serial())
             following = try bundle.following(roots: bundle.roster.founding + [try contents.signed(by: key)])
-        } catch { throw CommandError("cannot create a root: \(error)", fix: "check the clock") }
+        } catch { throw CommandError("cannot create a root certificate: \(error)", fix: "check the clock") }
         // Write the key first: the rotation couldn't continue from a bundle whose root key is lost.
         try KeyFiles.replace(root.nextKeyFile, secret.withUnsafeBytes { Array($0) })
         try replace(following, root)
@@ -71,7 +71,9 @@ struct TrustRotateSign: Command {
         let root = try options.root()
         let bundle = try root.bundle()
         guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
-            throw CommandError("the bundle has only one root", fix: "run mesh trust rotate add first")
+            throw CommandError(
+                "no rotation is in progress: the trust bundle has only one root certificate",
+                fix: "run mesh trust rotate add first")
         }
         if let answer = try options.rehearse(
             "sign", .issuer(newest.signingKey.keyID.hex, bundle: bundle.sequence))
@@ -132,11 +134,14 @@ struct TrustRotateRemove: Command {
         let root = try options.root()
         let bundle = try root.bundle()
         guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
-            throw CommandError("the bundle has only one root", fix: "run mesh trust rotate add first")
+            throw CommandError(
+                "no rotation is in progress: the trust bundle has only one root certificate",
+                fix: "run mesh trust rotate add first")
         }
         guard try root.key(root.rootKeyFile).publicKey == newest.signingKey else {
             throw CommandError(
-                "issuers are still signed by the old root", fix: "run mesh trust rotate sign first")
+                "cannot remove the old root certificate: the hosts' issuers are still signed by the old root",
+                fix: "run mesh trust rotate sign first")
         }
         // The roots of other managers stay.
         let staying = bundle.roots.filter { $0 == newest || !bundle.roster.founding.contains($0) }
@@ -147,7 +152,8 @@ struct TrustRotateRemove: Command {
         if options.isLocal { try options.signAgain(under: staying) }
         let following: TrustBundle
         do { following = try bundle.following(roots: [newest]) } catch {
-            throw CommandError("cannot create a bundle: \(error)", fix: "restore the directory from a backup")
+            throw CommandError(
+                "cannot create the new trust bundle: \(error)", fix: "restore the directory from a backup")
         }
         if options.isLocal {
             try TrustLock.hold(options.paths) { () throws(CommandError) in

@@ -39,7 +39,8 @@ struct TrustSign: Command {
         let key = SigningKeyPair(seed: try KeyFiles.key(root.signingKeyFile))
         guard bundle.roster.isActive(key.publicKey.keyID) else {
             throw CommandError(
-                "\(root.signingKeyFile) isn't a root of \(root.bundleFile)", fix: "restore the directory")
+                "\(root.signingKeyFile) isn't a root key that is active in the trust bundle \(root.bundleFile)",
+                fix: "restore the directory")
         }
         let bytes = try FileContent.read(request, atMost: Limits.certificateBytesMaximum + 1)
         if let spec = try? PolicyKeyRequest(canonical: bytes) { return try sign(spec, bundle, key) }

@@ -37,12 +37,14 @@ struct VolumeAccept: Command {
         let group: VolumeGroup = try hosts.group(withVolume: volume)
         if let host, host != group.home {
             throw CommandError(
-                "\(volume) has only one home host, which isn't \(host)",
+                "there is no conflict for --on to resolve: "
+                    + "\(volume) has only one home host, which isn't \(host)",
                 fix: "use mesh volume move to move it")
         }
         guard let held = try HeldVolume(among: group.volumes, home: group.home, hosts) else {
             throw CommandError(
-                "no volume of \(group.title) is blocked on a reachable host", fix: "see mesh ps")
+                "no volume of \(group.title) is blocked on a reachable host "
+                    + "by missing or outdated data, so there is nothing to accept", fix: "see mesh ps")
         }
         try VolumeRecovery.accept(group, hosts)
         return VolumeOutcome(
