@@ -39,7 +39,7 @@ struct TrustSign: Command {
         let key = SigningKeyPair(seed: try KeyFiles.key(root.signingKeyFile))
         guard bundle.roster.isActive(key.publicKey.keyID) else {
             throw CommandError(
-                "\(root.signingKeyFile) isn't a root key that is active in the trust bundle \(root.bundleFile)",
+                "\(root.signingKeyFile) isn't a root key in use by the trust bundle \(root.bundleFile)",
                 fix: "restore the directory")
         }
         let bytes = try FileContent.read(request, atMost: Limits.certificateBytesMaximum + 1)
