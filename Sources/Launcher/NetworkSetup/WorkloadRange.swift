@@ -34,7 +34,8 @@ enum WorkloadRange {
         guard keeps, configuration.isNamed, ranges.own != choice.kept else { return ranges }
         if let kept = choice.kept, configuration.network.addresses == .automatic {
             StandardStreams.printError(
-                "\(workload) moves from \(kept) to \(ranges.own): its egress overlaps the old address range"
+                "\(workload) moves from \(kept) to \(ranges.own): "
+                    + "an egress rule overlaps its old range of virtual IPs"
             )
         }
         // A full disk doesn't stop a launch.

@@ -137,7 +137,8 @@ struct ProgramGroup {
         else {
             let code = errno
             close(own)
-            throw LaunchFailure("cannot send the request to init: \(errorText(code))", fix: "")
+            throw LaunchFailure(
+                "cannot ask the workload's init process to start a program: \(errorText(code))", fix: "")
         }
         return own
     }

@@ -339,7 +339,7 @@ final class Supervisor {
             hasNetwork && workload != 0 || plan.configuration.isGateway
         else { return }
         guard lease?.act(at: MonotonicTime.current().nanoseconds) != false else {
-            return fail("this host doesn't hold the service's lease", fix: "see mesh ps")
+            return fail("this host doesn't hold the lease to run the service", fix: "see mesh ps")
         }
         isRunning = true
         if plan.configuration.isGateway {

@@ -24,7 +24,7 @@ struct Packet {
     /// A pair of connected sockets, close-on-exec, blocking.
     static func pair() throws(LaunchFailure) -> (Int32, Int32) {
         guard let ends = Socket.pair(.packets, isBlocking: true) else {
-            throw LaunchFailure("socketpair: \(errorText(errno))", fix: "")
+            throw LaunchFailure("cannot create a socket pair: \(errorText(errno))", fix: "")
         }
         return ends
     }

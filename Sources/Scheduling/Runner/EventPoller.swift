@@ -48,7 +48,7 @@ final class EventPoller {
         lastToken += 1
         sources[lastToken] = source
         if mesh_epoll_add(epoll, descriptor, lastToken) < 0 {
-            log("cannot watch a descriptor: errno \(errno)")
+            log("cannot watch a file descriptor: errno \(errno); the runner may miss events")
         }
         return lastToken
     }

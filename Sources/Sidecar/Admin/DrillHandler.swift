@@ -28,7 +28,7 @@ final class DrillHandler {
                 drill = nil
                 answer(response(outcome, epochBefore: epoch))
             }
-            driver.logger.info("drill: \(samples) cuts of canary flows")
+            driver.logger.info("drill: measuring the time to close \(samples) test connections")
             drill?.start()
         } catch {
             answer(.text(500, "cannot start the drill: \(error)"))

@@ -293,7 +293,11 @@ final class Driver {
         logger.info(
             "\(workload) ready \(network.map { "on \($0.datapath.rawValue)" } ?? "without a program")")
         if SecretMemory.pages.unlocked > 0 {
-            logger.warning("keys may be swapped out: raise the limit of locked memory (ulimit -l) to 64 KiB")
+            logger.warning(
+                """
+                private keys may be swapped out to disk: raise the limit of locked memory \
+                (ulimit -l) to 64 KiB
+                """)
         }
     }
 
@@ -360,7 +364,7 @@ final class Driver {
     private func terminate() -> Never {
         replica.close()
         if !recorder.writer.close(atMost: .milliseconds(500)) {
-            logger.error("timed out writing flow records to disk; some records are lost")
+            logger.error("timed out writing the connection log to disk; some records are lost")
         }
         admin.close()
         tap.stack?.stop()

@@ -189,7 +189,7 @@ final class PeerSessions: PeerLinkDelegate {
                 _ = Glibc.send(socket, flight, flight.count, Int32(MSG_NOSIGNAL))
                 accept(socket, path)
             case .failure(let error):
-                driver.logger.info("cannot connect back to a caller at \(endpoint): \(error)")
+                driver.logger.info("cannot open a reverse connection to the client at \(endpoint): \(error)")
                 connect(to: Array(endpoints.dropFirst()), number, path)
             }
         }

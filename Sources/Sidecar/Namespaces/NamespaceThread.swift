@@ -179,7 +179,9 @@ final class NamespaceThread: Sendable {
     ) throws(SystemError) -> SocketKind.Location {
         let hasMesh = network.datapath == .veth
         guard descriptors.count == 1 + (hasMesh ? 1 : 0) + (network.hasTAP ? 1 : 0) else {
-            throw SystemError("network with \(descriptors.count) descriptors", code: EINVAL)
+            throw SystemError(
+                "mesh-launch sent the wrong number of network descriptors (\(descriptors.count))",
+                code: EINVAL)
         }
         let workload = descriptors[0]
         // While this thread still has the right to enter, which the other one inherits.
@@ -295,7 +297,10 @@ private final class SocketPool: @unchecked Sendable {
         var isWaiting = false
         while sockets[kind, default: []].isEmpty {
             if let failure = failures[kind] { throw failure }
-            guard opened else { throw SystemError("socket before the namespaces are ready", code: EAGAIN) }
+            guard opened else {
+                throw SystemError(
+                    "cannot create a socket before the workload's network is ready", code: EAGAIN)
+            }
             if isWaiting, !lock.wait(atMost: deadline) {
                 throw SystemError("a socket of \(kind.location)", code: ETIMEDOUT)
             }

@@ -41,7 +41,11 @@ final class DialInterceptor {
             case .udp: try driver.datagrams.listen(Endpoint(address, port.port))
             }
         } catch {
-            driver.logger.error("cannot listen on a peer's virtual IP: \(error)")
+            driver.logger.error(
+                """
+                cannot listen on a peer's virtual IP: \(error); \
+                the program cannot reach that peer on port \(port.port)
+                """)
         }
     }
 

@@ -157,7 +157,7 @@ final class ScriptClient: ScriptEngine {
         var parser = RequestParser()
         bytes.withUnsafeBytes { parser.append($0) }
         guard case .request = parser.next() else {
-            throw Failure("script aborted: malformed call")
+            throw Failure("script aborted: malformed call from the script process")
         }
         return parser.arguments
     }

@@ -57,7 +57,8 @@ final class LocalReplica {
                 || access(driver.paths.nodeConfigurationFile, F_OK) != 0
             bootstrap = try GroupFile.beginning(in: directory, of: slot.name, mayFound: mayFound)
         } catch {
-            throw SystemError("cannot determine the state's replica group: \(error.stage)", code: error.code)
+            throw SystemError(
+                "cannot determine the state store's cluster membership: \(error.stage)", code: error.code)
         }
         if bootstrap == .unknown {
             let text: String =
@@ -164,7 +165,7 @@ final class LocalReplica {
 
     private func confirmGroup() {
         do { try GroupFile.confirm(in: driver.paths.stateDataDirectory(driver.workload)) } catch {
-            driver.logger.warning("cannot confirm the state's replica group: \(error)")
+            driver.logger.warning("cannot save the state store's cluster membership: \(error)")
         }
     }
 

@@ -41,7 +41,9 @@ final class StateDisk: @unchecked Sendable {
 
     /// Does a job on the caller's thread. The caller must have received the outcomes of all earlier jobs.
     func performHere(_ job: DiskJob) -> (DiskOutcome, MonotonicTime.Duration) {
-        guard let directory else { preconditionFailure("a job for a disk that is closed") }
+        guard let directory else {
+            preconditionFailure("the state store's data directory was used after it was closed")
+        }
         return StateDisk.perform(job, in: directory)
     }
 

@@ -35,7 +35,7 @@ final class StateReporter: ScriptStarter, @unchecked Sendable {
 
     func startScripts(channel: CInt) throws(SystemError) {
         let copy = fcntl(channel, F_DUPFD_CLOEXEC, 0)
-        guard copy >= 0 else { throw SystemError("cannot create a channel for scripts") }
+        guard copy >= 0 else { throw SystemError("cannot create a socket for the state store's Lua scripts") }
         send(.startScripts, descriptor: copy)
     }
 

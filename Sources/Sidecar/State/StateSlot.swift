@@ -29,11 +29,13 @@ struct StateSlot: @unchecked Sendable {
             do {
                 return StateSlot(number: number, directory: directory, name: try directory.replicaName())
             } catch {
-                throw SystemError("cannot determine the replica's name: \(error.detail)", code: EIO)
+                throw SystemError(
+                    "cannot determine the name of this state store replica: \(error.detail)", code: EIO)
             }
         }
         throw SystemError(
-            "all \(Limits.stateSlotsMaximum) slots in \(parent) are held by running replicas", code: EBUSY)
+            "all \(Limits.stateSlotsMaximum) data directories in \(parent) are held by running replicas",
+            code: EBUSY)
     }
 }
 

@@ -75,7 +75,10 @@ final class TAPNetwork: StackClientDelegate {
         choice.kept = driver.range
         guard choice.ranges.own != driver.range else { return }
         driver.logger.warning(
-            "egress overlaps this workload's mesh range \(driver.range); restart the workload")
+            """
+            an egress rule overlaps this workload's virtual IP range \(driver.range); \
+            restart the workload to get another range
+            """)
     }
 
     func revokeEgress(_ endpoint: Endpoint) {

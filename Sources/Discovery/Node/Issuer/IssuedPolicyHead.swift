@@ -60,8 +60,8 @@ struct IssuedPolicyHead {
         if let bytes = try FileBytes.readPrivate(path, limit: Limits.savedPolicyHeadBytesMaximum) {
             do { saved = try SavedPolicyHead(canonical: bytes) } catch {
                 throw FileError(
-                    path, "not a valid policy head (\(error))",
-                    fix: "restore it from a backup; without it, this host could be rolled back")
+                    path, "the saved policy version is corrupt (\(error))",
+                    fix: "restore it from a backup; without it, this host could accept an older policy")
             }
         }
         hasRead = true

@@ -170,7 +170,7 @@ struct HostRegistrar {
         if request.kind == .root {
             guard let issuer = signer.trusted(shown, of: host), let root = request.former, root.kind == .root,
                 root.signingKey == request.key
-            else { return .refused("the offered root doesn't belong to the requesting host") }
+            else { return .refused("the offered root certificate doesn't belong to the requesting host") }
             let isInvited = register.hosts.contains { $0.key == host && $0.mayManage }
             try managers.consider(
                 ManagerRegistrar.Offer(root: root, issuer: issuer), isInvited: isInvited, signer.domain)
@@ -245,7 +245,8 @@ struct HostRegistrar {
         var register = HostRegister()
         if let bytes = try FileBytes.readPrivate(path, limit: Limits.hostsFileBytesMaximum) {
             do { register = try HostRegister(canonical: bytes) } catch {
-                throw FileError(path, "not a valid host register (\(error))", fix: "restore it from a backup")
+                throw FileError(
+                    path, "the list of joined hosts is corrupt (\(error))", fix: "restore it from a backup")
             }
         }
         do {

@@ -116,7 +116,8 @@ extension Neighbours {
         ask(.renew(request: request, shown: links[neighbour]?.session.peerIssuer?.encoded)) { reply in
             switch reply {
             case .certificate(let certificate)?: self.send(.renewed(certificate: certificate), to: neighbour)
-            case .refused(let reason)?: self.logger.info("cannot renew a neighbour's issuer: \(reason)")
+            case .refused(let reason)?:
+                self.logger.info("cannot renew another host's issuer certificate: \(reason)")
             // A root that was offered may be in the bundle now.
             default: self.delegate.trustIsThere()
             }
@@ -126,7 +127,7 @@ extension Neighbours {
     func takeIssuer(_ certificate: [UInt8], then done: @escaping () -> Void) {
         ask(.take(certificate: certificate)) { reply in
             if case .refused(let reason)? = reply {
-                self.logger.warning("cannot renew this host's issuer: \(reason)")
+                self.logger.warning("cannot renew this host's issuer certificate: \(reason)")
             } else {
                 done()
                 // The certificates are requested one after the other.

@@ -149,7 +149,7 @@ final class RelayServer {
                 }
             }
             fetching += 1
-        } catch { logger.error("cannot pick up a relayed connection: \(error)") }
+        } catch { logger.error("cannot accept a connection through another host's relay: \(error)") }
     }
 
     /// Blocks. Nil where nobody answers there.

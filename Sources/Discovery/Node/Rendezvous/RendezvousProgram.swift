@@ -29,7 +29,7 @@ enum RendezvousProgram {
         var numbers = SystemRandomNumberGenerator()
         var loop = RendezvousLoop(sockets, using: &numbers)
         for failure in Confinement.enterAsRendezvous() {
-            NodeProgram.printError("rendezvous is not fully confined: cannot \(failure)")
+            NodeProgram.printError("internet discovery is not fully confined: cannot \(failure)")
         }
         close(STDERR_FILENO)
         loop.run(using: &numbers)

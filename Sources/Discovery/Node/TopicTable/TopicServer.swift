@@ -341,11 +341,17 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         do {
             guard let bytes = try memory.read() else { return }
             let (memories, isWhole) = try SavedMemory.list(bytes)
-            if !isWhole { logger.notice("cannot read the end of \(directory.paths.nodeMemoryFile)") }
+            if !isWhole {
+                logger.notice(
+                    """
+                    cannot read the end of \(directory.paths.nodeMemoryFile); \
+                    restoring only part of the node's saved state
+                    """)
+            }
             handle(.saved(memories))
         } catch {
             // Losing the file revives at most entries that their time to live will end.
-            logger.error("ignoring \(directory.paths.nodeMemoryFile): \(error)")
+            logger.error("ignoring \(directory.paths.nodeMemoryFile): \(error); starting without saved state")
         }
     }
 
@@ -394,7 +400,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             try PolicyFiles.keep(replaced: table.replacedPolicies.map(\.encoded), directory.paths)
         } catch {
             // The issuer and the runner know revocations from these files alone.
-            if !isRetry { logger.error("cannot save the policy yet: \(error)") }
+            if !isRetry { logger.error("cannot save the policy yet: \(error); retrying every 2 s") }
             policyRetry = eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { self.persistPolicies() }
         }
         neighbours?.part(from: table.revokedIssuers)

@@ -66,7 +66,8 @@ final class ConfigReloads {
         else { return false }
         let answer = response?.split(separator: UInt8(ascii: "\n")).last ?? []
         log(
-            "restarting \(slot): sidecar rejected the change: \(String(decoding: answer, as: UTF8.self))"
+            "restarting \(slot): sidecar rejected the new config: "
+                + "\(String(decoding: answer, as: UTF8.self))"
         )
         return true
     }

@@ -21,7 +21,9 @@ struct RunningCheck {
         self.slot = slot
         self.process = process
         connection = Socket.connected(to: path, .packets, isBlocking: false) ?? -1
-        guard connection >= 0 else { throw RunnerFailure("cannot reach the launcher", code: errno) }
+        guard connection >= 0 else {
+            throw RunnerFailure("cannot reach the launcher to run the health check", code: errno)
+        }
         var ends: [Int32] = [-1, -1]
         let null = open("/dev/null", O_RDONLY | O_CLOEXEC)
         let file = mesh_memory_file("order")
@@ -29,7 +31,7 @@ struct RunningCheck {
         let order = check.order.encoded()
         guard null >= 0, file >= 0, mesh_pipe(&ends) == 0, write(file, order, order.count) == order.count
         else {
-            let failure = RunnerFailure("cannot reach the launcher", code: errno)
+            let failure = RunnerFailure("cannot reach the launcher to run the health check", code: errno)
             close(connection)
             if ends[0] >= 0 { close(ends[0]) }
             throw failure

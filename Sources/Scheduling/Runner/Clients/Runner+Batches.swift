@@ -18,7 +18,7 @@ extension Runner {
             for case .stage(let bytes, let expected) in staged {
                 guard let order = PlacementOrder(accepted: bytes) else {
                     throw RunnerFailure(
-                        "a deployment order is corrupt",
+                        "mesh-runner cannot decode the deployment request",
                         fix: "install the same version of mesh and mesh-runner")
                 }
                 guard order.mayReplace(placing.orders[order.key]?.order, expecting: expected) else {

@@ -115,7 +115,7 @@ extension Placing {
             guard var facts = leaseFacts(name, at: now) else { continue }
             facts.isRunning = running.contains { leases.needed[$0]?.contains(name) == true }
             do throws(RunnerFailure) { try leases.step(name, facts, message, at: now) } catch {
-                log("this host cannot vote on the lease of \(name): \(error)")
+                log("this host cannot vote on which host may run \(name): \(error)")
             }
         }
         if let messages = leases.takeMessages(), store?.isReached == true { store?.publish(messages) }

@@ -139,7 +139,9 @@ extension Placing {
                 install(order, bytes)
             } else {
                 do throws(RunnerFailure) { install(try read(bytes), bytes) } catch {
-                    log("\(paths.orderFile(key, scope)) ignored: \(error)")
+                    log(
+                        "\(paths.orderFile(key, scope)) ignored: \(error); "
+                            + "the deployment settings in this file were not restored")
                 }
             }
         }
@@ -212,7 +214,7 @@ extension Placing {
         guard scope == .domain else {
             if let order = try? PlacementOrder(unsigned: bytes) { return order }
             throw RunnerFailure(
-                "the deployment order is corrupt or from a newer release",
+                "the deployment data is corrupt or from a newer release",
                 fix: "install the same version of mesh and mesh-runner")
         }
         let trust = try trust.current()
@@ -312,6 +314,6 @@ extension Placing {
 
 extension RunnerFailure {
     fileprivate init(_ error: PlacementOrderError) {
-        self.init("cannot apply the deployment order: \(error)", fix: "")
+        self.init("cannot apply the deployment change: \(error)", fix: "")
     }
 }

@@ -131,7 +131,9 @@ extension Placing {
             guard let status = seals.sealing.open(status: value),
                 key == SharedStore.statusPrefix + status.host
             else {
-                log("cannot read \(key), so that host gets no workloads; install this mesh version there")
+                log(
+                    "cannot read a host's status report (\(key)), so that host gets no workloads; "
+                        + "install this mesh version there")
                 return
             }
             if status.isOfEarlierRelease != (facts.earlier.names[status.host] != nil) {
@@ -148,7 +150,7 @@ extension Placing {
         } else if key.hasPrefix(PlacementOrder.keyPrefix) || key.hasPrefix(PlacementOrder.formerPrefix) {
             guard let bytes = opened(order: value, under: key) else { return }
             do throws(RunnerFailure) { try receive(order: bytes, under: key, at: now) } catch {
-                log("\(key) ignored: \(error)")
+                log("\(key) ignored: \(error); this deployment change is not applied on this host")
             }
         }
     }

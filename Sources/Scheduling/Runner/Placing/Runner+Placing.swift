@@ -152,7 +152,7 @@ extension Runner {
             guard try !vacateSlot(in: slot, for: spec, by: placement, placing, at: now) else { return }
             try store(spec, as: slot.number, by: placement)
         } catch {
-            log("cannot save \(slot): \(error)")
+            log("not starting \(slot): cannot save its config: \(error)")
             return placing.refuse(slot.workload, because: error.description)
         }
         if placing.scope == .host { placing.facts.obstacles[slot.workload] = nil }

@@ -2,9 +2,9 @@
 // Workloads that only this host can run are stopped, and their copies are updated a last time. A single
 // instance whose container files look like data isn't handed over, and restarts here after the reboot.
 
-import Orders
 import Glibc
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO
@@ -80,7 +80,9 @@ final class ShutdownSequence {
             let marked: [WorkloadName] = movableContainers(supervisor).filter {
                 access(launch.files.paths.ownFilesMark(of: $0), F_OK) == 0
             }
-            for name in marked { log("not moving \(name) during shutdown: its container files hold data") }
+            for name in marked {
+                log("not moving \(name) during shutdown: it has data in its container's file system")
+            }
             placing?.facts.details.returning = Set(marked)
             placing?.isShuttingDown = true
             step = nil
