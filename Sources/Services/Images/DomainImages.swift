@@ -186,7 +186,8 @@ package struct HostCall {
         defer { close(connection) }
         guard let answer = BlobAnswer(parsing: head.lines), [200, 206].contains(answer.status) else {
             throw CommandError(
-                "the host does not have blob \(request.hash.prefix(12))", fix: "apply its file again")
+                "the host does not have the image blob \(request.hash.prefix(12))",
+                fix: "apply its file again")
         }
         var left = Int(clamping: answer.count)
         var piece = Array(head.rest)
@@ -204,7 +205,9 @@ package struct HostCall {
                 piece = []
             } else {
                 guard count > 0 else {
-                    throw CommandError("the connection was lost", fix: "try again to resume the download")
+                    throw CommandError(
+                        "the connection was lost during the image download",
+                        fix: "try again to resume the download")
                 }
                 piece = Array(buffer[..<count])
             }

@@ -28,7 +28,7 @@ package struct PageAccess {
         let first = try PageAccess.secret()
         guard word.update({ $0 = Array(first.utf8) }) != nil else {
             throw CommandError(
-                "cannot save the page's token: \(errorText(errno))", fix: "free some memory")
+                "cannot save the status page's login token: \(errorText(errno))", fix: "free some memory")
         }
         announce(first, true)
     }

@@ -44,7 +44,8 @@ package enum VolumeChecks {
             + homeless.map {
                 .bad(
                     "volumes",
-                    "\($0.workload) has no home host, so \($0.volumes.joined(separator: ", ")) is neither "
+                    "\($0.workload) has no host assigned for its data, "
+                        + "so \($0.volumes.joined(separator: ", ")) is neither "
                         + "copied nor backed up",
                     fix: "apply its file again")
             }

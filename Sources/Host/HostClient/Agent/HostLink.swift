@@ -88,7 +88,7 @@ package final class HostLink {
         try self.init(descriptor, isCaller: true, paths)
         guard peer.host == host else {
             throw CommandError(
-                "a different host, \(peer.host), responded",
+                "a different host, \(peer.host), responded instead of \(host)",
                 fix: "inspect that host, and remove it if in doubt")
         }
     }
@@ -213,7 +213,8 @@ package final class HostLink {
         defer { stream.setTimeout(seconds: 3 * HostLink.silenceSeconds) }
         guard let message = try? HostMessage(canonical: try receive(atMost: HostMessage.bytesMaximum))
         else {
-            throw CommandError("the connection was lost", fix: "see mesh hosts")
+            throw CommandError(
+                "the connection was lost before the other host responded", fix: "see mesh hosts")
         }
         if case .refused(let what, let fix) = message { throw CommandError(what, fix: fix) }
         return message

@@ -20,7 +20,8 @@ package enum IssuerLink {
             }
             usleep(2_000)
         }
-        throw CommandError("no issuer is listening at \(paths.issuerSocket)", fix: "see mesh check")
+        throw CommandError(
+            "this host's certificate issuer is not listening at \(paths.issuerSocket)", fix: "see mesh check")
     }
 
     private static func ask(

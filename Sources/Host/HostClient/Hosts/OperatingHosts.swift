@@ -50,7 +50,7 @@ package enum OperatingHosts {
         return [
             .note(
                 "host",
-                "this host has none of the domain's deployment orders, "
+                "this host does not receive the domain's deployments, "
                     + "and accepts no workloads or volume copies",
                 fix: "enable it: mesh hosts uncordon \(host)")
         ]

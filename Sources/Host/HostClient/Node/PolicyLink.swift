@@ -83,7 +83,8 @@ package struct PolicyLink: ~Copyable {
             case .message(.status): return true
             case .message(.refused(let reason)):
                 throw CommandError(
-                    "the node rejected the beacon: \(reason)", fix: "check mesh policy show and the clock")
+                    "the node rejected the beacon (the signed proof that the policy is current): \(reason)",
+                    fix: "check mesh policy show and the clock")
             case .message: continue
             case .end, .silence, .malformed: return false
             }

@@ -123,7 +123,8 @@ package final class DirectoryWatch {
                 guard !localTypes.contains(type) else { continue }
                 throw Obstacle(
                     reason: CommandError(
-                        "\(type) doesn't report all changes", fix: "keep the volume on a local disk"))
+                        "cannot watch the volume's files: \(type) doesn't report all changes",
+                        fix: "keep the volume on a local disk"))
             }
             found += (above + beneath).map(\.entry)
         }

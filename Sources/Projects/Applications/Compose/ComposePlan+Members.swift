@@ -96,7 +96,8 @@ extension ComposePlan {
         let image = owner.services[0].configuration.image
         guard !image.name.isEmpty else {
             throw ConfigurationError(
-                "\(owner.service) runs no image", fix: "connect to it by name instead of localhost")
+                "\(owner.service) runs no image, so network_mode can't share its network",
+                fix: "connect to it by name instead of localhost")
         }
         // Services that share the owner's network rely on its tunnel, and their traffic would silently bypass it.
         guard !image.volumes.contains(where: { $0.target == "/dev/net/tun" }),

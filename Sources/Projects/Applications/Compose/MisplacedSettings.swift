@@ -66,7 +66,7 @@ struct MisplacedSettings {
         if isRead, entry.key == name {
             guard path[0] == "services", entry.value.text != nil else { return }
             fate = .ignored(
-                "it is one text, and no keys", fix: "write a blank behind each colon, as in copies: 2")
+                "the value is a string, not a mapping", fix: "add a space after each colon, as in copies: 2")
         } else if !entries.isEmpty, entries.allSatisfy({ used.contains(MisplacedSettings.place(of: $0)) }) {
             return
         } else if isRead {
@@ -79,7 +79,7 @@ struct MisplacedSettings {
             fate = .ignored(
                 entries.count < entry.value.entries.count
                     ? "mesh doesn't read \(keys.prefix(200)) there" : "mesh doesn't read it there",
-                fix: "write it as \(name): directly into \(service)")
+                fix: "write it as \(name): directly under \(service)")
         }
         findings.append(
             ComposeFinding(

@@ -355,7 +355,8 @@ package struct MountRoles {
                 else { continue }
                 guard [.data, .host, .carried].contains(mount.role) else {
                     throw ConfigurationError(
-                        "\(path) is \(mount.role.rawValue), but is inside \(root.path), which is data",
+                        "conflicting mount roles: \(path) is \(mount.role.rawValue), "
+                            + "but is inside \(root.path), which is data",
                         fix: "give both the same role, or move one out of the other")
                 }
                 used[service.spec.directory, default: []].append(root)

@@ -39,8 +39,9 @@ package enum IgnoredSettings {
                 .sorted()
             gaps[names[0], default: []].append(
                 ConfigurationError(
-                    "\(names.map(\.description).joined(separator: " and ")) are tied by volumes or secrets, and so have one backup,"
-                        + " but name different places or passwords",
+                    "\(names.map(\.description).joined(separator: " and ")) "
+                        + "share volumes or secrets, so they are backed up together,"
+                        + " but specify different destinations or passwords",
                     fix: "write the same to: and password: for all"))
         }
         return gaps
@@ -68,8 +69,8 @@ package enum IgnoredSettings {
         if data.takesOver, let mount = workload.spec.mounts.first(where: { $0.role == .local }) {
             return [
                 ConfigurationError(
-                    "\(name): takeover has no effect beside \(mount.wording), which never leaves its host",
-                    fix: "write copies: 2 in its place")
+                    "\(name): takeover has no effect with \(mount.wording), which never leaves its host",
+                    fix: "write copies: 2 instead of takeover")
             ]
         }
         let mounts = UnnamedMount.all(of: workload.configuration, workload.spec, paths)

@@ -55,7 +55,7 @@ package struct DockerClient {
         }
         guard read.hasSucceeded else {
             throw CommandError(
-                "cannot read the files: \(ImageToolErrors.lastOutput(read.errorOutput))",
+                "cannot read the volume's files: \(ImageToolErrors.lastOutput(read.errorOutput))",
                 fix: "fix the error and rerun the command")
         }
     }

@@ -106,7 +106,8 @@ struct LifecyclePlanner {
             case .rollback: groups.append([slot.workload])
             case .stop, .remove:
                 throw .invalid(
-                    "\(slot.workload).\(slot.number + 1) is a single instance, and would be replaced; "
+                    "\(slot.workload).\(slot.number + 1) is a single instance, and would be replaced "
+                        + "by a new one; "
                         + "nothing was changed",
                     fix: "lower the number of instances in its file, or stop all instances: mesh "
                         + "\(change == .stop ? "stop" : "rm") \(slot.workload)")

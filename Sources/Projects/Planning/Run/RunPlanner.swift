@@ -97,7 +97,8 @@ struct RunPlanner {
         }
         guard let host = able.min(by: { rank($0) < rank($1) }), host.hostStatus.host != here else {
             guard let wanted, wanted != here else { return nil }
-            throw refusal("\(wanted) doesn't have \(name)", fix: "see mesh ps")
+            throw refusal(
+                "\(wanted) doesn't have \(name), so the command cannot run there", fix: "see mesh ps")
         }
         let status: HostStatus = host.hostStatus
         let subject: String =

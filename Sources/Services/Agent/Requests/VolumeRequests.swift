@@ -79,7 +79,8 @@ final class VolumeRequests {
             record.volumes.allSatisfy(group.volumes.contains), record.workloads == group.workloads
         else {
             throw CommandError(
-                "the host's deployment order places \(group.title) on \(group.home)",
+                "the host rejected the copy, which doesn't match its deployment: "
+                    + "it expects \(group.title) on \(group.home)",
                 fix: "run mesh ps --wide on that host")
         }
         try refuseUninvited(group)
@@ -209,7 +210,8 @@ final class VolumeRequests {
         let group: VolumeGroup = try operated(String(title.prefix { $0 != "@" }))
         guard group.home == own.host else {
             throw CommandError(
-                "the host's deployment order places \(group.title) on \(group.home)", fix: "try again")
+                "the hosts disagree on where the data is: "
+                    + "that host expects \(group.title) on \(group.home)", fix: "try again")
         }
         try ManagedVolume(title, in: paths).replaceOriginal(paths)
         return OriginDirectory.returnData(of: group, paths)
@@ -231,7 +233,8 @@ final class VolumeRequests {
     func renew(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> HostMessage {
         guard group.home == own.host else {
             throw CommandError(
-                "the host's deployment order places \(group.title) on \(group.home)", fix: "try again")
+                "the hosts disagree on where the data is: "
+                    + "that host expects \(group.title) on \(group.home)", fix: "try again")
         }
         guard !host.isEmpty else {
             return try CopySender.renew(group, in: try hosts.volumeView(), tries: 5, paths)

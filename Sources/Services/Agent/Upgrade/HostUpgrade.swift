@@ -125,7 +125,8 @@ package final class HostUpgrade {
             if installation.process(of: HostUpgrade.file(of: daemon)) == nil { try start(daemon) }
         case .reviveSidecar(let index):
             guard sidecars[index].revive() else {
-                throw CommandError("\(sidecars[index].name) has no sidecar", fix: "see mesh status")
+                throw CommandError(
+                    "cannot restart the sidecar of \(sidecars[index].name)", fix: "see mesh status")
             }
         case .restorePackage: try restorePackage()
         }

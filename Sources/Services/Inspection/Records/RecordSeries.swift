@@ -84,7 +84,7 @@ package final class OpenSeries {
             if let failed = zip(series.paths, opened).first(where: { $0.1 < 0 && access($0.0, F_OK) == 0 }) {
                 throw CommandError(
                     "cannot read \(failed.0): \(errorText(code))",
-                    fix: "run this command as the user who owns the records", exitCode: 2)
+                    fix: "run this command as the user who owns that file", exitCode: 2)
             }
         }
         throw CommandError("\(base) is rotated faster than it can be read", fix: "try again", exitCode: 2)

@@ -124,5 +124,5 @@ package struct SiteRenewal {
 
     package static let withoutKeys = CommandError(
         "only a host that may run all workloads can obtain certificates",
-        fix: "apply it on such a host (mesh hosts), and keep one running")
+        fix: "apply the site on such a host (mesh hosts), and keep one running")
 }

@@ -111,7 +111,8 @@ package enum FrozenOrders {
             else { return nil }
             return .bad(
                 "volumes",
-                "\(work.workload) isn't tied to the host of \(live.sorted().joined(separator: ", ")), and may see old files",
+                "\(work.workload) isn't tied to the host of \(live.sorted().joined(separator: ", ")), "
+                    + "and may see old files if it runs on another host",
                 fix: "apply its file again: mesh apply \(work.source)")
         }
     }

@@ -60,7 +60,8 @@ extension ManagedVolume {
         }
         if let linkTarget {
             throw CommandError(
-                "\(title) is the directory \(linkTarget)", fix: "archive it with tar, and restore the archive"
+                "cannot restore \(title) directly: it is a link to the directory \(linkTarget)",
+                fix: "archive it with tar, and restore the archive"
             )
         }
         let volume: ManagedVolume = original(paths)

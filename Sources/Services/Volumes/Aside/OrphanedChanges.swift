@@ -54,7 +54,8 @@ package enum OrphanedChanges {
                 return nil
             } catch {
                 return CommandError(
-                    "the volumes of \(workload)'s image stay in \(directory): \(CommandError(error).what)",
+                    "cannot move the anonymous volumes of \(workload) out of \(directory): "
+                        + CommandError(error).what,
                     fix: "free disk space at \(paths.volumesDirectory), and run mesh volume list")
             }
         }

@@ -116,7 +116,8 @@ package enum BackupRestore {
                 spec.placement.data.backup?.keyID = key.id
                 try hosts.send(.run(spec, isStopped: member.isStopped, turn: member.turn))
                 Notices.send(
-                    "note: backups of \(spec.workload) will use this key instead of the new one\n")
+                    "note: backups of \(spec.workload) will use this key (the restored backup's) "
+                        + "instead of the new one\n")
             }
         }
     }

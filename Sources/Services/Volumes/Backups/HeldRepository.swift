@@ -50,7 +50,8 @@ package struct HeldRepository {
             let body = try link.receive(atMost: request.bodyBytes)
             guard [.get, .head].contains(request.method) || link.peer.host == group.home else {
                 throw CommandError(
-                    "its deployment order places \(group.title) on \(group.home)",
+                    "only the host with the data may write backups, "
+                        + "and the backup host expects \(group.title) on \(group.home)",
                     fix: "run mesh ps --wide on that host")
             }
             try link.send(.bytes(try repository.answer(request, body)))

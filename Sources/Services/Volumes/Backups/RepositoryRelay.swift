@@ -78,7 +78,7 @@ final class RepositoryRelay {
     /// Why the relay has ended; nil while it works.
     var failure: CommandError? {
         guard knownFailure == nil, Poll.hasInput(stream.descriptor) else { return knownFailure }
-        knownFailure = CommandError("the relay to \(host) exited", fix: "try again")
+        knownFailure = CommandError("lost the connection to the backup host \(host)", fix: "try again")
         if case .refused(let what, let fix)? = try? HostMessage(
             canonical: try stream.receive(atMost: 1 << 16))
         {

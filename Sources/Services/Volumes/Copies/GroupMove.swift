@@ -48,7 +48,7 @@ package struct GroupMove {
     private static func tie(of group: VolumeGroup, to home: HostStatus, _ paths: MeshPaths) -> CommandError? {
         if let mount = group.fixedMount {
             return CommandError(
-                "\(group.title) stays on \(group.home) with \(mount.wording)",
+                "\(group.title) stays on \(group.home) with \(mount.wording), which cannot be moved",
                 fix: mount.role == .local
                     ? "mesh plan shows why that mount is local"
                     : "upgrade all hosts, and apply its file again"

@@ -64,7 +64,8 @@ package struct BindEdits {
         let conflicts: [String] = try send(edits)
         guard conflicts.isEmpty else {
             throw CommandError(
-                "\(bind.workload) has changed \(bind.paths(of: conflicts)) too", fix: "try again")
+                "cannot apply your edits: \(bind.workload) has changed \(bind.paths(of: conflicts)) too",
+                fix: "try again")
         }
         listing.edited = []
         listing.keep(for: bind.volume, paths)

@@ -21,7 +21,9 @@ package struct EditWriter {
             guard let record = records.record(of: volume.title), record.hold == nil,
                 FileStatus(volume.directory) != nil
             else {
-                throw CommandError("\(volume.title) is missing or blocked on its host", fix: "see mesh ps")
+                throw CommandError(
+                    "cannot apply your edits: the volume \(volume.title) is missing or blocked on its host",
+                    fix: "see mesh ps")
             }
             let worker = try SnapshotWorker(["edit", volume.directory, volume.placeAside(paths)])
             try worker.stream.send(edits)

@@ -54,7 +54,7 @@ extension HomeChoice.Refusal {
         case .minority(let living, let count, let holder?):
             return CommandError(
                 "only \(living) of \(count) hosts are reachable, "
-                    + "and \(holder) may have continued from its copy of \(name)'s data",
+                    + "and \(holder) may already be running \(name) from its copy of the data",
                 fix:
                     "apply again when more hosts are reachable, or declare them off: "
                     + "mesh hosts drain \(holder) --off"

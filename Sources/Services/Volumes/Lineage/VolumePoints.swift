@@ -28,7 +28,9 @@ struct VolumePoints {
                 guard var record = records.record(of: volume), record.hold == nil,
                     var lineage = record.lineage
                 else {
-                    throw CommandError("\(volume) was replaced in the meantime", fix: "see mesh ps")
+                    throw CommandError(
+                        "cannot copy the volume \(volume): it was replaced in the meantime",
+                        fix: "see mesh ps")
                 }
                 if known == nil {
                     lineage.advance(nonce: .random(in: 0 ... .max))

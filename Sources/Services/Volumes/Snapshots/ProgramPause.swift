@@ -29,7 +29,8 @@ struct ProgramPause {
     init?(_ writers: VolumeWriters, seconds: Int, _ paths: MeshPaths) throws {
         guard FileStatus("/proc/self/task/\(getpid())/children") != nil else {
             throw CommandError(
-                "this kernel doesn't list child processes", fix: "use a kernel with CONFIG_PROC_CHILDREN"
+                "cannot pause the service for a snapshot: this kernel doesn't list child processes",
+                fix: "use a kernel with CONFIG_PROC_CHILDREN"
             )
         }
         let (own, other) = try FramedStream.pair()

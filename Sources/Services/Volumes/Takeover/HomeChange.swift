@@ -49,7 +49,9 @@ package enum HomeChange {
         // Without a lease a single status has led here, and any host can write one.
         guard try first.takesOver || HostLink(to: home, paths).peer.mayRun(first.workloads) else {
             throw CommandError(
-                "\(home) claims newer data, but wasn't invited to run the service", fix: "inspect that host")
+                "\(home) claims newer data, but wasn't invited to run the service, "
+                    + "so the service was not moved",
+                fix: "inspect that host")
         }
         guard let group = try hosts.groups().first(where: job.isFor) else { return nil }
         try group.rehome(on: home, hosts)

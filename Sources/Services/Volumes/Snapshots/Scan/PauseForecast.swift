@@ -42,7 +42,7 @@ struct PauseForecast {
         let rest = total(besides: cloned)
         guard rest > 2 * milliseconds, let slowest else { return nil }
         return CommandError(
-            "a pause would take \(Amount.duration(milliseconds: rest)), "
+            "a snapshot would pause the service for \(Amount.duration(milliseconds: rest)), "
                 + "but the limit is \(milliseconds / 1_000 + 1)s: "
                 + "\(slowest.name) keeps changing, and takes \(Amount.duration(milliseconds: slowest.milliseconds)) to read",
             fix:

@@ -107,7 +107,7 @@ final class ScanSession {
     }
 
     private static let ended = CommandError(
-        "the volume scanner process exited", fix: "see mesh check")
+        "cannot snapshot the volume: the process that reads it exited", fix: "see mesh check")
 
     private func ask(_ request: ScanMessage) throws -> ScanMessage {
         try? stream.send(request.encoded())

@@ -104,7 +104,9 @@ extension SnapshotScan {
     /// Blocks of a file as it is in the volume now.
     func read(_ blocks: [Int], of id: UInt64) throws -> [[UInt8]] {
         guard let node = try tree.node(id)?.node, blocks.allSatisfy({ $0 < node.blocks }) else {
-            throw CommandError("the snapshot has no such block of file \(id)", fix: "try again")
+            throw CommandError(
+                "cannot copy the volume: a requested block of file \(id) is not in its snapshot",
+                fix: "try again")
         }
         let file = try open(id)
         defer { withExtendedLifetime(file) {} }

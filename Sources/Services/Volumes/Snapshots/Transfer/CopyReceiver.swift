@@ -74,7 +74,9 @@ struct CopyReceiver {
         guard isDraft else { return }
         try link.send(HostMessage.done.encoded())
         // No caller may record a draft as the copy.
-        throw CommandError("a preliminary transfer cannot replace the copy", fix: "finish the move")
+        throw CommandError(
+            "the volume's copy is incomplete: only the first pass of its move was received",
+            fix: "finish the move")
     }
 
     /// Throws if the snapshot that the store holds can't be unpacked on this host.
