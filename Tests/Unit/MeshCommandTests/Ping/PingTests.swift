@@ -30,7 +30,7 @@ import Testing
             "default/client (3f9a01c2) -> default/web: reached", "127.0.0.1:4000, dialled by this side",
             "0.21 / 0.21 / 0.21 ms", "of 2", "8080/tcp allow (calls[0] default/web)", "policy heads equal",
         ] { #expect(answer.text.contains(part), "\(answer.text)") }
-        #expect(!answer.text.contains("sealed"))
+        #expect(!answer.text.contains("inside this host's kernel"))
         let near = reply.replacingOccurrences(of: #""accepts":[]"#, with: #""accepts":[],"unsealed":true"#)
         #expect(try ping(.init(200, near), "web").text.contains("inside this host's kernel"))
         let json = try #require(
