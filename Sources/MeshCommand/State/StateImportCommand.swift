@@ -89,7 +89,8 @@ struct StateImportCommand: Command {
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime.current())
         do { return try contents.reimported(as: directory.replicaName(), at: now, seed: seed) } catch {
             throw CommandError(
-                "cannot import \(file) as new changes: \(error)", fix: "update mesh, or check the disk")
+                "cannot import \(file) into the replicated state: \(error)",
+                fix: "update mesh, or check the disk")
         }
     }
 }

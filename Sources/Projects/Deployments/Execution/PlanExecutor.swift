@@ -183,7 +183,8 @@ package struct PlanExecutor {
         if let hosts = scopes[scope] { return hosts }
         let runner: RunnerClient = try scopes.values.first?.runner ?? RunnerClient.started(directories)
         guard let hosts = scope == .host ? DomainHosts(own: runner) : try DomainHosts(runner) else {
-            throw CommandError("this host has just left its domain", fix: "see mesh hosts")
+            throw CommandError(
+                "cannot continue: this host left its domain during the command", fix: "see mesh hosts")
         }
         scopes[scope] = hosts
         return hosts
