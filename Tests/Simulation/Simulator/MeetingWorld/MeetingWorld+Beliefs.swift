@@ -1,5 +1,6 @@
 // The beliefs of a MeetingWorld's hosts, compared with the truth.
 
+import Identity
 import NodeLogic
 import Primitives
 import SidecarProtocol
