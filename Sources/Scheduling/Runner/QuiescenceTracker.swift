@@ -106,7 +106,7 @@ final class QuiescenceTracker {
                 paths.alertSettingsFile, paths.siteTroublesFile, paths.domainTroublesFile,
             ] + keys + VolumeUses.watchedPaths(paths)
         guard watched != watchedPaths else { return }
-        // One more pass picks up changes made before these stamps.
+        // A further pass picks up changes made before these stamps.
         (watchedPaths, stamps, hasEvent) = (watched, watched.map(ChangeStamp.init), true)
         placing.probe.expire(at: now)
         areStampsCurrent = false

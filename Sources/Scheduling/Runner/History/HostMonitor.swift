@@ -58,7 +58,7 @@ final class HostMonitor {
         let isNew = alerts.readSettings()
         if isNew { history.recordSettings(alerts.receivers) }
         if isNew || nextPoll(placing, isQuiescent: isQuiescent, at: now) <= now {
-            poll(supervisor, own, placing, at: now)
+            survey(supervisor, own, placing, at: now)
         }
         history.recordHealth(supervisor)
         history.recordRefusedCalls()
@@ -104,7 +104,7 @@ final class HostMonitor {
     }
 
     /// Checks everything that is read from files, or changes by time alone.
-    private func poll(
+    private func survey(
         _ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, at now: MonotonicTime
     ) {
         polledAt = now

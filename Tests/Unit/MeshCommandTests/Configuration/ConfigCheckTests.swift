@@ -27,7 +27,7 @@ import Workloads
         #expect(try check("mesh: 1\nlisten: [\"0.0.0.0:7400\"]\n").text.contains("is a valid node config"))
         #expect(try check("mesh-policy: 1\nmode: audit\n").text == "FILE: the file is a valid policy\n")
         for (text, what) in [
-            ("mesh: 1\nseeds: [b]\n", "\"b\" has no port"), ("mesh-policy: 1\nmode: x\n", "mode \"x\""),
+            ("mesh: 1\nseeds: [b]\n", "\"b\" has no port"), ("mesh-policy: 1\nmode: x\n", "mode value \"x\""),
             ("mesh: 1\ncalls: [db]\n", "the workload has no name"), ("mesh: 1\n", "the workload has no name"),
         ] {
             let failure = #expect(throws: ConfigurationFailure.self) { try check(text) }

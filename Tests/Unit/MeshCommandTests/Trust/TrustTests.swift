@@ -54,7 +54,7 @@ import Testing
         #expect(try mesh.answer("trust", "show").exitCode == 1)
         _ = try mesh.write("no bundle", to: "state/trust/bundle")
         let failure = #expect(throws: CommandError.self) { try mesh.answer("trust", "show") }
-        #expect(failure?.what.contains("not a valid trust bundle") == true)
+        #expect(failure?.what.contains("isn't a trust bundle") == true)
     }
 
     @Test("check names the domain, and says when it has ended")

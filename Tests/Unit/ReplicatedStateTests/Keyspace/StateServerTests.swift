@@ -164,7 +164,7 @@ struct StateServerTests {
         #expect(
             state.call("set b 1", client) == "-OOM command not allowed when used memory > 'maxmemory'.")
         for more in ["1001", "1gb"] {
-            #expect(state.call("config set maxmemory \(more)", client).contains("grants 1000 bytes"))
+            #expect(state.call("config set maxmemory \(more)", client).contains("allows at most 1000 bytes"))
         }
         #expect(state.call("config set maxmemory 0", client) == "+OK")
         #expect(state.call("config get maxmemory", client).hasSuffix(" 1000"))
