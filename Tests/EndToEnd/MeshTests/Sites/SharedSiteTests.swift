@@ -114,7 +114,7 @@ struct SharedSiteTests {
             (sites(", https: 444"), nil), (sites(", https: 8443, http: 8080"), nil), (sites(), nil),
             (sites(", certificate: \(share)/odd.pem, key: \(share)/odd.key"), "Caddy rejected the site"),
             (sites(password: "['bob:old', 'bob:new']"), "several passwords"),
-            ("site: shop.test/ADMIN", "is already used by first/web"),
+            ("site: shop.test/ADMIN", "is already a site of first/web"),
             ("publish: ['443:8080']", "serves the site shop.test of first/web"),
             ("site: {name: other.test, http: 443, https: 80}", "both HTTP and HTTPS"), ("", nil),
         ]
