@@ -72,7 +72,7 @@ struct AfterwardsTests {
             let volume = try #require(try await second.volume(of: "db", new)["volume"].text)
             try await second.type(new, "stop", "p/db")
             let restored = try await second.shell(
-                new, "\(key) mesh volume restore --backup \(volume) 2>&1 | xargs")
+                new, "\(key) mesh volume restore --backup \(volume) 2>&1 | paste -s")
             #expect(restored.contains("will use this key"), "\(restored)")
             try await second.apply(file, on: new)
             #expect(try await second.inside("db", "busybox cat /db/rows", from: new) == "1")

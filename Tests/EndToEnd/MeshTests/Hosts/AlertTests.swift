@@ -114,7 +114,7 @@ struct AlertTests {
                     "applied by \(name) (mesh apply)", "restarted by \(name) (mesh restart)",
                     "removed by \(name) (mesh rm)",
                 ])
-            #expect(events.last?["text"].text?.hasSuffix("since it was removed") == true, "\(events)")
+            #expect(events.last?["text"].text?.hasSuffix("because it was removed") == true, "\(events)")
         }
     }
 

@@ -229,7 +229,7 @@ struct SiteTests {
 
             _ = try await a.certificate("other", for: "DNS:other.example.com")
             for (site, reason) in [
-                ("app.internal", "is already used by default/web"),
+                ("app.internal", "is already a site of default/web"),
                 (
                     "{name: other.example.com, certificate: other.pem, key: own.key}",
                     "own.key does not match other.pem"
