@@ -19,9 +19,13 @@ struct ProgramTarget {
 }
 
 extension ProgramTarget {
-    /// Nil where the name is this host's to answer: an instance runs here, or none runs anywhere.
+    /// Returns nil if this host handles the name: a current instance runs here, or none runs anywhere.
     init?(toEnter name: String, _ options: ViewOptions, _ paths: MeshPaths) throws {
-        if options.host == nil, (try? Instance.named(name, in: paths)) != nil { return nil }
+        if options.host == nil, let local = try? Instance.named(name, in: paths),
+            options.local || !ProgramTarget.isReplaced(local, calledBy: name, paths)
+        {
+            return nil
+        }
         var view = try DomainView(knowing: options.value, paths)
         let meant = view.workloads(called: name)
         guard meant.count <= 1 else {
@@ -49,11 +53,12 @@ extension ProgramTarget {
                 (slot: $0, host: host)
             }
         }
-        guard
-            let place = places.min(by: {
-                ($0.host.isAlive ? 0 : 1, $0.slot) < ($1.host.isAlive ? 0 : 1, $1.slot)
-            })
-        else {
+        let version: UInt64? = try view.domain?.view().specs[workload]?.version
+        func rank(_ place: (slot: Slot, host: DomainHosts.Host)) -> (Int, Slot, Int) {
+            let isNewest: Bool = place.host.hostStatus.assignments[place.slot]?.version == version
+            return (place.host.isAlive ? 0 : 1, place.slot, isNewest ? 0 : 1)
+        }
+        guard let place = places.min(by: { rank($0) < rank($1) }) else {
             try ProgramTarget.refuse(unless: view, name)
             return nil
         }
@@ -62,6 +67,24 @@ extension ProgramTarget {
             host: place.host.hostStatus.host, workload: workload.description,
             instance: place.slot.description, reportsReads: place.host.reportsReads
         )
+    }
+
+    /// Whether another host runs the newest version of each local instance. A replaced instance keeps running for a moment after
+    /// `mesh up` has returned, and a command such as a migration must not run in it.
+    private static func isReplaced(_ local: [Instance], calledBy name: String, _ paths: MeshPaths) -> Bool {
+        guard let workload = local.first.flatMap({ try? WorkloadName(argument: $0.workload) }),
+            [workload.name, workload.description].contains(MeshNames.dashed(InstanceName(name).workload)),
+            let order = StoredOrders.order(PlacementOrder.key(of: workload), .domain, in: paths),
+            let placement = order.spec?.placement, placement.home.isEmpty, case .number = placement.count,
+            let domain = DomainHosts.running(paths), domain.mayOperate(workload),
+            let view = try? domain.view()
+        else { return false }
+        let newest: [PlacedInstance] = view.newestInstances(of: workload)
+        let own: [Slot] = view.hostStatus.assignments.keys.filter { $0.workload == workload }
+        return !own.isEmpty && !newest.contains { $0.host == view.hostStatus.host }
+            && own.allSatisfy { slot in
+                newest.contains { $0.slot == slot && $0.claim.signs.contains(.settled) }
+            }
     }
 
     private static func check(

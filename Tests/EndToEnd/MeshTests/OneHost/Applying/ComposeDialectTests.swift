@@ -122,4 +122,18 @@ struct ComposeDialectTests {
             #expect(plain.contains("p/db: is removed"), "\(plain)")
         }
     }
+
+    /// Each new version starts on the other host, so one of the two rounds leaves the old container on the caller's host.
+    @Test("exec enters the new container while the replaced one is still running on another host")
+    func entersNewest() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let domain = try await DataHosts(hosts)
+            try await domain.apply("services:\n  app: {\(DataHosts.idle)}", on: hosts[0])
+            for round in 1...2 {
+                try await domain.apply(
+                    "services:\n  app: {\(DataHosts.idle), environment: [ROUND=\(round)]}", on: hosts[0])
+                #expect(try await domain.inside("app", "echo $ROUND", from: hosts[0]) == "\(round)")
+            }
+        }
+    }
 }
