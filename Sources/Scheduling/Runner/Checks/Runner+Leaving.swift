@@ -1,10 +1,10 @@
 // Stops an instance gracefully while its workload stays up. Callers switch to other instances, or wait for
 // the next, before the program gets its stop signal. The launcher does the waiting.
 
-import Orders
 import CLinuxShims
 import Glibc
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

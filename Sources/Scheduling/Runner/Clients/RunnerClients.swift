@@ -1,8 +1,8 @@
 // The runner's listening socket, its open connections, and the clients that watch its state.
 
-import Orders
 import Glibc
 import Identity
+import Orders
 import Primitives
 import Workloads
 

@@ -1,10 +1,10 @@
 // Pulls a new version's images while the previous version keeps serving. `mesh apply` has pulled them on its
 // own host.
 
-import Orders
 import CLinuxShims
 import Glibc
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

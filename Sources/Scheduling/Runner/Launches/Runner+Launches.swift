@@ -1,9 +1,9 @@
 // Executes the supervisor's orders, and reports exits and check results back to it.
 
-import Orders
 import CLinuxShims
 import Glibc
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

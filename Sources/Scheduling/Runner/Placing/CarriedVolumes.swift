@@ -1,9 +1,9 @@
 // Writes the files embedded in an order to this host's volumes. Frozen files never replace data
 // (`GeneratedVolume`).
 
-import Orders
 import Glibc
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

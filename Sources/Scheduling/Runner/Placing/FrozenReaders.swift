@@ -1,9 +1,9 @@
 // A workload with an untied volume may run on another host than that volume's home. It reads frozen files there
 // (`GeneratedVolume`), goes to the data at its next start, and its directory never counts as the volume.
 
-import Orders
 import Glibc
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO

@@ -1,8 +1,8 @@
 // Lets programs that depend on a lease run only while this host holds it, and passes the deadline to each
 // launch.
 
-import Orders
 import Glibc
+import Orders
 import Placement
 import Primitives
 import SystemIO

@@ -1,8 +1,8 @@
 // The runner's connection to `StoreRelay`, through which it writes to the domain's store.
 
-import Orders
 import Glibc
 import Identity
+import Orders
 import Placement
 import Primitives
 import SystemIO
