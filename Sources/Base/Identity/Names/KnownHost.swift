@@ -5,7 +5,7 @@ package struct KnownHost: Hashable, Sendable {
     package var name: String
     /// The key id of its issuer, by which the policy revokes the host.
     package var issuerKeyID: [UInt8]
-    /// Where its node listens; empty where it has never said so.
+    /// The endpoints of the host's node; empty if the host never announced any.
     package var endpoints: [Endpoint]
     /// The host's version of mesh; empty for releases that don't report it.
     package var version: String
@@ -14,10 +14,10 @@ package struct KnownHost: Hashable, Sendable {
     /// Connected with this host's node, or heard of through others'.
     package var isHere = false
     package var isOwn = false
-    /// The ids of its operator's and its policy key, by which it may operate the domain; empty where it has none.
+    /// The ids of the host's operator key and policy key; empty if the host has neither.
     package var keyIDs: [[UInt8]] = []
-    /// The workloads that it may run, by its issuer's certificate; empty where that isn't known. In the node's file alone,
-    /// as the next one is.
+    /// The workloads that the host's issuer certificate allows; empty if unknown. This field and
+    /// `readsSealedOrders` are stored only in the node's file.
     package var names: [IdentityPattern] = []
     /// As the host's announcement states it.
     package var readsSealedOrders = false

@@ -51,7 +51,7 @@ extension Amount {
 }
 
 extension Amount {
-    /// `4m12s`; nil where there is no such time.
+    /// Formats the remaining time, such as `4m12s`. Returns nil if `time` is nil.
     package static func duration(until time: WallTime?) -> String? {
         time.map { Amount.duration(seconds: max(0, Int($0.seconds) - WallTime.currentSeconds())) }
     }
