@@ -3,6 +3,7 @@ import ArgumentParser
 import HostClient
 import HostSupport
 import Volumes
+import Workloads
 
 struct VolumeCopy: Command {
     static let configuration = CommandConfiguration(
@@ -39,6 +40,25 @@ struct VolumeCopy: Command {
         let text =
             "\(group.volumes.joined(separator: ", ")): copied to \(holders.joined(separator: ", ")), with "
             + (pause == 0 ? "no pause" : "a pause of \(pause) ms")
-        return CommandOutput(text: (options.json ? "\(facts)" : Table.visible(text)) + "\n")
+        return CommandOutput(
+            text: (options.json ? "\(facts)" : Table.visible(text)) + "\n",
+            warning: holders.compactMap { prepare($0, for: group, hosts) }.joined())
+    }
+
+    /// Waits until a host with a copy has the group's images. The host also fetches them in the background, but a user may
+    /// switch the home off right after this command. Only an operator can make the request.
+    ///
+    /// - Returns: a warning if the host isn't ready to run the group.
+    private func prepare(_ host: String, for group: VolumeGroup, _ hosts: DomainHosts) -> String? {
+        guard group.fixedMount == nil, group.members.allSatisfy({ hosts.mayOperate($0.spec.workload) }) else {
+            return nil
+        }
+        do {
+            try HostLink(to: host, options.directories.paths).ask(.prepare(volume: group.volumes[0]))
+            return nil
+        } catch {
+            let risk: String = "\(host) has the copy, but may be unable to start \(group.title)"
+            return Table.visible("warning: \(risk): \(CommandError(error))") + "\n"
+        }
     }
 }
