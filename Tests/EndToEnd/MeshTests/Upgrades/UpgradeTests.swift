@@ -137,9 +137,15 @@ struct UpgradeTests {
         return outcome.output
     }
 
-    @Test("three hosts under load refuse no connection, lose no write and restart no program")
-    func domain() async throws {
+    /// - Parameter release: the release that the hosts start with, and whose `mesh upgrade` runs; nil for this build.
+    @Test(
+        "three hosts under load refuse no connection, lose no write and restart no program",
+        arguments: Effort.cases(FormerRelease?.none, long: .version3))
+    func domain(from release: FormerRelease?) async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
+            if let release {
+                for host in hosts { try await host.install(try await host.mesh.unpack(release)) }
+            }
             let a = hosts[0]
             // A long run has ten upgrades under the full load, in place of one under a light one.
             let load = try UpgradeLoad(isFull: Effort.isLong)
@@ -154,28 +160,28 @@ struct UpgradeTests {
             try await a.does(["apply"] + load.configs(on: a))
             try await load.goesOn()
             let before = try await programs(hosts)
-            let builds = [
-                try await build("next", changing: Executables.names, in: a.mesh),
-                try await a.receive(Executables.directory.get()),
-            ]
-            let outsider = try await hosts[2].mesh("upgrade", hosts[2].receive(builds[0]), "--plan")
-            #expect(outsider.ending == .exited(1) && outsider.error.contains("operator key"), "\(outsider)")
-            try await gateway(of: hosts[1], from: a, to: builds[0], load)
+            let current = try await a.receive(Executables.directory.get())
+            var builds = [current]
+            if release == nil {
+                let next = try await build("next", changing: Executables.names, in: a.mesh)
+                builds = (0..<(Effort.isLong ? 10 : 1)).map { $0 % 2 == 0 ? next : current }
+                let outsider = try await hosts[2].mesh("upgrade", hosts[2].receive(next), "--plan")
+                #expect(
+                    outsider.ending == .exited(1) && outsider.error.contains("operator key"), "\(outsider)")
+                try await gateway(of: hosts[1], from: a, to: next, load)
+            }
 
-            let rounds = Effort.isLong ? 10 : 1
-            for round in 0..<rounds {
-                _ = try await upgrade(from: a, [builds[round % 2]])
+            for build in builds {
+                _ = try await upgrade(from: a, [build])
                 try await load.goesOn()
                 for host in hosts {
                     for instance in try await loaded(host) {
-                        #expect(
-                            UpgradeLoad.runs(
-                                instance["sidecar_pid"].number, builds[round % 2] + "/mesh-sidecar"))
+                        #expect(UpgradeLoad.runs(instance["sidecar_pid"].number, build + "/mesh-sidecar"))
                     }
                 }
             }
             #expect(try await programs(hosts) == before)
-            try await load.check(upgrades: rounds)
+            try await load.check(upgrades: builds.count)
             for host in hosts { await host.stopHard() }
         }
     }
