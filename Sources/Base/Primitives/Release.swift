@@ -1,4 +1,4 @@
 /// The release that all programs of one installation belong to.
 package enum Release {
-    package static let version = "0.3.0"
+    package static let version = "0.4.0"
 }
