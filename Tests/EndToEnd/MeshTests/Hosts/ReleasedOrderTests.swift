@@ -39,10 +39,11 @@ struct ReleasedOrderTests {
             let site = try await DataHosts(hosts, awaitsAll: release == .version3)
             try await site.shell(a, "mkdir data html; echo 1 >one; echo 2 >html/page")
             try await site.apply(Self.file, on: a)
+            // The shell creates the file before the id is written, and grep fails until then.
             func runs() async throws -> [String] {
                 [
-                    try await site.inside("db", "busybox cat /data/run", from: a),
-                    try await site.inside("web", "busybox cat /data/run", from: a),
+                    try await site.inside("db", "busybox grep . /data/run", from: a),
+                    try await site.inside("web", "busybox grep . /data/run", from: a),
                 ]
             }
             let before = try await runs()

@@ -43,17 +43,24 @@ struct ComposeDialectTests {
                 services:
                   stubborn: {image: box, command: [sh, -c, 'trap : TERM; echo run $RUN; while :; do busybox sleep infinity; done'], stop_grace_period: 1h, ports: ['127.0.0.1::80']}
                   failing: {image: box, command: [sh, -c, 'exit 4'], restart: always, profiles: [other]}
-                  job: {image: box, command: [sh, -c, 'until [ -e /go ]; do busybox sleep 0.1; done; exit 5'], profiles: [other]}
+                  job: {image: box, command: [sh, -c, 'until [ -e /go ]; do busybox sleep 0.1; done; busybox rm /go; exit 5'], profiles: [other]}
                   ill: {\(ProjectShell.idle), healthcheck: {test: exit 1, start_period: 1h}, profiles: [other]}
                 """)
+            // `wait` refuses a job that has already exited, so the job runs again if `wait` has started too late.
             let script = """
                 export RUN=1; mesh compose up -d; mesh compose down -t 1; RUN=2 mesh compose up -d
                 until mesh compose logs | grep -q 'run 2'; do sleep 0.2; done; mesh compose logs
                 mesh compose port stubborn 80 | cut -d: -f1; mesh compose top | grep -v trap | grep -c 'sleep infinity'
                 mesh -p shop stop -t 1 stubborn >&2; mesh compose ps -a --format '{{.State}} {{.ExitCode}}'
                 mesh compose up -d failing; mesh compose up -d job
-                mesh compose exec -d job sh -c 'busybox sleep 3; : >/go'; mesh compose wait job >&2 || echo "wait $?"
+                while :; do
+                    mesh compose exec -d job sh -c 'busybox sleep 3; : >/go'
+                    code=0; said=$(mesh compose wait job 2>&1) || code=$?; echo "$said" >&2
+                    case $said in *'no container of job is running'*) mesh compose start job >&2 ;; *) break ;; esac
+                done
+                echo "wait $code"
                 mesh compose up --wait --wait-timeout 1 ill || echo "timeout $?"
+                until mesh compose ps --services --status running ill | grep -qx ill; do sleep 0.2; done
                 mesh compose --dry-run --profile other down 2>&1 | grep -c 'dry run: remove shop/'
                 (cd /; mesh compose -p shop ps --services --status running | grep -x ill; mesh compose -p shop down -t 0)
                 mesh compose ls -q
