@@ -63,6 +63,13 @@ struct ProjectDataTests {
             let launches = try await home.launchers().filter { $0.key.hasPrefix("p/") }
             try await site.apply(Self.project(settings, web: "independent: true"), on: a)
             #expect(try await home.launchers().filter { $0.key.hasPrefix("p/") } == launches)
+            // An apply that restarts nothing doesn't wait for other hosts, and a move needs both ends to agree on the group.
+            for host in [home, holder] {
+                try await eventually("\(host.name) to separate the services", within: DataHosts.slow) {
+                    let found: JSON? = try await site.forecast(losing: home, on: host)["p/web"]
+                    return found?["text"].text?.contains("independent: true") == false
+                }
+            }
             try await site.type(a, "volume", "move", "p/files", holder.name)
             #expect(try await site.home(of: "db", a).name == home.name)
 
