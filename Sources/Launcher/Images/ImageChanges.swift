@@ -66,7 +66,9 @@ struct ImageChanges {
         self.init(of: program, beside: first)
         try make()
         guard try lock() else {
-            throw LaunchFailure("\(directory) is in use by another instance", fix: "try again")
+            throw LaunchFailure(
+                "\(directory) is in use by another instance of this workload",
+                fix: "try again after it has exited")
         }
         try begin(over: base)
     }
@@ -88,7 +90,9 @@ struct ImageChanges {
         flock(gate, LOCK_EX)
         try make()
         guard try lock() else {
-            throw LaunchFailure("\(directory) is in use by another instance", fix: "try again")
+            throw LaunchFailure(
+                "\(directory) is in use by another instance of this workload",
+                fix: "try again after it has exited")
         }
         try begin(over: "")
     }

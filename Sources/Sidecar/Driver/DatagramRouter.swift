@@ -84,7 +84,8 @@ final class DatagramRouter: DatagramOwner {
         do {
             try listen(endpoint)
         } catch {
-            driver.logger.warning("dropped a UDP reply from unexpected source \(endpoint): \(error)")
+            driver.logger.warning(
+                "dropped a UDP reply from \(endpoint): cannot open a socket to deliver it: \(error)")
         }
         listeners[endpoint]?.isServed = false
         return listeners[endpoint]

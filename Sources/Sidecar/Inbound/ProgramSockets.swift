@@ -114,7 +114,8 @@ final class ProgramSockets {
             isListening(for: port) == true
         else { return }
         do { try ownPorts.expect(at: dialled, leadingTo: driver.core.place(of: port).port) } catch {
-            driver.logger.warning("the program can't reach itself at \(dialled): \(error)")
+            driver.logger.warning(
+                "cannot listen on \(dialled) to connect the program to its own port: \(error)")
         }
     }
 

@@ -108,7 +108,8 @@ extension YAMLValue {
         let text = try required(key)
         guard let path = try? ConfigurationGrammar.volumeTarget(text) else {
             throw ConfigurationProblem(
-                line: line, "\(key) \"\(text)\" is not a valid absolute path", fix: "start the path with /")
+                line: line, "\(key) \"\(text)\" is not a valid absolute path",
+                fix: "use a path below /, without ..")
         }
         return path
     }

@@ -50,7 +50,7 @@ package enum OperatingHosts {
         return [
             .note(
                 "host",
-                "this host does not receive the domain's deployments, "
+                "this host has not been enabled for the domain's deployments yet, "
                     + "and accepts no workloads or volume copies",
                 fix: "enable it: mesh hosts uncordon \(host)")
         ]

@@ -52,7 +52,8 @@ package struct UnitFile {
         }
         guard let equals = trimmed.firstIndex(of: "="), !section.isEmpty else {
             throw FileNote(
-                line, "\"\(trimmed.prefix(80))\" is neither a section nor KEY=VALUE", fix: "correct it")
+                line, "\"\(trimmed.prefix(80))\" is neither a section nor KEY=VALUE inside a section",
+                fix: "correct it")
         }
         let key = UnitKeys.spelled(key: UnitFile.trimmed(trimmed[..<equals]), in: section)
         let value = String(UnitFile.trimmed(trimmed[trimmed.index(after: equals)...]))

@@ -69,7 +69,7 @@ struct LifecyclePlanner {
                 continue
             }
             throw .invalid(
-                "\(title) is on \(host.host), and nothing was changed",
+                "cannot remove volumes from here: \(title) is on \(host.host), and nothing was changed",
                 fix: "run mesh down, and then on that host: mesh volume remove \(title)")
         }
         if draft.defect != .refusesLate { try refuseUsers(of: own, besides: Set(names)) }

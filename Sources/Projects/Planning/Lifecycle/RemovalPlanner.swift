@@ -132,7 +132,8 @@ struct RemovalPlanner {
             }
             guard let title = others.first else { continue }
             throw .invalid(
-                "the copy on \(host.host) also has the only data of \(title); nothing was changed",
+                "cannot remove the volumes: the copy on \(host.host) also has the only data of \(title); "
+                    + "nothing was changed",
                 fix: "start the project from that copy first, or remove it there: mesh volume remove \(title)"
             )
         }
