@@ -114,6 +114,7 @@ struct ProjectDataTests {
     func laterWrites() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, site) = (hosts[0], try await DataHosts(hosts))
+            // The hosts' images differ, so the host with the copy can start the database only if the copy has brought its image.
             for host in hosts {
                 try await host.provideImages(["shop": try await DataTests().shopImage(a.mesh)])
             }
@@ -135,6 +136,10 @@ struct ProjectDataTests {
             }
             _ = try await sql("create table rows as select 1", from: a)
             let (home, holder) = (try await site.home(of: "db", a), try await site.copy("db", from: a))
+            try await eventually("a copy without a warning", within: DataHosts.slow) {
+                let copied = try await site.outcome(a, ["volume", "copy", "p/rows"])
+                return copied.isSuccess && !copied.error.contains("warning:")
+            }
             let lock = try await home.lockStore("own-")
             _ = try await sql(
                 "insert into rows values (2); create table marker as select $$later-write$$", from: a)
