@@ -33,20 +33,25 @@ final class DatagramRouter: DatagramOwner {
     }
 
     /// Routes a datagram that the workload sent to a VIP through its TAP device.
-    func receive(_ datagram: [UInt8], from source: Endpoint, to destination: Endpoint, on stack: StackClient)
-    {
+    func receive(_ datagram: [UInt8], from source: Endpoint, to destination: Endpoint) {
         let listener = stackListeners[destination]
         if let association = callerPorts.framed(from: destination, to: source, orAnyPort: listener == nil) {
             return association.answer(ByteBuffer(bytes: datagram), fromPort: source.port)
         }
         if let listener { return listener.received(ByteBuffer(bytes: datagram), from: source) }
+        holdUnserved(ByteBuffer(bytes: datagram), from: source, to: destination)
+    }
+
+    func holdUnserved(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint) {
         let dial = RefusedDial(source: source, destination: destination, .udp)
-        driver.dials.hold(dial) { [unowned self, weak stack] in
-            if let listener = stackListeners[destination] {
-                return listener.received(ByteBuffer(bytes: datagram), from: source)
+        // The copy lets the much larger buffer of the read be released.
+        let datagram = ByteBuffer(bytes: bytes.readableBytesView)
+        driver.dials.hold(dial) { [unowned self] in
+            if let listener = stackListeners[destination] ?? listeners[destination], listener.isServed {
+                return listener.received(datagram, from: source)
             }
             driver.feed(.dialRefused(dial))
-            stack?.refuse(datagramFrom: source, to: destination)
+            sendPortUnreachable(source: source, destination: destination)
         }
     }
 
@@ -58,7 +63,7 @@ final class DatagramRouter: DatagramOwner {
 
     func closeStackListener(at endpoint: Endpoint) { stackListeners.removeValue(forKey: endpoint)?.close() }
 
-    func closeListener(at endpoint: Endpoint) { listeners.removeValue(forKey: endpoint)?.close() }
+    func withdrawListener(at endpoint: Endpoint) { listeners[endpoint]?.withdraw() }
 
     // MARK: Outbound
 
@@ -91,7 +96,7 @@ final class DatagramRouter: DatagramOwner {
         return listeners[endpoint]
     }
 
-    func guestsLeft(_ listener: DatagramListener) {
+    func removeListener(_ listener: DatagramListener) {
         let endpoint = listener.endpoint
         if stackListeners[endpoint] === listener { stackListeners[endpoint] = nil }
         if listeners[endpoint] === listener { listeners[endpoint] = nil }

@@ -82,7 +82,10 @@ extension PublishedDatagrams: DatagramOwner {
     /// The host has no socket for answers from other ports of the callee.
     func listener(forGuestsAt endpoint: Endpoint) -> DatagramListener? { nil }
 
-    func guestsLeft(_ listener: DatagramListener) {}
+    func removeListener(_ listener: DatagramListener) {}
+
+    /// A published port is served for as long as its socket is open.
+    func holdUnserved(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint) {}
 
     func sendPortUnreachable(source: Endpoint, destination: Endpoint) {}
 }

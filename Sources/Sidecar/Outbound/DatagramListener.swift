@@ -20,6 +20,8 @@ final class DatagramListener: ChannelInboundHandler {
     private let answers: (([UInt8], Endpoint) -> Void)?
     private var context: ChannelHandlerContext?
     private var associations: [Endpoint: OutboundAssociation] = [:]
+    /// Associations that were open when the endpoint was withdrawn. They only receive answers.
+    private var draining: Set<FlowHandle> = []
     /// Sources whose association was just cut; what they send is dropped until then.
     private var silenced: [Endpoint: MonotonicTime] = [:]
     private var isClosed = false
@@ -75,6 +77,20 @@ final class DatagramListener: ChannelInboundHandler {
         context?.close(promise: nil)
     }
 
+    /// Stops serving, and closes after the open associations have ended. A callee's withdrawal travels through
+    /// the nodes, so it can arrive before the callee's last answers.
+    func withdraw() {
+        isServed = false
+        draining.formUnion(associations.values.map(\.handle))
+        associations = [:]
+        silenced = [:]
+        removeIfUnused()
+    }
+
+    private func removeIfUnused() {
+        if !isServed, !isClosed, guests.isEmpty, draining.isEmpty { owner.removeListener(self) }
+    }
+
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
         if isClosed { return context.close(promise: nil) }
@@ -92,7 +108,7 @@ final class DatagramListener: ChannelInboundHandler {
 
     func received(_ bytes: ByteBuffer, from source: Endpoint) {
         if let guest = guests[source] { return guest.send(bytes, to: endpoint.port) }
-        guard isServed else { return owner.sendPortUnreachable(source: source, destination: endpoint) }
+        guard isServed else { return owner.holdUnserved(bytes, from: source, to: endpoint) }
         guard !isSilenced(source) else { return }
         if let association = associations[source] { return association.send(bytes, to: endpoint.port) }
         let made = owner.newAssociation { OutboundAssociation($0, from: source, on: self, owner: owner) }
@@ -126,10 +142,11 @@ final class DatagramListener: ChannelInboundHandler {
     fileprivate func dismiss(_ guest: OutboundAssociation, from source: Endpoint) {
         guard guests[source] === guest else { return }
         guests[source] = nil
-        if !isServed, guests.isEmpty { owner.guestsLeft(self) }
+        removeIfUnused()
     }
 
-    fileprivate func ended(_ source: Endpoint, silencedUntil: MonotonicTime?) {
+    fileprivate func ended(_ flow: FlowHandle, from source: Endpoint, silencedUntil: MonotonicTime?) {
+        guard draining.remove(flow) == nil else { return removeIfUnused() }
         associations[source] = nil
         if let silencedUntil, silenced.count < Limits.associationsMaximum {
             silenced[source] = silencedUntil
@@ -155,7 +172,9 @@ protocol DatagramOwner: FlowOwner {
     /// For a callee that answers from an endpoint that may not have been dialled: the listener there, or a new one for guests
     /// alone.
     func listener(forGuestsAt endpoint: Endpoint) -> DatagramListener?
-    func guestsLeft(_ listener: DatagramListener)
+    func removeListener(_ listener: DatagramListener)
+    /// Takes a datagram for an endpoint that isn't served, and refuses it unless the callee has just opened the port.
+    func holdUnserved(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint)
     /// Tells the workload that nothing takes what it sent from `source` to `destination`.
     func sendPortUnreachable(source: Endpoint, destination: Endpoint)
 }
@@ -164,7 +183,8 @@ protocol DatagramOwner: FlowOwner {
 final class OutboundAssociation: Association {
     let handle: FlowHandle
     private let source: Endpoint
-    private unowned let listener: DatagramListener
+    /// The reference is strong because an association can outlive the owner's reference to its listener.
+    private let listener: DatagramListener
     private unowned let owner: any DatagramOwner
     private var link: (any StreamLink)?
     private var stream = StreamID(number: 0)
@@ -261,6 +281,8 @@ final class OutboundAssociation: Association {
     /// After a decision, what the source sends in the next second is dropped: it would only be decided
     /// again.
     private func close(_ reason: CloseReason) {
+        // The link doesn't complete a read whose last frame has ended the stream.
+        receiveComplete()
         isOver = true
         link = nil
         held = []
@@ -268,7 +290,7 @@ final class OutboundAssociation: Association {
         others = [:]
         answering = nil
         let now = MonotonicTime.current()
-        listener.ended(source, silencedUntil: reason.isDecision ? now + .seconds(1) : nil)
+        listener.ended(handle, from: source, silencedUntil: reason.isDecision ? now + .seconds(1) : nil)
         if reason == .workloadRefused {
             owner.sendPortUnreachable(source: source, destination: listener.endpoint)
         }

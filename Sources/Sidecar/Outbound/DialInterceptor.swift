@@ -54,7 +54,7 @@ final class DialInterceptor {
         if driver.network?.datapath == .slirp { return driver.tap.unlisten(address, port) }
         switch port.protocol {
         case .tcp: listeners.unlisten(Endpoint(address, port.port))
-        case .udp: driver.datagrams.closeListener(at: Endpoint(address, port.port))
+        case .udp: driver.datagrams.withdrawListener(at: Endpoint(address, port.port))
         }
     }
 

@@ -161,7 +161,7 @@ final class TAPNetwork: StackClientDelegate {
             return driver.dns.server.received(
                 datagram, .frames { [weak stack] in stack?.send($0, from: destination, to: source) })
         }
-        driver.datagrams.receive(datagram, from: source, to: destination, on: stack)
+        driver.datagrams.receive(datagram, from: source, to: destination)
     }
 
     // MARK: Listeners

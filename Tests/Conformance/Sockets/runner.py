@@ -59,6 +59,8 @@ class Runner:
         """Returns the result, and the directory of the run through mesh, which the caller removes."""
         directory = self.new_directory()
         mesh, seconds = self.observe(case, directory)
+        if not case.fault and not case.has_old_sidecar:
+            mesh.problems += [f"the sidecar of {name} crashed" for name in replaced_sidecars(directory)]
         kernel = [] if case.fault else self.on_kernel(case.on_kernel, 1)
         if kernel and kernel[0].notes != mesh.notes:
             kernel = self.on_kernel(case.on_kernel, 2)
@@ -127,6 +129,13 @@ class Runner:
             self.is_stopped = True
             for process in self.processes:
                 end(process)
+
+
+def replaced_sidecars(directory: Path) -> list[str]:
+    """Names the workloads with records of a second sidecar. A launcher replaces a crashed sidecar so quickly that a
+    program which retries would hide the crash."""
+    records = directory.glob("*/state/records/*/*/*.jsonl")
+    return sorted({path.parent.name for path in records if b'"incarnation":2' in path.read_bytes()})
 
 
 def end(process: subprocess.Popen[str]) -> None:

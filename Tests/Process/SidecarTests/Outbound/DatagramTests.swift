@@ -40,6 +40,47 @@ struct DatagramTests {
         }
     }
 
+    @Test("a callee's last answer arrives after its port was withdrawn, and then the listener closes")
+    func answerAfterWithdrawal() async throws {
+        try await withFixture { fixture in
+            let virtual = Endpoint(IPAddress(v4: 0x7F00_0039), try LoopbackServer.freePort())
+            try await fixture.run { state in
+                state.listener = DatagramListener(virtual, owner: state)
+                try state.listener?.open(state.thread, on: state.loop)
+            }
+            let workload = DatagramSocket(0x7F00_0001)
+            #expect(Socket.connect(workload.descriptor, to: virtual) == 0)
+            workload.send("one")
+            #expect(await fixture.eventually { $0.beganCount == 1 })
+            try await fixture.run { state in
+                state.joinOutbound()
+                state.listener?.withdraw()
+            }
+            workload.send("late")
+            #expect(await fixture.eventually { $0.unreachable?.destination == virtual })
+            try await fixture.run { state in
+                state.outbound?.receiveDatagram(ByteBuffer(string: "last"))
+                state.outbound?.receiveReset(.shutdown)
+            }
+            #expect(workload.receive() == "last")
+            #expect(await fixture.eventually { $0.listener == nil && $0.link.sent == Array("one".utf8) })
+        }
+    }
+
+    @Test("an association can end after the owner has dropped its listener")
+    func outlivesListener() async throws {
+        try await withFixture { fixture in
+            let address = IPAddress(v4: 0x7F00_0001)
+            try await fixture.run { state in
+                state.listener = DatagramListener(Endpoint(address, 1), owner: state) { _, _ in }
+                state.listener?.received(ByteBuffer(string: "one"), from: Endpoint(address, 2))
+                state.listener = nil
+            }
+            try await fixture.run { $0.outbound?.receiveReset(.shutdown) }
+            #expect(await fixture.eventually { $0.ended == .shutdown })
+        }
+    }
+
     @Test("a refused association tells the workload, and the next datagram begins another")
     func refusedOutbound() async throws {
         try await withFixture { fixture in
@@ -226,9 +267,14 @@ final class DatagramState: DatagramOwner {
         return listener
     }
 
-    func guestsLeft(_ listener: DatagramListener) {
+    func removeListener(_ listener: DatagramListener) {
         guestListener = nil
+        if self.listener === listener { self.listener = nil }
         listener.close()
+    }
+
+    func holdUnserved(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint) {
+        sendPortUnreachable(source: source, destination: destination)
     }
 
     func sendPortUnreachable(source: Endpoint, destination: Endpoint) {
