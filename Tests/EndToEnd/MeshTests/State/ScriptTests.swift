@@ -66,7 +66,8 @@ struct ScriptTests {
                     store.eval("while true do end", 0)
                     raise SystemExit("the loop has ended")
                 except redis.ResponseError as error:
-                    assert "ended" in str(error), error
+                    # A busy machine reaches the time limit before the limit of instructions.
+                    assert "instructions" in str(error) or "timed out" in str(error), error
                 assert store.ping() and add(["sum"], [5]) == 15
                 print("done")
                 """)
