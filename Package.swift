@@ -286,7 +286,7 @@ let testTargets: [Target] = [
         ]),
     tests("Unit/ReplicatedStateTests", ["Primitives", "ReplicatedState", "SeededInput"]),
     tests("Unit/RendezvousTests", ["Primitives", "Rendezvous", "SeededInput"]),
-    tests("Unit/SystemIOTests", ["Identity", "Primitives", "SystemIO"]),
+    tests("Unit/SystemIOTests", ["CLinuxShims", "Identity", "Primitives", "SystemIO"]),
     tests(
         "Unit/RunnerTests",
         ["Identity", "Orders", "Placement", "Primitives", "Runner", "SeededInput", "SystemIO", "Workloads"]),

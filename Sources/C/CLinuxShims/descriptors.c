@@ -9,11 +9,36 @@
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/vfs.h>
 #include <unistd.h>
+
+static ssize_t send_message(int socket, const struct msghdr *message) {
+    ssize_t sent;
+    do {
+        sent = sendmsg(socket, message, MSG_NOSIGNAL);
+    } while (sent < 0 && errno == EINTR);
+    return sent;
+}
+
+/// The kernel compares the descriptors in flight of all the user's processes with the sender's soft limit of open files, and
+/// sidecars pass thousands during a burst of connections. The limit is restored because programs inherit it.
+static ssize_t send_at_hard_limit(int socket, const struct msghdr *message) {
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_NOFILE, &limit) < 0 || limit.rlim_cur == limit.rlim_max) {
+        errno = ETOOMANYREFS;
+        return -1;
+    }
+    setrlimit(RLIMIT_NOFILE, &(struct rlimit){.rlim_cur = limit.rlim_max, .rlim_max = limit.rlim_max});
+    ssize_t sent = send_message(socket, message);
+    int code = errno;
+    setrlimit(RLIMIT_NOFILE, &limit);
+    errno = code;
+    return sent;
+}
 
 ssize_t mesh_send(int socket, const void *bytes, size_t size, const int *descriptors, size_t count) {
     if (count > MESH_DESCRIPTORS_MAXIMUM) {
@@ -32,11 +57,8 @@ ssize_t mesh_send(int socket, const void *bytes, size_t size, const int *descrip
         header->cmsg_len = CMSG_LEN(sizeof(int) * count);
         memcpy(CMSG_DATA(header), descriptors, sizeof(int) * count);
     }
-    ssize_t sent;
-    do {
-        sent = sendmsg(socket, &message, MSG_NOSIGNAL);
-    } while (sent < 0 && errno == EINTR);
-    return sent;
+    ssize_t sent = send_message(socket, &message);
+    return sent < 0 && errno == ETOOMANYREFS ? send_at_hard_limit(socket, &message) : sent;
 }
 
 /// Copies the descriptors of one control message out, and closes those that find no room.

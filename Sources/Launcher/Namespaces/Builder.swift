@@ -62,7 +62,10 @@ struct Builder {
             hasPortProxy: plan.configuration.hasPortProxy, host: HostSettings.read(), by: &maker)
         let descriptors = [maker.workload, maker.mesh, maker.tap].filter { $0 >= 0 }
         guard Packet.send(BuilderReport.network(network).encoded(), descriptors: descriptors, to: channel)
-        else { throw LaunchFailure("the launcher has exited", fix: "") }
+        else {
+            throw LaunchFailure(
+                "cannot pass the workload's network to the launcher: \(errorText(errno))", fix: "")
+        }
         if maker.dials >= 0 {
             Packet.send(BuilderReport.dials.encoded(), descriptors: [maker.dials], to: channel)
         }
