@@ -70,8 +70,7 @@ final class DatagramListener: ChannelInboundHandler {
             .whenFailure { _ in }
     }
 
-    /// New datagrams are answered by the kernel: port unreachable. Associations that are open go on in
-    /// the core's hands, which ends them.
+    /// Closes the socket at once, so the kernel answers new datagrams with "port unreachable". See also `withdraw()`.
     func close() {
         isClosed = true
         context?.close(promise: nil)
