@@ -8,6 +8,8 @@ import HostSupport
 import Identity
 import Orders
 import Placement
+import Primitives
+import SystemIO
 import Workloads
 
 package struct LostHome {
@@ -125,7 +127,7 @@ package struct LostHome {
                     let notice =
                         "\(move.group.title): the copy on \(move.home) is \(held.age) old, and later writes are missing"
                     Notices.send(Table.visible("mesh: \(notice)") + "\n")
-                    try LostHome.adopt(held, of: move.group, on: move.home, hosts.runner.paths, tries: 4)
+                    try LostHome.adopt(held, of: move.group, on: move.home, hosts.runner.paths, tries: 8)
                 }
                 if move.needsAcceptance {
                     try VolumeRecovery.accept(
@@ -155,7 +157,8 @@ package struct LostHome {
         }
     }
 
-    /// After a manager's removal the other host may take a moment to hear of the new roots and orders.
+    /// After a manager's removal the other host may take a moment to hear of the new roots and orders, and a
+    /// restart of its agent takes five seconds.
     static func adopt(
         _ held: VolumeRecord, of group: VolumeGroup, on host: String, _ paths: MeshPaths, tries: Int
     ) throws {
@@ -175,8 +178,17 @@ package struct LostHome {
     ///
     /// - Returns: lines about those that begin, and those that wait.
     package static func afterRemoval(of host: String, _ paths: MeshPaths) -> String {
-        guard let hosts = DomainHosts.ofVolumes(paths), hosts.key != nil else { return "" }
+        guard let hosts = DomainHosts.running(paths), hosts.key != nil else { return "" }
         do {
+            // Nothing repeats this step later, so it must not be skipped while the store reconnects.
+            let deadline: Int = MonotonicTime.awakeMilliseconds() + 10_000
+            guard
+                try hosts.runner.wait(deadline: deadline, recheck: 500, until: { try hosts.placed().isHeard })
+            else {
+                throw CommandError(
+                    "cannot start the services of \(host): this host has not synchronized with the domain",
+                    fix: "")
+            }
             let (begun, failures) = try LostHome(host, empty: [], accepted: [], hosts).carryOut(hosts)
             Notices.send(failures)
             let waiting = try PendingWorkload.all(hosts).filter { $0.home == host }
