@@ -50,7 +50,7 @@ struct VolumeCopy: Command {
     ///
     /// - Returns: a warning if the host isn't ready to run the group.
     private func prepare(_ host: String, for group: VolumeGroup, _ hosts: DomainHosts) -> String? {
-        guard group.fixedMount == nil, group.members.allSatisfy({ hosts.mayOperate($0.spec.workload) }) else {
+        guard group.fixedMount == nil, hosts.mayOperate(group) else {
             return nil
         }
         do {

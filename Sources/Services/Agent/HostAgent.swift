@@ -193,7 +193,7 @@ final class HostAgent {
 
     private func fetchStandbyImages() {
         let copies: [VolumeRecord] = VolumeRecords(paths: paths).all.filter(\.isCopy)
-        let namespaces = Set(copies.flatMap(\.volumes).map { String($0.prefix { $0 != "/" }) })
+        let namespaces: Set<String> = StandbyImages.namespaces(of: copies)
         guard !namespaces.isEmpty else { return }
         start("the images of \(namespaces.sorted().joined(separator: ", "))") { [paths] in
             try StandbyImages.fetch(of: namespaces, paths)

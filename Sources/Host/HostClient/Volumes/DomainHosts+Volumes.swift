@@ -93,6 +93,11 @@ extension DomainHosts {
         return found[0]
     }
 
+    /// Whether this host's operator key covers all services of the group.
+    package func mayOperate(_ group: VolumeGroup) -> Bool {
+        group.members.allSatisfy { mayOperate($0.spec.workload) }
+    }
+
     /// - Parameter text: as for `group(withVolume:)`.
     package func split(of text: String) throws(CommandError) -> VolumeSplit? {
         let works: [PlacedList.Work] = try placed().works

@@ -50,7 +50,7 @@ package final class RequestRouter {
         case .unchanged(let record, let digest): return try volumes.confirm(record, digest) ? .done : .more
         case .renew(let volume, let host, let isLast, let wantsNotices):
             return try TransferProgress.report(to: link, if: wantsNotices) {
-                try volumes.renew(volumes.operated(volume), host, isLast)
+                try volumes.renew(volumes.operated(volume, isHome: true), host, isLast)
             }
         case .prepare(let volume): try volumes.prepare(volumes.operated(volume))
         case .adopt(let volume, let time, let isLoss):

@@ -5,6 +5,7 @@ import ConfigFiles
 import Glibc
 import HostClient
 import HostSupport
+import Orders
 import Placement
 import Primitives
 import SystemIO
@@ -12,6 +13,8 @@ import Volumes
 import Workloads
 
 final class VolumeRequests {
+    private static let orderTimeoutMilliseconds: Int = 5_000
+
     private let link: HostLink
     private let paths: MeshPaths
     private let own: HostPeer
@@ -43,8 +46,23 @@ final class VolumeRequests {
         resumptions = orders
     }
 
-    func operated(_ volume: String) throws -> VolumeGroup {
-        let group = try hosts.group(withVolume: volume)
+    /// A request can arrive before the order that caused it, so this waits briefly for the expected group.
+    ///
+    /// - Returns: the current group, which the caller must still check.
+    private func group(withVolume volume: String, awaiting isExpected: (VolumeGroup) -> Bool) throws
+        -> VolumeGroup
+    {
+        var found: VolumeGroup?
+        hosts.runner.wait(deadline: MonotonicTime.awakeMilliseconds() + Self.orderTimeoutMilliseconds) {
+            found = try? hosts.group(withVolume: volume)
+            return found.map(isExpected) ?? false
+        }
+        return try found ?? hosts.group(withVolume: volume)
+    }
+
+    /// - Parameter isHome: whether the request is meant for the volume's home.
+    func operated(_ volume: String, isHome: Bool = false) throws -> VolumeGroup {
+        let group: VolumeGroup = try group(withVolume: volume) { !isHome || $0.home == own.host }
         guard link.peer.mayOperate(group.workloads) || link.peer.host == own.host else {
             throw CommandError(
                 "\(link.peer.host) has no operator key for \(group.title)",
@@ -72,12 +90,14 @@ final class VolumeRequests {
     private func admitted(_ record: VolumeRecord) throws -> VolumeRecord {
         var record = record
         record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecords.clock
-        let group = try hosts.group(withVolume: record.volumes.first ?? "")
         let peer: HostPeer = link.peer
+        func matches(_ group: VolumeGroup) -> Bool {
+            group.home == peer.host && record.volumes.allSatisfy(group.volumes.contains)
+                && record.workloads == group.workloads
+        }
+        let group: VolumeGroup = try group(withVolume: record.volumes.first ?? "", awaiting: matches)
         // A former home that hasn't heard of its successor must not overwrite the successor's copies.
-        guard group.home == peer.host, record.source == peer.host, peer.mayRun(group.workloads),
-            record.volumes.allSatisfy(group.volumes.contains), record.workloads == group.workloads
-        else {
+        guard matches(group), record.source == peer.host, peer.mayRun(group.workloads) else {
             throw CommandError(
                 "the host rejected the copy, which doesn't match its deployment: "
                     + "it expects \(group.title) on \(group.home)",
@@ -96,6 +116,11 @@ final class VolumeRequests {
                 fix: "add a host with the same architecture")
         }
         let records = VolumeRecords(paths: paths)
+        if records.copies(of: record.volumes).isEmpty {
+            fetchPrerequisites(of: record)
+            // The home may have changed during a long fetch.
+            _ = try admitted(offered)
+        }
         if let newer = records.copies(of: record.volumes).first(where: {
             CopyRules.verdict(on: record, over: $0) == .refuse
         }) {
@@ -120,6 +145,28 @@ final class VolumeRequests {
                     older, by: record, among: records.copies(of: older.volumes), try hosts.groups())
             else { continue }
             try HeldCopy(of: older.volumes, paths).retire(after: record.lineages, of: peer.host)
+        }
+    }
+
+    /// Fetches what may exist only on the home, because users take a listed copy to mean that the home can be lost.
+    ///
+    /// A failure must not leave the data unprotected, so it is only logged. The agent's jobs retry both steps.
+    private func fetchPrerequisites(of record: VolumeRecord) {
+        let namespaces: Set<String> = StandbyImages.namespaces(of: [record])
+        var home: DomainHosts.Host?
+        // A new host may have neither the home's status nor the orders' sealed parts, which name images and files.
+        let group: VolumeGroup? = try? group(withVolume: record.volumes[0]) { group in
+            home = try? hosts.all().first { $0.hostStatus.host == record.source }
+            return home?.isAlive == true && !group.members.contains(where: \.spec.isOutline)
+        }
+        // A home that is shutting down has time only for its data.
+        guard let group, home?.hostStatus.duty != .drained else { return }
+        do {
+            _ = try ProjectTransfer(paths).fetch(
+                Set(group.members.flatMap(\.spec.projectDirectories).map(\.digest)))
+            try StandbyImages.fetch(.withoutRegistry, of: namespaces, paths)
+        } catch {
+            AgentLog.write("preparing for the first copy of \(group.title): \(CommandError(error))")
         }
     }
 
@@ -207,7 +254,7 @@ final class VolumeRequests {
     // MARK: The home
 
     func useAside(_ title: String) throws -> [String] {
-        let group: VolumeGroup = try operated(String(title.prefix { $0 != "@" }))
+        let group: VolumeGroup = try operated(String(title.prefix { $0 != "@" }), isHome: true)
         guard group.home == own.host else {
             throw CommandError(
                 "the hosts disagree on where the data is: "

@@ -133,7 +133,7 @@ package enum BackupRestore {
         let all = try hosts.all().map(\.hostStatus)
         guard !all.contains(where: { $0.host == group.home }), own.mayRun(group.workloads),
             all.contains(where: { $0.host == own.host && $0.duty == .open && group.fits($0) }),
-            group.members.allSatisfy({ hosts.mayOperate($0.spec.workload) })
+            hosts.mayOperate(group)
         else {
             return
                 "if \(group.home) is off, start \(group.title) from the restored data: "

@@ -22,7 +22,7 @@ package struct GroupMove {
         self.group = group
         self.host = host
         self.hosts = hosts
-        guard group.members.allSatisfy({ hosts.mayOperate($0.spec.workload) }) else {
+        guard hosts.mayOperate(group) else {
             throw CommandError(
                 "this host has no operator key for \(group.title)",
                 fix: OperatingHosts.advice(hosts.runner.paths, or: "mesh trust operator-key"))

@@ -8,9 +8,20 @@ import HostSupport
 import Identity
 import Images
 import Orders
+import Placement
 import Workloads
 
 package enum StandbyImages {
+    package enum Selection {
+        case all
+        /// Images that were built or imported, which only other hosts can supply.
+        case withoutRegistry
+    }
+
+    package static func namespaces(of copies: [VolumeRecord]) -> Set<String> {
+        Set(copies.flatMap(\.volumes).map { String($0.prefix { $0 != "/" }) })
+    }
+
     /// The spec's images that this host lacks.
     static func missing(for spec: WorkloadSpec, _ paths: MeshPaths) -> [ImageName] {
         let compiled = try? ConfigurationCompiler.compile(spec.configuration, file: spec.source)
@@ -21,8 +32,11 @@ package enum StandbyImages {
         }
     }
 
-    package static func fetch(for spec: WorkloadSpec, _ paths: MeshPaths) throws {
-        for name in missing(for: spec, paths) {
+    package static func fetch(_ selection: Selection = .all, for spec: WorkloadSpec, _ paths: MeshPaths)
+        throws
+    {
+        for name in missing(for: spec, paths)
+        where selection == .all || spec.imageOrigins[name.full]?.index.isEmpty == true {
             let store = ImageStore(paths: paths)
             do throws(CommandError) {
                 _ = try store.bringFromAnywhere(ImageSource(of: name), as: name, ordered: spec.images)
@@ -36,13 +50,15 @@ package enum StandbyImages {
     }
 
     /// Fetches the images of all workloads of these namespaces that this host may run.
-    package static func fetch(of namespaces: Set<String>, _ paths: MeshPaths) throws {
+    package static func fetch(_ selection: Selection = .all, of namespaces: Set<String>, _ paths: MeshPaths)
+        throws
+    {
         guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths) else { return }
         var failure: (any Error)?
         for work in try hosts.placed().works
         where namespaces.contains(work.workload.namespace) && own.mayRun([work.workload.description]) {
             guard case .run(let spec, _, _)? = try hosts.order(of: work.workload)?.subject else { continue }
-            do { try fetch(for: spec, paths) } catch { failure = error }
+            do { try fetch(selection, for: spec, paths) } catch { failure = error }
         }
         if let failure { throw failure }
     }

@@ -26,7 +26,7 @@ package enum VolumeRecovery {
         try accept(group, .held, on: group.home, hosts.runner.paths)
         // The order may name a former machine of that name, which would hold up the next new volume.
         let machine: UInt64? = try hosts.volumeView().status(of: group.home)?.details.machine
-        if hosts.scope == .domain, mayOperate(group, hosts),
+        if hosts.scope == .domain, hosts.mayOperate(group),
             group.members.contains(where: { ![0, machine].contains($0.spec.placement.data.homeMachine) })
         {
             try group.rehome(on: group.home, hosts)
@@ -57,7 +57,7 @@ package enum VolumeRecovery {
 
     /// A backup has the data of the whole project, but only the services with the same home would continue with it.
     static func refuseChangingHome(_ volume: String, _ paths: MeshPaths) throws {
-        guard let (group, hosts) = try living(volume, paths), mayOperate(group, hosts) else { return }
+        guard let (group, hosts) = try living(volume, paths), hosts.mayOperate(group) else { return }
         let view: VolumeView = try hosts.volumeView()
         let changing: [WorkloadSpec] = ProjectGroups.changingHome(
             among: try hosts.groups().filter { $0.namespace == group.namespace && view.isAlive($0.home) }
@@ -77,7 +77,7 @@ package enum VolumeRecovery {
     package static func useNewestCopy(_ group: VolumeGroup, _ hosts: DomainHosts) throws -> (
         host: String, record: VolumeRecord
     ) {
-        guard mayOperate(group, hosts) else {
+        guard hosts.mayOperate(group) else {
             throw CommandError(
                 "this host has no operator key for \(group.title)",
                 fix: OperatingHosts.advice(hosts.runner.paths, or: "mesh trust operator-key"))
@@ -123,7 +123,7 @@ package enum VolumeRecovery {
         let isWhole: Bool = group.volumes.allSatisfy {
             FileStatus(ManagedVolume($0, in: paths).directory) != nil
         }
-        if isWhole, mayOperate(group, hosts), group.fixedMount == nil,
+        if isWhole, hosts.mayOperate(group), group.fixedMount == nil,
             group.candidates(among: view.hosts).contains(own), (try? reachHome(of: group, view, paths)) != nil
         {
             try group.rehome(on: own, hosts)
@@ -146,9 +146,5 @@ package enum VolumeRecovery {
             return
         }
         _ = try HostLink(to: group.home, paths)
-    }
-
-    private static func mayOperate(_ group: VolumeGroup, _ hosts: DomainHosts) -> Bool {
-        group.members.allSatisfy { hosts.mayOperate($0.spec.workload) }
     }
 }

@@ -44,6 +44,11 @@ struct RemovedHostTests {
             _ = try await Pebble(on: b, at: "10.79.0.2", leadingTo: "10.79.0.2")
             let ledger = try await LedgerHosts(hosts, settings: "copies: 2")
             try await b.does(["join", "--host", "b", try await a.invite("--managers")])
+            try await eventually("a copy on b", within: Self.slow) {
+                try await holders(ledger, on: b) == ["b"]
+            }
+            // No registry has the image, so the copy would be useless without it.
+            #expect(try await b.does(["image", "list"]).contains("ledger"))
             try await c.does(["join", "--host", "c", try await b.invite("--may-run", "*")])
             try await c.does(["apply", try c.sleeper("own")])
             let web = try a.config(
@@ -51,15 +56,18 @@ struct RemovedHostTests {
                 "site: http://web.example.com")
             let lone = try a.sleeper("lone", "image: ledger", "volumes: [\"lone:/data\"]", "hosts: [c]")
             try await ledger.type(a, "apply", web, lone)
-            try await eventually("the site on a, and a copy on b", within: Self.slow) {
-                try await page(at: "10.79.0.1", from: b).isSuccess ? holders(ledger, on: b) == ["b"] : false
+            try await eventually("the site on a", within: Self.slow) {
+                try await page(at: "10.79.0.1", from: b).isSuccess
             }
             for host in [a, c] { await host.stopHard() }
             try await eventually("the loss to be told") {
                 try await b.mesh("ps").output.contains("bank/ledger waits")
             }
             // The first host fails the handshake from now on, and the other one passes it.
-            for name in ["c", "a"] { try await ledger.type(b, "hosts", "remove", name) }
+            try await ledger.type(b, "hosts", "remove", "c")
+            let removal = try await ledger.outcome(b, "hosts", "remove", "a")
+            try #require(
+                removal.isSuccess && removal.output.contains("bank/ledger starts with"), "\(removal)")
             try await ledger.grows()
 
             for host in [a, c] { try await host.boot() }

@@ -17,15 +17,6 @@ struct UnusedDirectoryTests {
         return outcome.error
     }
 
-    /// The target refuses the data until it has the order that names the current home, and no earlier command waits for that.
-    private func move(_ path: String, from home: Host, to target: Host, _ site: DataHosts) async throws {
-        try await eventually("\(target.name) to receive the order", within: DataHosts.slow) {
-            let volume: JSON = try await site.volume(of: "db", target)
-            return volume["host"].text == home.name
-        }
-        try await site.type(home, "volume", "move", path, target.name)
-    }
-
     @Test("no new name or role puts a service back on the outdated files")
     func stale() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
@@ -33,7 +24,7 @@ struct UnusedDirectoryTests {
             try await site.shell(a, "mkdir data config; echo 1 >data/rows; echo x >config/app.yml")
             try await site.apply(Self.project(), on: a)
             #expect(try await site.type(a, "volume", "list").contains(" ./data\n"))
-            try await move("./data", from: a, to: hosts[1], site)
+            try await site.type(a, "volume", "move", "./data", "b")
             try await site.inside("db", "echo 2 >>/db/rows", from: a)
 
             try await site.shell(a, "cp -a data renamed; mkdir data/sub")
@@ -70,7 +61,7 @@ struct UnusedDirectoryTests {
             try await site.shell(
                 a, "mkdir data config; echo 1 >data/rows; echo x >config/app; echo x >config/old")
             try await site.apply(Self.project(), on: a)
-            try await move("./config", from: a, to: hosts[1], site)
+            try await site.type(a, "volume", "move", "./config", "b")
             try await site.shell(a, "echo y >config/app; mkdir config/sub; mv config/old config/sub/new")
             try await site.inside("db", "echo 2 >>/db/rows; echo own >/etc/app/state", from: a)
             #expect(try await site.type(a, "up", "-d").contains("gets the edits of"))
@@ -91,7 +82,7 @@ struct UnusedDirectoryTests {
             #expect(try await config() == "./app:mine ./state:own ./sub/new:last")
             #expect(try await site.shell(a, "echo $(cat data/rows)") == "1 2")
 
-            try await move("./config", from: a, to: hosts[1], site)
+            try await site.type(a, "volume", "move", "./config", "b")
             try await site.type(a, "down")
             try await site.shell(a, "rm -rf data")
             #expect(try await site.type(a, "up", "-d").contains("for a fresh start: mesh down, then on b"))
