@@ -165,7 +165,11 @@ struct OneControllerTests {
             )
             #expect(try await a.mesh("apply", file, environment: ["INVOCATION_ID": "1"]).isSuccess)
             try await b.type("join", "--host", "b", try await a.invite("--may-run", "*/*"))
-            try await eventually("both hosts") { try await a.type("why", "web").contains("b could run it") }
+            for host in [b, a] {
+                try await eventually("\(host.name) to know that b could run it") {
+                    try await host.mesh("why", "web").output.contains("b could run it")
+                }
+            }
             let runner = try #require(
                 await a.processes().first {
                     ProcessFile.read("/proc/\($0)/cmdline").contains("mesh-runner\0--detach")

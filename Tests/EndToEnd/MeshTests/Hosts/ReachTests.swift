@@ -65,6 +65,7 @@ struct ReachTests {
             let caller = net.hosts[2]
             let other = net.hosts[3]
             try await web(callee)
+            try await eventually("two relays") { try await callee.node()?["relays"].strings.count == 2 }
             let first = try await path(from: caller, to: "from keepsPorts")
             #expect(first.contains("relayed by"), "\(first)")
             let holds = try caller.launch(

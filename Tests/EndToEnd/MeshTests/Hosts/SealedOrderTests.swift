@@ -110,6 +110,7 @@ struct SealedOrderTests {
             // The host that has signed all of it is gone before c comes.
             let first = try await a.ownName()
             _ = try await a.mesh("apply", try file("each", secrets[1], on: a, "hosts: [c]"))
+            try await eventually("the order on b") { try await b.mesh("ps").output.contains("default/each") }
             await a.stopHard()
             try await c.does(["join", "--host", "c", try await b.invite("--may-run", "*")])
             try await eventually("each to run on c") { seen("each") == ["second-hush"] }
