@@ -152,9 +152,13 @@ extension VolumeView {
                 }
         }
         let others: [HostStatus] = hosts.map(\.hostStatus).filter { $0.host != group.home }
-        guard !others.contains(where: { has(needed, $0) }),
-            others.contains(where: { !$0.details.copies(of: needed).isEmpty })
-        else { return [group] }
-        return group.parts
+        guard !others.contains(where: { has(needed, $0) }) else { return [group] }
+        // A home that was restored from an older disk can hold copies from before it became the home.
+        let holders: [HostStatus] = hosts.filter { $0.isAlive || $0.hostStatus.host != group.home }
+            .map(\.hostStatus)
+        let hasPartialCopy: Bool = holders.contains {
+            !$0.details.copies(of: needed).isEmpty && !has(needed, $0)
+        }
+        return hasPartialCopy ? group.parts : [group]
     }
 }

@@ -57,8 +57,8 @@ struct ProjectGroupsTests {
 
     @Test(
         "parts with separate copies continue separately if their home has lost its disk",
-        arguments: [true, false])
-    func separateCopies(isLost: Bool) throws {
+        arguments: [true, false], [[1, 2], [0, 0]])
+    func separateCopies(isLost: Bool, holders: [Int]) throws {
         let group = VolumeGroup(
             members: try ["db", "web"].map {
                 VolumeGroup.Member(spec: try spec($0) { $0.data.group = "key" }, isStopped: false, turn: 0)
@@ -67,10 +67,10 @@ struct ProjectGroupsTests {
         var record = LineageRecord()
         record.hold = isLost ? LineageRecord.Hold(.missing) : nil
         statuses[0].details.lineages = ["shop/db": record, "shop/web": record]
-        for (index, volume) in group.volumes.enumerated() {
+        for (holder, volume) in zip(holders, group.volumes) {
             var copy = VolumeRecord(volumes: [volume], epoch: 0)
             copy.source = "a"
-            statuses[index + 1].details.volumeRecords = [copy]
+            statuses[holder].details.volumeRecords.append(copy)
         }
         let view = VolumeView(
             PlacedList(), hosts: statuses.map { ViewedHost(hostStatus: $0, isAlive: true) }, seen: [:], now: 1

@@ -41,7 +41,7 @@ package struct VolumeRestoration {
             try VolumeRecovery.refuseRunning(volume.title, paths)
             try stop.stopServices(besides: volume.title, paths)
             let (host, record) = try VolumeRecovery.useNewestCopy(group, hosts)
-            volumes = group.volumes.map { ManagedVolume($0, in: paths) }
+            volumes = group.volumes.filter(record.volumes.contains).map { ManagedVolume($0, in: paths) }
             outcome = "is as it was on \(record.source) \(record.age) ago, and \(host) is its home"
             return
         }

@@ -83,7 +83,7 @@ extension DomainWorld {
 
     /// The first volume of each group that `mesh ps` shows as waiting.
     private func heldVolumes(seenFrom host: DomainMachine) -> [(VolumeGroup, String)] {
-        host.memory.groups.compactMap { group in
+        host.memory.groups.flatMap(view(of: host).units).compactMap { group in
             let records: [String: LineageRecord]? = view(of: host).status(of: group.home)?.details.lineages
             return group.volumes.first { records?[$0]?.hold != nil }.map { (group, $0) }
         }
