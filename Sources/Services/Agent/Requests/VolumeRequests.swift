@@ -68,6 +68,11 @@ final class VolumeRequests {
                 "\(link.peer.host) has no operator key for \(group.title)",
                 fix: "run this command on a manager (see mesh hosts)")
         }
+        guard !isHome || group.home == own.host else {
+            throw CommandError(
+                "the hosts disagree on where the data is: "
+                    + "that host expects \(group.title) on \(group.home)", fix: "try again")
+        }
         return group
     }
 
@@ -255,11 +260,6 @@ final class VolumeRequests {
 
     func useAside(_ title: String) throws -> [String] {
         let group: VolumeGroup = try operated(String(title.prefix { $0 != "@" }), isHome: true)
-        guard group.home == own.host else {
-            throw CommandError(
-                "the hosts disagree on where the data is: "
-                    + "that host expects \(group.title) on \(group.home)", fix: "try again")
-        }
         try ManagedVolume(title, in: paths).replaceOriginal(paths)
         return OriginDirectory.returnData(of: group, paths)
     }
@@ -278,11 +278,6 @@ final class VolumeRequests {
     }
 
     func renew(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> HostMessage {
-        guard group.home == own.host else {
-            throw CommandError(
-                "the hosts disagree on where the data is: "
-                    + "that host expects \(group.title) on \(group.home)", fix: "try again")
-        }
         guard !host.isEmpty else {
             return try CopySender.renew(group, in: try hosts.volumeView(), tries: 5, paths)
         }
