@@ -51,6 +51,8 @@ extension SimulatedProcess {
         case .getpid: return Int(id)
         case .getppid: return 1
         case .geteuid, .signal, .setsid: return 0
+        // All simulated processes share one real environment, so a variable meant for a child would reach later seeds too.
+        case .setenv: return 0
         case .time: return world.wallSeconds + lead
         case .clock_gettime:
             let time: Int =

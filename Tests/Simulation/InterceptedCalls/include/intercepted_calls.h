@@ -14,7 +14,7 @@
     X(fgetxattr) X(flistxattr) X(lsetxattr) X(fsync) X(syncfs) X(flock) X(fcntl) X(ioctl) X(memfd_create) \
     X(socket) X(socketpair) X(connect) X(bind) X(shutdown) X(send) X(recv) X(sendmsg) X(recvmsg) \
     X(setsockopt) X(getsockopt) X(poll) \
-    X(posix_spawn_file_actions_adddup2) X(posix_spawnp) X(waitpid) X(kill) X(signal) X(setsid) \
+    X(posix_spawn_file_actions_adddup2) X(posix_spawnp) X(waitpid) X(kill) X(signal) X(setsid) X(setenv) \
     X(getpid) X(getppid) X(geteuid) X(clock_gettime) X(time) X(sleep) X(usleep) X(getentropy) X(syscall) \
     X(crypto_sign_verify_detached) X(crypto_sign_detached) X(crypto_sign_seed_keypair) X(crypto_scalarmult) \
     X(crypto_scalarmult_base)
