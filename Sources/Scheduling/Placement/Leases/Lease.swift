@@ -27,7 +27,7 @@ package struct Lease: Sendable {
         package var living: Set<String> = []
         /// The living hosts that have stored the voters of this term, and so could become voters.
         package var ready: Set<String> = []
-        /// Hosts that a person has declared off. Majorities are counted without them.
+        /// Hosts that a person has declared off. Their votes are never needed.
         package var off: Set<String> = []
         /// Hosts that may not run the service. At most one of them votes, to break a tie.
         package var witnesses: Set<String> = []
@@ -134,7 +134,7 @@ package struct Lease: Sendable {
 
     private mutating func follow(_ facts: Facts, at now: MonotonicTime) {
         // A host that has slept, or hears no majority, can't tell whether the holder works.
-        let isDeaf = !record.voters.isMajority(facts.living.union([host]), without: facts.off)
+        let isDeaf = !record.voters.hasQuorum(facts.living.union([host]), without: facts.off)
         if isDeaf || now - steppedAt > Limits.leaseRenewalInterval * 3 { quietSince = now }
         steppedAt = now
         if facts.term != term {
@@ -173,9 +173,10 @@ package struct Lease: Sendable {
         grants[voter] = max(time, grants[voter] ?? time)
         let voters = record.voters.counted(without: facts.off, holder: host)
         let times = voters.compactMap { grants[$0] }.sorted(by: >)
-        guard times.count * 2 > voters.count else { return }
+        let quorum: Int = record.voters.quorum(without: facts.off)
+        guard times.count >= quorum else { return }
         guard record.voters.term == term else { return change(to: record.voters.hosts, at: now) }
-        let confirmedAt: MonotonicTime = times[voters.count / 2]
+        let confirmedAt: MonotonicTime = times[quorum - 1]
         let end = confirmedAt + Limits.leaseDuration
         guard end > now else { return }
         deadline = max(end, deadline ?? end)
@@ -230,9 +231,15 @@ extension LeaseVoters {
         return left.isEmpty ? [holder] : left
     }
 
-    package func isMajority(_ some: Set<String>, without off: Set<String>) -> Bool {
-        let left = hosts.filter { !off.contains($0) }
-        return left.count(where: some.contains) * 2 > left.count
+    /// The number of votes that a lease needs: a majority of all voters, or all that aren't off if those are fewer.
+    ///
+    /// A majority of only the remaining voters could exclude the last one that knows of a later term.
+    func quorum(without off: Set<String>) -> Int {
+        max(1, min(hosts.count / 2 + 1, hosts.count { !off.contains($0) }))
+    }
+
+    func hasQuorum(_ some: Set<String>, without off: Set<String>) -> Bool {
+        hosts.count { some.contains($0) && !off.contains($0) } >= quorum(without: off)
     }
 }
 

@@ -35,13 +35,13 @@ package struct LeaseView: Sendable {
         isHeld = statuses[term.holder]?.isHeld == true
         epoch = records.map { max($0.promise.epoch, $0.voters.term.epoch) }.max() ?? 0
         let counted = voters.counted(without: off, holder: term.holder)
-        if !isHeld, counted.count(where: { statuses[$0] != nil }) * 2 <= counted.count {
+        if !isHeld, counted.count(where: { statuses[$0] != nil }) < voters.quorum(without: off) {
             verdict = .noMajority
         } else if !records.allSatisfy({ $0.admits(term) }) {
             verdict = .stale(home: voters.term.admits(term) ? term.holder : voters.term.holder)
         } else {
             let missing = Set(statuses.filter { $0.value.lapsed == term }.keys)
-            verdict = !isHeld && voters.isMajority(missing, without: off) ? .lapsed : .sound
+            verdict = !isHeld && voters.hasQuorum(missing, without: off) ? .lapsed : .sound
         }
     }
 }

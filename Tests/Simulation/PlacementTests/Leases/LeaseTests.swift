@@ -89,6 +89,23 @@ struct LeaseTests {
         #expect(world.run(within: 1) { $0.writers == ["h1"] } != nil)
     }
 
+    @Test("a minority returns to an earlier epoch only once half of its voters are declared off")
+    func minorityAfterOff() {
+        var world = settled(hosts: 5)
+        for (one, other) in [0, 4].flatMap({ one in [1, 2, 3].map { (one, $0) } }) {
+            (world.cuts[one][other], world.cuts[other][one]) = (1_000_000, 1_000_000)
+        }
+        #expect(world.run(within: 30) { $0.writers == ["h1"] } != nil)
+        #expect(world.hosts[0].disk.voters.hosts == ["h0", "h1", "h2", "h4"])
+        world.reset(1, for: 1_000_000)
+        world.hosts[0].off = ["h1"]
+        #expect(world.run(within: 30) { $0.writers.contains("h0") } == nil)
+        world.reset(2, for: 1_000_000)
+        world.hosts[0].off.insert("h2")
+        #expect(world.run(within: 5) { $0.writers == ["h0"] } != nil)
+        #expect(history(seed: 4_589, speeds: 800..<1_250).violation == nil)
+    }
+
     @Test("a planned move doesn't wait for the lease to run out", arguments: [2, 3, 5])
     func move(hosts: Int) {
         var world = settled(hosts: hosts)
