@@ -180,9 +180,13 @@ extension StateGossip {
             // A replica index that was reused since the comparison would name the wrong replica.
             let held = fetch.comparison.held()
             guard held.own.replicas.removals == store.replicas.removals else { return }
+            let hasLateChanges: Bool = store.findsChangesBeyondSeal(comparedWith: fetch.state)
             let mutations = try store.merge(fetch.state, held, at: now)
             effects.append(.reconciled)
             finishJoin(mutations, &store, now, &effects)
+            if hasLateChanges, let delta = store.requireTransfer(at: now) {
+                effects.append(.joined(delta.encoded()))
+            }
         } catch {
             effects.append(.refused(peers[index].id, .join(error)))
             return

@@ -153,6 +153,27 @@ extension ReplicatedStore {
         }
     }
 
+    /// Whether either side has changes that the other side's seal excludes, because the sealer didn't know their holder yet.
+    func findsChangesBeyondSeal(comparedWith state: StateImport) -> Bool {
+        guard let head = state.head else { return false }
+        return head.replicas.enumerated().contains { index, name in
+            switch head.standings[index] {
+            case .sealed, .retired: !hasAll(of: name) && counter(of: name) > head.seen[index]
+            case .live, .left:
+                hasAll(of: name) && counter(of: name) > 0 && counter(of: name) < head.seen[index]
+            case .free: false
+            }
+        }
+    }
+
+    /// Writes a change that peers can get only by a state transfer, which also carries changes beyond a seal.
+    ///
+    /// - Returns: The delta for the durable log.
+    mutating func requireTransfer(at now: Now) -> Delta? {
+        defer { log.drop(of: 0, upTo: .max) }
+        return announce(at: now)
+    }
+
     /// Applies a local or remote seal, in causal order.
     mutating func applySeal(_ dot: Dot, _ change: Change) {
         lastSeal = max(lastSeal, change.time)
