@@ -149,7 +149,8 @@ package final class RaftWorld {
         case .end(let index, let incarnation):
             if replicas[index].incarnation == incarnation { end(replicas[index]) }
         case .close(let index, let incarnation):
-            guard replicas[index].incarnation == incarnation else { return }
+            // A pause can delay this fault until after the scenario's end.
+            guard replicas[index].incarnation == incarnation, !isHealing else { return }
             // A replica that still reads its log just ends.
             if replicas[index].core == nil { end(replicas[index]) } else { touch(index) { $0.close(at: $1) } }
         case .wake(let index, let incarnation):

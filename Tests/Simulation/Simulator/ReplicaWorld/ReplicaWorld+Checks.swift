@@ -65,7 +65,8 @@ extension ReplicaWorld {
         machine.clients = (0..<ReplicaWorld.clientCount).map { _ in
             ReplicaClient(id: machine.replica.connect())
         }
-        inspect(machine)
+        // A job may have borrowed the store in the first turn, and the store then looks empty.
+        if !machine.replica.isWorking { inspect(machine) }
     }
 
     /// Checks that clients see the store's contents, and that these contradict no earlier answer.
