@@ -256,7 +256,12 @@ def extends(case: Case, draw: random.Random) -> None:
 
 def include(case: Case, draw: random.Random) -> None:
     files = draw.choice([[COMMON], [FIRST], [FIRST, MAIN], [SECOND, FIRST], [SECOND, OVERRIDE], [SECOND, FIRST, MAIN]])
-    for file, layer in zip(files, layers(case, draw, len(files), tags=files[-1] in (MAIN, OVERRIDE) and len(files) == 2)):
+    found = layers(case, draw, len(files), tags=files[-1] in (MAIN, OVERRIDE) and len(files) == 2)
+    # docs/guides/compose.md lists this difference: docker compose can lose an override of two included files.
+    for key in ("environment", "volumes"):
+        if sum(key in layer for layer in found) == 3:
+            del found[-1][key]
+    for file, layer in zip(files, found):
         case.add(file, layer)
 
 
