@@ -64,7 +64,7 @@ struct Invitation {
         return answer
     }
 
-    /// - Returns: the bundle that the issuer keeps for the guests, whose hash belongs in the join token.
+    /// - Returns: the bundle that the issuer keeps for the joining hosts, whose hash belongs in the join token.
     private static func open(_ invitation: HostOrder, _ paths: MeshPaths) throws(CommandError) -> TrustBundle
     {
         var before = try TrustFiles(paths)?.bundle
@@ -108,10 +108,10 @@ struct Invitation {
             patterns.isEmpty
             ? "nothing: create another token with --may-run '*' to allow workloads"
             : patterns.map(\.description).joined(separator: ", ")
-        let (guests, each) = hosts == 1 ? ("One host", "It") : ("\(hosts) hosts", "Each")
+        let (subject, each) = hosts == 1 ? ("One host", "It") : ("\(hosts) hosts", "Each")
         return CommandOutput(
             text: """
-                \(guests) may join \(bundle.trustDomain) with this token until \(end).
+                \(subject) may join \(bundle.trustDomain) with this token until \(end).
                 \(each) may run \(mayRun).\(rights(bundle, patterns))
                 \(each) connects to \(code.addresses.map(\.description).joined(separator: " or ")) over TCP.
                 \(NodeUnit(directories.paths).enable().map { $0 + "\n" } ?? "")On the new host, run mesh \

@@ -51,7 +51,7 @@ package enum HostOrder: Hashable, Sendable {
                 [
                     .unsigned(Kind.invite), .bytes(proof), .texts(names.map(\.description)),
                     .unsigned(duration.milliseconds),
-                ] + HostOrder.guests(hosts, manages)
+                ] + HostOrder.options(hosts, manages)
             case .admit(let proof, let request):
                 [.unsigned(Kind.admit), .bytes(proof), .bytes(request.encoded())]
             case .renewal: [.unsigned(Kind.renewal)]
@@ -73,7 +73,7 @@ package enum HostOrder: Hashable, Sendable {
         return CBOR.array(items).encoded()
     }
 
-    private static func guests(_ hosts: Int, _ manages: Bool) -> [CBOR] {
+    private static func options(_ hosts: Int, _ manages: Bool) -> [CBOR] {
         if manages { return [.unsigned(UInt64(hosts)), .bool(true)] }
         return hosts == 1 ? [] : [.unsigned(UInt64(hosts))]
     }

@@ -40,12 +40,12 @@ extension HostRegister {
                 InvitationEnd(invitation.until, in: boot, at: now).item,
                 .unsigned(UInt64(invitation.places)),
                 .array(
-                    invitation.guests.map { guest in
+                    invitation.joined.map { host in
                         .array(
                             [
-                                .text(guest.name), .bytes(guest.key.bytes),
-                                guest.joined.item,
-                            ] + guest.rights)
+                                .text(host.name), .bytes(host.key.bytes),
+                                host.joined.item,
+                            ] + host.rights)
                     }),
                 .bool(invitation.manages), .bytes(invitation.bundle),
             ])
@@ -69,11 +69,11 @@ extension HostRegister {
                 invitation.manages = fields.isTrue(5)
                 invitation.bundle = bundle
             }
-            for guest in try fields.array(4, atMost: invitation.places) {
-                // A guest is stored as a host without its names, which are the invitation's.
-                var parts = try CBORFields(array: guest, of: "guest", atLeast: 3).elements
+            for host in try fields.array(4, atMost: invitation.places) {
+                // A joining host is stored as a host without its names, which are the invitation's.
+                var parts = try CBORFields(array: host, of: "host", atLeast: 3).elements
                 parts.insert(try fields.item(1), at: 2)
-                invitation.guests.append(try Host(.array(parts)))
+                invitation.joined.append(try Host(.array(parts)))
             }
             found[try fields.bytes(0, count: 32)] = invitation
         }

@@ -39,7 +39,7 @@ package struct HostRegister: Sendable {
         var until: MonotonicTime
         /// How many hosts may join by this invitation.
         var places: Int
-        var guests: [Host] = []
+        var joined: [Host] = []
         var manages = false
         /// The bundle whose hash is in the join token. Empty where an earlier release has made it.
         var bundle: [UInt8] = []
@@ -77,7 +77,7 @@ package struct HostRegister: Sendable {
     /// Lets a host in.
     ///
     /// - Parameters:
-    ///   - proof: as the node learned it from the guest.
+    ///   - proof: as the node learned it from the joining host.
     ///   - own: the name of this host.
     ///   - others: the names of hosts that other managers have let in.
     ///   - managers: the key ids of the managers' issuers.
@@ -89,13 +89,13 @@ package struct HostRegister: Sendable {
     ) throws(JoinRefusal) -> Host {
         let hash = SHA256.hash(proof)
         guard let invitation = invitations[hash] else { throw .unknown }
-        if let guest = invitation.guests.first(where: { $0.key == request.issuerKey }) {
+        if let host = invitation.joined.first(where: { $0.key == request.issuerKey }) {
             // Where the power failed between the two files, only its invitation knows it.
-            if !hosts.contains(where: { $0.key == guest.key }) { hosts.append(guest) }
-            return guest
+            if !hosts.contains(where: { $0.key == host.key }) { hosts.append(host) }
+            return host
         }
-        guard invitation.guests.count < invitation.places else {
-            throw .used(by: invitation.guests.map(\.name).joined(separator: ", "))
+        guard invitation.joined.count < invitation.places else {
+            throw .used(by: invitation.joined.map(\.name).joined(separator: ", "))
         }
         guard now.monotonic < invitation.until else { throw .late }
         let rest = hosts.filter { $0.key != former?.key }
@@ -113,7 +113,7 @@ package struct HostRegister: Sendable {
             host.mayOperate && invitation.manages
             && max(managers.count, 1) + coming < Limits.managersByInvitation
         hosts = rest + [host]
-        invitations[hash]?.guests.append(host)
+        invitations[hash]?.joined.append(host)
         return host
     }
 
@@ -125,14 +125,14 @@ package struct HostRegister: Sendable {
         return host
     }
 
-    /// The bundle that a guest expects. The domain's may have changed since the join token was made.
+    /// The bundle that a joining host expects. The domain's may have changed since the join token was made.
     package func bundle(of proof: [UInt8]) -> TrustBundle? {
         invitations[SHA256.hash(proof)].flatMap { try? TrustBundle(canonical: $0.bundle) }
     }
 
     /// Whether no further host may join by the invitation.
     package func isUsedUp(_ proof: [UInt8]) -> Bool {
-        invitations[SHA256.hash(proof)].map { $0.guests.count >= $0.places } ?? true
+        invitations[SHA256.hash(proof)].map { $0.joined.count >= $0.places } ?? true
     }
 
     /// Invalidates all join tokens made so far.
@@ -165,7 +165,7 @@ package struct HostRegister: Sendable {
     package mutating func remove(_ name: String) -> Bool {
         let count = hosts.count
         hosts.removeAll { $0.name == name }
-        invitations = invitations.filter { !$0.value.guests.contains { $0.name == name } }
+        invitations = invitations.filter { !$0.value.joined.contains { $0.name == name } }
         return hosts.count < count
     }
 

@@ -34,7 +34,7 @@ package struct JoinRequest: Hashable, Sendable {
 }
 
 package enum JoinAnswer: Hashable, Sendable {
-    /// With the inviting host's name, and whether the guest is to be a manager.
+    /// With the inviting host's name, and whether the joining host is to be a manager.
     case admitted(TrustGrant, by: String, manages: Bool = false)
     /// The problem and its remedy, separated by a semicolon.
     case refused(String)

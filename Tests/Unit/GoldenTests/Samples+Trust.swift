@@ -109,7 +109,7 @@ extension Samples {
         register.invitations[filled(2)] = .init(
             names: [.everything], until: end, places: 3, guests: hosts, manages: true, bundle: [4])
         try add(
-            "issuer-invitations", [register], by: { $0.invitations.mapValues(\.guests) },
+            "issuer-invitations", [register], by: { $0.invitations.mapValues(\.joined) },
             write: { $0.invitations(in: "boot", at: given.now) ?? [] },
             read: { bytes in
                 try with(HostRegister()) { try $0.take(invitations: bytes, in: "boot", at: given.now) }

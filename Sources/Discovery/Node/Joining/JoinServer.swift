@@ -2,10 +2,10 @@
 //
 // Theory of operation
 //
-//   `mesh invite` tells this process the invitation's secret, and the issuer its proof and what it is for. A guest that knows the
+//   `mesh invite` tells this process the invitation's secret, and the issuer its proof and what it is for. A joining host that knows the
 //   secret gets a session, hands in its request, and gets the issuer's answer. A secret is on the disk while somebody may still
 //   come by it, so that the join token is good for its time whatever becomes of this process. After that it stays in memory for
-//   an hour: a late guest is told so.
+//   an hour: a late joining host is told so.
 
 import Glibc
 import Identity
@@ -123,16 +123,16 @@ private final class JoinConnection: ChannelInboundHandler {
     typealias OutboundOut = ByteBuffer
 
     private let secret: InvitationSecret
-    private let guests: JoinServer
+    private let server: JoinServer
     private let issuerSocket: String
     private let logger: Logger
     private var session: JoinSession
     private var question: IssuerQuery?
     private var timer: Scheduled<Void>?
 
-    init(_ secret: InvitationSecret, of guests: JoinServer, issuerSocket: String, logger: Logger) {
+    init(_ secret: InvitationSecret, of server: JoinServer, issuerSocket: String, logger: Logger) {
         self.secret = secret
-        self.guests = guests
+        self.server = server
         self.issuerSocket = issuerSocket
         self.logger = logger
         session = JoinSession(answering: secret, ephemeral: HostCredential.ephemeral())
@@ -180,7 +180,7 @@ private final class JoinConnection: ChannelInboundHandler {
         switch reply {
         case .admitted(let given, let isLast)?:
             answer = given
-            if isLast { guests.useUp(secret) }
+            if isLast { server.useUp(secret) }
         case .refused(let reason)?: answer = .refused(reason)
         case .done?, .request?, .certificate?, nil:
             answer = .refused("the inviting host's issuer is not responding; run mesh check on that host")
@@ -215,6 +215,6 @@ private final class JoinConnection: ChannelInboundHandler {
 }
 
 extension Limits {
-    /// From a guest's connection to its end.
+    /// From a joining host's connection to its end.
     static let joinDuration = MonotonicTime.Duration.seconds(20)
 }

@@ -57,7 +57,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     private var listeners: [String: NodeListener] = [:]
     /// Why others can't connect, by the endpoint as it is configured.
     private var listenProblems: [String: String] = [:]
-    private let guests: JoinServer
+    private let joins: JoinServer
     private(set) var presence: HostPresence!
     private(set) var calls: CallDispatcher!
     private(set) var relays: RelayServer!
@@ -98,7 +98,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         self.delegate = delegate
         issuerSocket = paths.issuerSocket
         tableNodesFile = paths.tableNodesFile
-        guests = JoinServer(paths, logger: logger, on: eventLoop)
+        joins = JoinServer(paths, logger: logger, on: eventLoop)
         presence = HostPresence(
             on: eventLoop,
             tell: { [unowned self] input in
@@ -261,7 +261,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             keys.add([key], for: .xx, of: own.bundle.id)
             keys.add([key], for: .called, of: own.bundle.id)
         }
-        guests.add(to: &keys)
+        joins.add(to: &keys)
         if let own = credential.current {
             calls.add(to: &keys, of: own.bundle.id)
             relays.add(to: &keys, of: own.bundle.id)
@@ -282,7 +282,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     func accept(_ socket: Int32, _ flight: FirstFlight) {
         switch flight.preamble.pattern {
-        case .invitation: guests.take(socket, flight)
+        case .invitation: joins.take(socket, flight)
         case .xk: if !calls.pass(socket, flight) { relays.pass(socket, flight) }
         case .called:
             let number = CallNumber(flight)
@@ -316,11 +316,11 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             }
     }
 
-    // MARK: Guests
+    // MARK: Joining
 
     /// Lets a host in that knows the secret, as the issuer decides.
     func expect(_ secret: InvitationSecret, for duration: MonotonicTime.Duration) throws(FileError) {
-        try guests.expect(secret, for: duration, at: Now.current())
+        try joins.expect(secret, for: duration, at: Now.current())
         changeKeys()
     }
 

@@ -1,4 +1,4 @@
-// A port of this host at which other hosts connect: their nodes, and guests with an invitation.
+// A port of this host at which other hosts connect: their nodes, and joining hosts with an invitation.
 
 import Glibc
 import Identity
