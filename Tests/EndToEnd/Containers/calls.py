@@ -82,8 +82,9 @@ def expect_no_token(host, outputs):
         return re.sub(r"[\s-]", "", text).lower()
 
     texts = dict(enumerate(outputs))
-    for pattern in ("proc/*/cmdline", "proc/*/environ", "proc/*/root/mesh/**/*.log", f"{os.getcwd()[1:]}/**/*.log"):
-        for path in glob.glob(f"/{pattern}", recursive=True):
+    of_processes = [f"/proc/*/{name}" for name in ("cmdline", "environ", "root/mesh/**/*.log")]
+    for pattern in (*of_processes, "**/*.log"):
+        for path in glob.glob(pattern, recursive=True):
             with contextlib.suppress(OSError):
                 texts[path] = Path(path).read_text(errors="replace")
     expect(any("\0--beside\0" in text for text in texts.values()), "the search doesn't see the sidecar's arguments")
