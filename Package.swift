@@ -410,7 +410,8 @@ let testTargets: [Target] = [
             nioPosix,
         ]),
     probe("Benchmarks/PlannerProbe", ["PlannerWorld"]),
-    probe("Benchmarks/OverlayProbe", ["Primitives", "Simulator"]),
+    .systemLibrary(name: "HeapUsage", path: "Tests/Benchmarks/HeapUsage"),
+    probe("Benchmarks/OverlayProbe", ["HeapUsage", "Identity", "Primitives", "Simulator"]),
     probe(
         "Benchmarks/PlacementProbe",
         ["Identity", "Orders", "Placement", "Primitives", "SidecarProtocol", "Simulator", "Workloads"]),

@@ -52,6 +52,8 @@ struct LaunchPlan {
     var joins: Bool
     var logsToStandardError: Bool
     var notify: NotifyPlan?
+    /// Set on a guest.
+    var guest: GuestRenewal?
     /// The command line's overrides of the config file.
     var flags = LaunchFlags()
 

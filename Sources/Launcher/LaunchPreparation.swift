@@ -68,9 +68,11 @@ struct LaunchPreparation {
             if let image { (image.command, image.executable) } else { try hostProgram(configuration) }
         // As the caller, who may have the right to low ports, and before anything is started for nothing.
         let published = arguments.action == .launch ? try PublishedSockets.open(for: configuration) : []
+        var guest: GuestRenewal?
         if arguments.action == .launch {
             try LaunchPreparation.makeDirectories(system, account)
             system = try SystemNode.meet(system, account)
+            guest = try joinAsGuest(configuration, system)
             try RunDirectories.make(for: configuration)
         }
         let owner = try owner(configuration, images, executable, instance, system)
@@ -89,6 +91,7 @@ struct LaunchPreparation {
         plan.ownAddress = owner.address.moved(
             to: try WorkloadRange.choose(configuration, in: owner.paths, keeps: arguments.action == .launch))
         plan.digest = owner.digest
+        plan.guest = guest
         plan.isForOtherUser = owner.account.userID != account.userID
         plan.published = published
         plan.isProcessOne = image != nil && wantsProcessOne(configuration)
@@ -102,6 +105,19 @@ struct LaunchPreparation {
             try plan.add(program, prepared)
         }
         return plan
+    }
+
+    private func joinAsGuest(_ configuration: WorkloadConfiguration, _ paths: MeshPaths) throws(LaunchFailure)
+        -> GuestRenewal?
+    {
+        guard var guest = try GuestRenewal(paths, programs) else { return nil }
+        if configuration.images.isEmpty, case .named(let name) = configuration.user, geteuid() == 0 {
+            throw LaunchFailure(
+                "a launch that changes to the user \(name) cannot renew a guest's certificate",
+                fix: "remove the user setting, and start mesh-launch as \(name)")
+        }
+        try guest.joinIfNeeded()
+        return guest
     }
 
     private var isManaged: Bool { Directories.environment(MeshPaths.instanceNumberName) != nil }
@@ -165,8 +181,10 @@ struct LaunchPreparation {
                 images.first { $0.identity.writer != .anybody }?.identity ?? image.identity
             } else { try IdentityPlan.choose(configuration.user, account: account) }
         guard arguments.action == .launch else { return identity }
+        // The user namespace lets the runner's user inspect a managed gateway. Other launches without a program need none.
         try earlyLaunch.start(
-            in: try InstanceDirectory(instance, in: paths), try programs.own("mesh-sidecar"), identity,
+            in: try InstanceDirectory(instance, in: paths), try programs.own("mesh-sidecar"),
+            configuration.isGateway && !isManaged ? nil : identity,
             logs: !arguments.logsToStandardError)
         return identity
     }

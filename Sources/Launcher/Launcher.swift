@@ -41,6 +41,7 @@ package enum Launcher {
         switch arguments.action {
         case .help: printAndExit(Usage.text)
         case .version: printAndExit("mesh-launch \(Usage.version)\n")
+        case .checkReadiness: try ReadinessProbe.run()
         case .launch, .dryRun, .printConfiguration: break
         }
         let programs = try Programs.beside()

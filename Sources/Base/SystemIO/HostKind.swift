@@ -1,30 +1,55 @@
 // The kind of system that mesh runs on, as far as it changes the advice for a missing kernel feature.
 
+import Glibc
+
 package enum HostKind: Equatable, Sendable {
     case machine
     case raspberryPi
     /// A system container of LXC, Incus or Proxmox.
     case lxc
+    /// An application container of docker, podman or Kubernetes.
+    case container
 
     package static var current: HostKind {
         HostKind(
             container: FileBytes.text("/run/systemd/container") ?? "",
             firstEnvironment: FileBytes.read("/proc/1/environ") ?? [],
-            model: FileBytes.text("/sys/firmware/devicetree/base/model") ?? "")
+            model: FileBytes.text("/sys/firmware/devicetree/base/model") ?? "",
+            hasEngineMark: getpid() == 1 || getenv("KUBERNETES_SERVICE_HOST") != nil
+                || ["/.dockerenv", "/run/.containerenv"].contains { (path: String) in access(path, F_OK) == 0
+                })
     }
 
     /// - Parameters:
     ///   - container: the name that systemd has recorded.
     ///   - firstEnvironment: the variables of process 1, which only root can read.
     ///   - model: the board's name in the device tree.
-    package init(container: String, firstEnvironment: [UInt8], model: String) {
+    ///   - hasEngineMark: whether there is a sign of a container engine.
+    package init(container: String, firstEnvironment: [UInt8], model: String, hasEngineMark: Bool = false) {
         let variables: [ArraySlice<UInt8>] = firstEnvironment.split(separator: 0)
         if container.hasPrefix("lxc") || variables.contains(where: { $0.starts(with: "container=lxc".utf8) })
         {
             self = .lxc
+        } else if hasEngineMark || ["docker", "podman", "oci"].contains(where: container.hasPrefix) {
+            self = .container
         } else {
             self = model.hasPrefix("Raspberry Pi") ? .raspberryPi : .machine
         }
+    }
+
+    /// The end of any advice for a launch that a container's settings prevent.
+    package var alternative: String {
+        self == .container
+            ? "; or run mesh-launch --beside, which needs no such setting (see docs/guides/containers.md)"
+            : ""
+    }
+
+    /// For a system call that a container may not make.
+    package static var adviceForSeccomp: String {
+        "use the seccomp profile /usr/share/doc/mesh/container/seccomp.json (docker: "
+            + "--security-opt seccomp=FILE, Kubernetes: "
+            + "seccompProfile type Localhost), and an AppArmor profile that allows mounts"
+            + container.alternative
     }
 
     /// For a /proc that can't be mounted.
@@ -32,25 +57,27 @@ package enum HostKind: Equatable, Sendable {
         self == .lxc
             ? "on the container's host, allow nesting (Proxmox: pct set ID --features nesting=1; Incus: security.nesting=true)"
             : "in a container, unmask /proc (docker: --security-opt systempaths=unconfined, podman:"
-                + " --security-opt unmask=ALL)"
+                + " --security-opt unmask=ALL, Kubernetes: procMount: Unmasked and hostUsers: false)"
+                + HostKind.container.alternative
     }
 
     /// For a missing /dev/net/tun.
     package var adviceForTUN: String {
-        self == .lxc
+        guard self != .container else { return "pass the device to the container (--device /dev/net/tun)" }
+        return self == .lxc
             ? "on the container's host, pass the device in (Proxmox: pct set ID --dev0 /dev/net/tun,mode=0666; "
                 + "LXC: lxc.mount.entry = /dev/net/tun dev/net/tun none bind,create=file)"
             : "as root: mkdir -p /dev/net && mknod -m 0666 /dev/net/tun c 10 200 (after modprobe tun)"
     }
 
     package func advice(forModule name: String) -> String {
-        "as root\(self == .lxc ? " on the container's host" : ""): modprobe \(name)"
+        "as root\(self == .lxc || self == .container ? " on the container's host" : ""): modprobe \(name)"
     }
 
     /// For a controller of control groups that not even root has.
     package func advice(forController name: String) -> String {
         switch self {
-        case .lxc: "enable it on the container's host, or limit the whole container"
+        case .lxc, .container: "enable it on the container's host, or limit the whole container"
         case .raspberryPi: "add cgroup_enable=\(name) to the line in /boot/firmware/cmdline.txt, and reboot"
         case .machine:
             "remove cgroup_disable=\(name) from the kernel's command line, or use a kernel that has it"

@@ -29,6 +29,8 @@ package final class NodeClient {
         case callWaits(CallNumber, at: [Endpoint])
         /// The host's trust bundle has this number.
         case trust(sequence: UInt64)
+        /// This node is a guest's, and this host has accepted it.
+        case guestConnected(host: String)
         /// The node hasn't taken the last message, and says why.
         case refused(String)
         case disconnected(String)
@@ -118,7 +120,8 @@ package final class NodeClient {
         case .reach(.fetch(let number, let places)): report(.callWaits(number, at: places))
         case .reach(.detours(let places, let isOpen)): report(.detours(places, isOpen: isOpen))
         case .trust(let sequence): report(.trust(sequence: sequence))
-        case .clock, .manager, .status, .hosts, .probe, .probed, .renewal, .renewed, .reach, .overlay,
+        case .guest(.connected(let host)): report(.guestConnected(host: host))
+        case .clock, .guest, .manager, .status, .hosts, .probe, .probed, .renewal, .renewed, .reach, .overlay,
             .unknown:
             break
         }

@@ -56,10 +56,10 @@ struct NeighbourSelection: Sendable {
         views?.refuse(NeighbourSelection.number(of: host), for: Limits.hostFailureDuration, at: now)
     }
 
-    mutating func avoid(_ host: String, at now: MonotonicTime) {
+    mutating func avoid(_ host: String, for duration: MonotonicTime.Duration, at now: MonotonicTime) {
         avoided = avoided.filter { now < $0.value }
         guard avoided.count < Limits.registeredHostsMaximum else { return }
-        avoided[host] = now + Limits.overlayRefusalDuration
+        avoided[host] = now + duration
         views?.refuse(NeighbourSelection.number(of: host), at: now)
     }
 

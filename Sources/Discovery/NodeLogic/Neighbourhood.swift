@@ -82,9 +82,16 @@ package struct Neighbourhood: Sendable {
     private var announcesOnLAN = false
     private var lanDiscoveryPause = Limits.lanDiscoveryPause
     private var few: NeighbourSelection
+    /// Set if this node is a guest's.
+    private var guest: GuestDialling?
 
     /// - Parameter chance: any number, by which hosts of a large domain choose different neighbours.
     package init(chance: UInt64 = 0) { few = NeighbourSelection(chance: chance) }
+
+    package init(guest name: String) {
+        self.init()
+        guest = GuestDialling(name: name)
+    }
 
     /// When `passTime` wants to be called next.
     package var nextDeadline: MonotonicTime? { mutating get { timers.next } }
@@ -96,7 +103,9 @@ package struct Neighbourhood: Sendable {
         _ link: Link, because reason: String, at now: MonotonicTime
     ) -> [Effect] {
         guard let host = links[link]?.host else { return [] }
-        few.avoid(host, at: now)
+        // A guest avoids a host that is full, and which may soon have room.
+        few.avoid(
+            host, for: guest == nil ? Limits.overlayRefusalDuration : Limits.hostFailureDuration, at: now)
         let links = links.filter { $0.value.host == host }.keys.sorted { $0.number < $1.number }
         return links.map { .part($0, because: reason) }
     }
@@ -149,6 +158,7 @@ package struct Neighbourhood: Sendable {
         for link in links.values {
             if let host = link.host { linked[host, default: []] += [link.address].compactMap { $0 } }
         }
+        if guest != nil { return seekHost(linked: linked, at: now) }
         // All hosts have dialled the one that invited them, which would keep all those links in a large domain.
         let chosen = few.choose(
             among: hosts, linked: linked.mapValues { !$0.allSatisfy(seeds.contains) }, own: ownName, at: now)
@@ -169,6 +179,14 @@ package struct Neighbourhood: Sendable {
         let effects = want(Array(addresses.prefix(Limits.neighboursMaximum / 2)), from: .hosts)
         reviewSeeds(isLarge: chosen != nil)
         return effects + want(needsNoSeeds ? [] : seeds.map { ($0, now) }, from: .configuration)
+    }
+
+    private mutating func seekHost(linked: [String: [String]], at now: MonotonicTime) -> [Effect] {
+        let usable: [KnownHost] = hosts.filter { !few.avoids($0.name, at: now) }
+        let addresses: [String] = guest?.addresses(hosts: usable, seeds: seeds, linked: linked, at: now) ?? []
+        if let due = guest?.nextChange(after: now) { timers.set(.review, at: due) }
+        return want(
+            addresses.enumerated().map { ($1, now + Limits.nextPlaceDelay * UInt64($0)) }, from: .hosts)
     }
 
     private mutating func reviewSeeds(isLarge: Bool) {

@@ -11,6 +11,7 @@ extension TopicTable {
     mutating func announceHost(
         _ bytes: [UInt8], _ chain: CertificateChain, at now: Now, effects: inout [Effect]
     ) {
+        guard !chain.issuer.isGuest else { return describeGuest(bytes, at: now, effects: &effects) }
         do throws(StoreRefusal) {
             _ = try store?.admit(leaf: chain.leaf.encoded, issuer: chain.issuer.encoded, at: now)
         } catch {
@@ -51,8 +52,11 @@ extension TopicTable {
         host.keyIDs = KnownHost.keyIDs(announcement.extensions[KnownHost.operatingKey] ?? [])
         host.names = chain.issuer.contents.names
         host.readsSealedOrders = announcement.extensions[KnownHost.sealsKey] != nil
-        if !isSuperseded(chain) { saw(host, effects: &effects) }
-        guard announcement.identity != ownHost else { return }
+        host.acceptsGuests = announcement.capabilities & Announcement.acceptsGuests != 0
+        if !isSuperseded(chain), saw(host, effects: &effects) {
+            tellGuests(of: announcement, except: nil, at: now, effects: &effects)
+        }
+        guard announcement.identity != ownHost, !isGuest else { return }
         listens(name, announcement, at: now, effects: &effects)
         reviewTopics(at: now.monotonic, effects: &effects)
     }
@@ -77,7 +81,7 @@ extension TopicTable {
         if linkedHosts[name] ?? 0 <= 0 { linkedHosts[name] = nil }
         if linkedHosts[name] != nil {
             lostHosts.remove(name)
-        } else {
+        } else if !isGuest {
             // Hosts of a large domain part from each other though both are well.
             if !isLarge { lostHosts.insert(name) }
             seek(name, at: now.monotonic)
@@ -87,9 +91,12 @@ extension TopicTable {
         if !isLinked { keepHosts(effects: &effects) }
     }
 
-    private mutating func saw(_ host: KnownHost, effects: inout [Effect]) {
-        guard !revokedIssuers.contains(host.issuerKeyID), knownHosts?.saw(host) == true else { return }
+    /// - Returns: whether the host is new or has changed.
+    @discardableResult
+    private mutating func saw(_ host: KnownHost, effects: inout [Effect]) -> Bool {
+        guard !revokedIssuers.contains(host.issuerKeyID), knownHosts?.saw(host) == true else { return false }
         keepHosts(effects: &effects)
+        return true
     }
 
     private func keepHosts(effects: inout [Effect]) {

@@ -111,11 +111,12 @@ extension TopicTable {
     // MARK: What this host listens to
 
     private func wanted(at now: MonotonicTime) -> HostTopics {
+        guard !isGuest else { return HostTopics(subscribers.keys) }
         let known = listeners(at: now).neighbours
         let speaksForOthers = neighbours.values.contains { neighbour in
             neighbour.came + Limits.hostSilenceTimeout <= now && neighbour.host.flatMap { known[$0] } == nil
         }
-        return speaksForOthers ? .everything : HostTopics(subscribers.keys)
+        return speaksForOthers ? .everything : HostTopics(subscribers.keys).union(guests.topics)
     }
 
     /// Subscribers, or neighbours, have changed: new topics are announced at once, and dropped ones later.

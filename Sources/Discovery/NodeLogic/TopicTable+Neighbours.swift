@@ -21,8 +21,12 @@ extension TopicTable {
         _ neighbour: Neighbour, _ host: String?, at now: Now, effects: inout [Effect]
     ) {
         neighbours[neighbour] = NeighbourState(host: host, came: now.monotonic)
+        sentChains[neighbour] = []
+        // A guest speaks once its host has accepted it.
+        guard !isGuest else { return }
         let isToldAll = beginUpdates(neighbour, host, at: now, effects: &effects)
         sendOpeningMessages(neighbour, effects: &effects)
+        tellGuestList(to: neighbour, effects: &effects)
         noteSilence(of: host, listeners(at: now.monotonic), at: now.monotonic)
         if isToldAll { return tellEverything(to: neighbour, at: now, effects: &effects) }
         // This host's announcement tells the neighbour what it listens to.
@@ -35,9 +39,7 @@ extension TopicTable {
         let host = neighbours[neighbour]?.host
         let listeners = listeners(at: now.monotonic)
         // Hosts go first: their announcements tell the neighbour what this one listens to.
-        for entry in store?.hostAnnouncements ?? [] where now.monotonic < entry.expires {
-            tell(neighbour, entry, at: now, effects: &effects)
-        }
+        tellHosts(to: neighbour, at: now, effects: &effects)
         for burial in store?.burials ?? [] { tell(neighbour, burial, effects: &effects) }
         for entry in store?.allEntries ?? [] where now.monotonic < entry.expires {
             let topic = entry.announcement.topic
@@ -46,11 +48,27 @@ extension TopicTable {
         }
     }
 
+    mutating func tellHosts(to neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
+        for entry in store?.hostAnnouncements ?? [] where now.monotonic < entry.expires {
+            tell(neighbour, entry, at: now, effects: &effects)
+        }
+    }
+
     mutating func neighbourSaid(
         _ message: NodeMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
-        guard neighbours[neighbour] != nil, store != nil else { return }
+        guard store != nil else { return }
+        guard neighbours[neighbour] != nil else {
+            return guestSaid(message, neighbour, at: now, effects: &effects)
+        }
+        guard !isGuest else { return hostSaid(message, neighbour, at: now, effects: &effects) }
         heardFirst(message, neighbour, at: now, effects: &effects)
+        receive(message, from: neighbour, at: now, effects: &effects)
+    }
+
+    mutating func receive(
+        _ message: NodeMessage, from neighbour: Neighbour, at now: Now, effects: inout [Effect]
+    ) {
         switch message {
         case .certificate(let leaf, let issuer):
             do {
@@ -74,6 +92,7 @@ extension TopicTable {
         case .renewed(let certificate): effects.append(.takeIssuer(certificate))
         case .overlay(let message): heard(message, neighbour, at: now, effects: &effects)
         case .trust: tellAgain(neighbour, at: now, effects: &effects)
+        case .guest(let message): updateGuestList(message, from: neighbour)
         case .refused, .status, .hosts, .reachable, .manager, .clock, .unknown: break
         }
     }
@@ -82,7 +101,7 @@ extension TopicTable {
     private mutating func tellAgain(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
         sendOpeningMessages(neighbour, effects: &effects)
         guard neighbours[neighbour]?.compared.take(at: now.monotonic) == true else { return }
-        neighbours[neighbour]?.certificates = []
+        sentChains[neighbour] = []
         tellEverything(to: neighbour, at: now, effects: &effects)
     }
 
@@ -112,8 +131,10 @@ extension TopicTable {
 
     /// The tombstone's chain came before it. The tombstones of other hosts aren't kept on this one's disk: after a
     /// restart, the neighbours tell of them again.
-    private mutating func bury(
-        _ bytes: [UInt8], from neighbour: Neighbour, at now: Now, effects: inout [Effect]
+    ///
+    /// - Parameter neighbour: nil for a guest's deposit.
+    mutating func bury(
+        _ bytes: [UInt8], from neighbour: Neighbour?, at now: Now, effects: inout [Effect]
     ) {
         do throws(StoreRefusal) {
             let tombstone: Tombstone
@@ -122,6 +143,7 @@ extension TopicTable {
             }
             guard let chain = store?.chain(tombstone.certificateHash) else { return }
             guard let burial = try store?.bury(bytes, chain: chain, at: now.monotonic) else {
+                guard let neighbour else { return }
                 return repeated(
                     AnnouncementStore.updateID(of: bytes), from: neighbour, at: now, effects: &effects)
             }
@@ -129,7 +151,7 @@ extension TopicTable {
             tellNeighbours(of: burial, except: neighbour, at: now, effects: &effects)
         } catch {
             effects.append(.log(.warning, "rejected another node's tombstone: \(error)"))
-            if error.isForgery { forged(neighbour, at: now, effects: &effects) }
+            if error.isForgery, let neighbour { forged(neighbour, at: now, effects: &effects) }
         }
     }
 
@@ -141,6 +163,11 @@ extension TopicTable {
     ) {
         let topic = announcement.topic
         guard let entry = store?.entry(announcement.instance, on: topic) else { return }
+        guard !isGuest else { return tellHost(of: entry, at: now, effects: &effects) }
+        // Guests hear of a host only when it changes (`saw`).
+        if topic != store?.hostsTopic {
+            tellGuests(of: announcement, except: sender, at: now, effects: &effects)
+        }
         let listeners = topic == store?.hostsTopic ? nil : listeners(at: now.monotonic)
         let hosts = neighbours.mapValues(\.host)
         let isHeldByAll = listeners == nil || updates.listened.contains(topic)
@@ -166,6 +193,11 @@ extension TopicTable {
         of burial: AnnouncementStore.StoredTombstone, except sender: Neighbour?, at now: Now,
         effects: inout [Effect]
     ) {
+        guard !isGuest else {
+            for link in sortedNeighbours where sender == nil { tell(link, burial, effects: &effects) }
+            return
+        }
+        tellGuests(of: burial, except: sender, effects: &effects)
         spread(
             burial.id, .end(burial.tombstone.instance), from: sender, at: now, effects: &effects,
             isWanted: { _ in true })
@@ -193,17 +225,17 @@ extension TopicTable {
     }
 
     /// Sends a chain once; again if the list of the neighbour's known chains was full.
-    private mutating func tell(
+    mutating func tell(
         _ neighbour: Neighbour, _ chain: NodeMessage, _ hash: [UInt8], effects: inout [Effect]
     ) {
-        guard neighbours[neighbour]?.certificates.contains(hash) == false else { return }
+        guard sentChains[neighbour]?.contains(hash) == false else { return }
         hasChain(neighbour, hash)
         effects.append(.tell(neighbour, chain))
     }
 
     private mutating func hasChain(_ neighbour: Neighbour, _ hash: [UInt8]) {
-        guard let known = neighbours[neighbour]?.certificates, !known.contains(hash) else { return }
-        if known.count >= Limits.nodeCertificatesMaximum { neighbours[neighbour]?.certificates.removeAll() }
-        neighbours[neighbour]?.certificates.insert(hash)
+        guard sentChains[neighbour]?.contains(hash) == false else { return }
+        if sentChains[neighbour]?.count == Limits.nodeCertificatesMaximum { sentChains[neighbour] = [] }
+        sentChains[neighbour]?.insert(hash)
     }
 }

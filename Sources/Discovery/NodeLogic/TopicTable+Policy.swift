@@ -151,7 +151,7 @@ extension TopicTable {
             for client in hearing.sorted(by: { $0.number < $1.number }) {
                 effects.append(.send(client, .policy(message)))
             }
-            for neighbour in neighbours.keys.sorted(by: { $0.number < $1.number })
+            for neighbour in sortedNeighbours + guests.connections(where: { _ in true })
             where sender != .neighbour(neighbour) {
                 effects.append(.tell(neighbour, .policy(message)))
             }

@@ -43,18 +43,21 @@ extension TopicTable {
                 sealed: route.sealed, issuerKeyID: route.issuerKeyID, endpoints: host?.endpoints ?? [])
             return effects.append(.send(client, .reach(message)))
         }
-        guard route.hops > 0 else { return }
+        guard route.hops > 0, !isGuest else { return }
         var next = route
         next.hops -= 1
-        let way = ways[route.callee].flatMap { neighbours[$0] == nil || $0 == sender ? nil : $0 }
-        for neighbour in way.map({ [$0] }) ?? neighbours.keys.sorted(by: { $0.number < $1.number })
+        let way = ways[route.callee].flatMap {
+            neighbours[$0] == nil && guests.links[$0] == nil || $0 == sender ? nil : $0
+        }
+        for neighbour in way.map({ [$0] }) ?? sortedNeighbours
         where neighbour != sender {
             effects.append(.tell(neighbour, .reach(.request(next))))
         }
     }
 
-    /// Whether an instance is on a host that this one is connected with.
+    /// Whether an instance is on a host or guest that this host is connected with.
     private func isBehindThis(_ instance: InstanceID) -> Bool {
+        if let way = ways[instance], guests.links[way] != nil { return true }
         let entry = store?.allEntries.first { $0.announcement.instance == instance }
         return entry.flatMap { host(of: $0.announcement) }.map { linkedHosts[$0] != nil } ?? false
     }
@@ -65,7 +68,7 @@ extension TopicTable {
 
     /// The callees on hosts that this one isn't connected with. Empty in a large domain, whose hosts have few neighbours.
     package var furtherCallees: [RelayedCallee] {
-        guard !isLarge else { return [] }
+        guard !isLarge, !isGuest else { return [] }
         return (store?.allEntries ?? []).map(\.announcement).filter { announcement in
             guard announcement.topic != store?.hostsTopic, registrations[announcement.instance] == nil,
                 let host = host(of: announcement)

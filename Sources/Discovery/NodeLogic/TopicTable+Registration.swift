@@ -61,6 +61,7 @@ extension TopicTable {
         if known?.owner != client, !detours.endpoints.isEmpty {
             effects.append(.send(client, detours.message))
         }
+        if known?.owner != client { askToRegister([client], effects: &effects) }
         for (announcement, bytes) in stored {
             effects.append(.answers(client, announcement.topic, announcement.staticKey, of: instance))
             relay(announcement, bytes, except: client, effects: &effects)

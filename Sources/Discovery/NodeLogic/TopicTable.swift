@@ -15,7 +15,7 @@
 //
 //   Files: AnnouncementStore (what is believed), TopicTable+Registration, TopicTable+Topics,
 //   TopicTable+Neighbours, TopicTable+Updates, TopicTable+Listening, TopicTable+Hosts, TopicTable+Absence,
-//   TopicTable+Reach, TopicTable+Policy.
+//   TopicTable+Reach, TopicTable+Policy, TopicTable+Guests, TopicTable+GuestList, TopicTable+AsGuest.
 
 import Identity
 import Primitives
@@ -51,6 +51,8 @@ package struct TopicTable: Sendable {
         case neighbourCame(Neighbour, host: String? = nil)
         case neighbourSaid(Neighbour, NodeMessage)
         case neighbourLeft(Neighbour)
+        /// A guest's node has connected. Its messages and its end are reported like a neighbour's.
+        case guestCame(Neighbour, issuer: Certificate)
         /// This host's announcement, and its certificate chain.
         case announceHost([UInt8], CertificateChain)
         /// Another host's announcement on the local network.
@@ -88,6 +90,8 @@ package struct TopicTable: Sendable {
         case tell(Neighbour, NodeMessage)
         /// Take another neighbour in the place of this one, which isn't wanted for a while.
         case replace(Neighbour, because: String)
+        /// Close a guest's connection, once the guest has had time to read what it was told.
+        case dismiss(Neighbour, because: String)
         /// Announce this host again, as one that listens to these topics.
         case listen(HostTopics)
         /// See whether any of this host's ports takes a connection.
@@ -118,8 +122,8 @@ package struct TopicTable: Sendable {
         case passOn(CallNumber, to: InstanceID, from: Neighbour)
         /// Read the config file, and then answer this client.
         case reload(Client)
-        /// Let a host in by this secret, and then answer this client.
-        case invite(Client, InvitationSecret, for: MonotonicTime.Duration)
+        /// Let a host in by this secret, and then answer this client. A guest token has no duration.
+        case invite(Client, InvitationSecret, for: MonotonicTime.Duration?)
         case stop
         case log(LogLevel, String)
     }
@@ -147,8 +151,10 @@ package struct TopicTable: Sendable {
         /// The host's name, by its certificate.
         let host: String?
         let came: MonotonicTime
-        /// Hashes of the leaves that it was sent, or has sent.
-        var certificates: Set<[UInt8]> = []
+        /// The neighbour's guests, by key ID.
+        var guests: [[UInt8]: KnownGuest] = [:]
+        /// On a guest: whether this host has accepted it.
+        var hasAccepted: Bool = false
         /// Rate limits on the neighbour's requests for updates, and on its comparisons of inventories.
         var asked = TokenBucket(burst: Limits.updatesAskedBurst, perSecond: Limits.updatesAskedPerSecond)
         var compared = TokenBucket(
@@ -166,6 +172,11 @@ package struct TopicTable: Sendable {
     var clients: [Client: ClientState] = [:]
     var subscribers: [TopicID: Set<Client>] = [:]
     var neighbours: [Neighbour: NeighbourState] = [:]
+    /// For each neighbour and guest, the hashes of the leaves that it was sent, or has sent.
+    var sentChains: [Neighbour: Set<[UInt8]>] = [:]
+    var guests = Guests()
+    /// Whether this node is itself a guest's.
+    var isGuest: Bool = false
     var listening = Listening()
     var updates = UpdateIndex()
     /// Nil before the trust domain is known.
@@ -214,8 +225,12 @@ package struct TopicTable: Sendable {
             neighbourCame(neighbour, host, at: now, effects: &effects)
         case .neighbourSaid(let neighbour, let message):
             neighbourSaid(message, neighbour, at: now, effects: &effects)
+        case .guestCame(let link, let issuer): guestCame(link, issuer, at: now, effects: &effects)
         case .neighbourLeft(let neighbour):
             neighbours[neighbour] = nil
+            sentChains[neighbour] = nil
+            guestLeft(neighbour, at: now.monotonic)
+            askToRegister(owners, effects: &effects)
             updates.left(neighbour)
             reviewTopics(at: now.monotonic, effects: &effects)
             policyPeerLeft(.neighbour(neighbour), at: now.monotonic, effects: &effects)
@@ -271,6 +286,11 @@ package struct TopicTable: Sendable {
             if isOperator(client, "invite hosts", effects: &effects) {
                 effects.append(.invite(client, secret, for: duration))
             }
+        case .inviteGuests(let secret):
+            if isOperator(client, "invite guests", effects: &effects) {
+                effects.append(.invite(client, secret, for: nil))
+            }
+        case .guests(let keyID): effects.append(.send(client, .guest(guestPage(after: keyID, at: now))))
         case .hosts: effects.append(.send(client, .hosts(hosts(at: now))))
         case .call(let route): call(route, from: client, effects: &effects)
         case .zone(let zone):
@@ -308,6 +328,8 @@ package struct TopicTable: Sendable {
 
     package var hasTrust: Bool { store != nil }
 
+    var sortedNeighbours: [Neighbour] { neighbours.keys.sorted { $0.number < $1.number } }
+
     /// All that the next node must know, to be rewritten in place of what was added bit by bit.
     package func savedMemories(at now: Now) -> [UInt8] {
         (store?.memories ?? [:]).flatMap { instance, memory in
@@ -320,7 +342,7 @@ package struct TopicTable: Sendable {
     package var nextDeadline: MonotonicTime? {
         [
             store?.nextExpiry, departures.values.map(\.due).min(), nextForgetting, policy?.nextDeadline,
-            listening.nextDeadline, updates.nextDeadline, absences.nextDeadline,
+            listening.nextDeadline, updates.nextDeadline, absences.nextDeadline, guests.ended.first?.due,
         ].compactMap { $0 }.min()
     }
 
@@ -329,6 +351,7 @@ package struct TopicTable: Sendable {
         listeningDeadline(at: now.monotonic, effects: &effects)
         updateDeadline(at: now, effects: &effects)
         absenceDeadline(at: now.monotonic, effects: &effects)
+        guestDeadline(at: now, effects: &effects)
         store?.expire(at: now.monotonic)
         reviewSize(at: now.monotonic)
         if now.monotonic >= nextForgetting ?? now.monotonic {

@@ -14,6 +14,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
     /// `name` or `namespace/name`.
     package private(set) var name: String?
     package private(set) var namespace: String?
+    package var isBeside: Bool = false
     /// The other flags in their order. They stay texts until the namespace is known that their names belong to,
     /// which may stand behind them or in the file.
     private var texts: [Text] = []
@@ -78,6 +79,8 @@ package struct ConfigurationOverrides: Equatable, Sendable {
             }
             try flags(in: name.workload.namespace, command: command, trustDomain: trustDomain)
                 .extend(&configuration)
+            configuration.isBeside = isBeside
+            if isBeside { try BesideMode.check(configuration) }
             try check(configuration)
             made = configuration
         } catch {

@@ -9,6 +9,7 @@ package struct LaunchArguments: Equatable, Sendable {
         case launch
         case dryRun
         case printConfiguration
+        case checkReadiness
         case help
         case version
     }
@@ -116,6 +117,11 @@ package struct LaunchArguments: Equatable, Sendable {
         "-h": { $0.action = .help },
         "--dry-run": { $0.action = .dryRun },
         "--print-config": { $0.action = .printConfiguration },
+        "--ready": { $0.action = .checkReadiness },
+        "--beside": {
+            $0.overrides.isBeside = true
+            $0.logsToStandardError = true
+        },
         "--forward": { $0.forwards = true },
         "--init": { $0.hasInit = true },
         "--join": { $0.joins = true },

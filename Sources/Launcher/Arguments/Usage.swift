@@ -11,6 +11,7 @@ package enum Usage {
             mesh-launch: run a program behind its own sidecar, which is its only network
 
             usage: mesh-launch [--config FILE] [options] -- COMMAND [ARGUMENT…]
+                   mesh-launch --beside [--config FILE] [options]
 
             The first group of options sets config file keys (see docs/reference/config.md). A single
             value overrides the file; a list is appended to it. Other keys have no option.
@@ -19,6 +20,9 @@ package enum Usage {
             \(lines(flags))
 
             \(lines(options))
+
+            If MESH_JOIN_FILE names a file with a guest token, the launch joins that token's domain
+            first (see docs/guides/containers.md).
 
             Exit codes: the command's exit code, or termination by the same signal; 125 mesh failed;
             126 command not executable; 127 command not found.

@@ -14,15 +14,23 @@ enum PublishedSockets {
         else { return [] }
         var sockets: [Int32] = []
         for publication in configuration.publish where !publication.isForwarded {
-            sockets.append(try open(publication))
+            sockets.append(try open(publication, isBeside: configuration.isBeside))
         }
         return sockets
     }
 
-    private static func open(_ publication: Publication) throws(LaunchFailure) -> Int32 {
+    private static func open(_ publication: Publication, isBeside: Bool) throws(LaunchFailure) -> Int32 {
         let socket = bind(publication)
         guard socket < 0 else { return socket }
         let code = errno
+        if isBeside, code == EADDRINUSE || code == EACCES {
+            throw LaunchFailure(
+                "cannot listen for publish \(publication.spelling): \(errorText(code))",
+                fix: code == EACCES
+                    ? "choose a local port above 1023"
+                    : "choose another local port: a program that listens on 0.0.0.0:\(publication.port.port) "
+                        + "occupies that port on every address")
+        }
         throw LaunchFailure(
             "cannot publish host port \(publication.port): \(errorText(code))",
             fix: publication.fix(for: PortFailure(code)))

@@ -53,7 +53,7 @@ struct ImageMounts {
         }
         try checked(fchdir(root), "cannot enter the image's file system")
         close(root)
-        try checked(mesh_change_root(), "cannot pivot_root into the image")
+        try checked(mesh_change_root(), "cannot pivot_root into the image", fix: containerAdvice)
         for tree in [processes, system].compactMap({ $0 }) { try attach(tree) }
         ImageMounts.mountControlGroups()
         try mountDevices(devices)

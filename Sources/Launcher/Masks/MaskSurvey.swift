@@ -12,7 +12,7 @@ extension MaskPlan {
         let session: String? = Directories.environment("XDG_RUNTIME_DIR")
         var plan = try MaskPlan(
             candidates: candidates(
-                own: [paths.runtime, paths.state, paths.config, paths.cache],
+                own: [paths.runtime, paths.state, paths.config, paths.cache] + tokenPaths(),
                 sessionDirectory: session, multiplexers: multiplexers(account)),
             configurationFile: configurationFile, sockets: configuration.sockets + systemLog(), look: look)
         plan.runDirectories = Set(["/run", "/var/run"].compactMap { look($0)?.path }).sorted()
@@ -30,6 +30,14 @@ extension MaskPlan {
         }
         plan.addAgents(configuration, account: account)
         return plan
+    }
+
+    /// Hides a guest's token from the program. Kubernetes updates a Secret by replacing the directory behind `..data`, so
+    /// its whole volume is hidden.
+    private static func tokenPaths() -> [String] {
+        guard let file = GuestRenewal.namedFile else { return [] }
+        let parent: String = Directory.parent(of: file)
+        return [Directories.isLink(parent + "/..data") ? parent : file]
     }
 
     /// The same plan, with the masks that the host needs now.

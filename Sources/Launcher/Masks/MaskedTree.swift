@@ -68,7 +68,11 @@ final class MaskedTree {
         for path in plan.files where needsMask(path, plan) {
             guard isFirst || shown(path).map({ $0.st_mode & S_IFMT != S_IFCHR }) == true else { continue }
             pendingMasks.append(
-                (path, try checked(mesh_open_tree("/dev/null", 0), "cannot bind-mount /dev/null")))
+                (
+                    path,
+                    try checked(
+                        mesh_open_tree("/dev/null", 0), "cannot bind-mount /dev/null", fix: containerAdvice)
+                ))
         }
         for bind in plan.binds where bind.target != source && MaskPlan.holds(source, bind.target) {
             let isCovered: Bool = pendingMasks.contains { MaskPlan.holds($0.path, bind.target) }

@@ -30,7 +30,7 @@ enum MountSetup {
     /// Continues in a copy of the current mount namespace.
     static func enterCopy() throws(LaunchFailure) {
         try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "cannot create a mount namespace") {
-            $0 == ENOSPC ? "raise the sysctl user.max_mnt_namespaces" : ""
+            $0 == ENOSPC ? "raise the sysctl user.max_mnt_namespaces" : containerAdvice($0)
         }
     }
 
@@ -87,7 +87,7 @@ enum MountSetup {
     static func newMemory(mode: mode_t, for path: String) throws(LaunchFailure) -> Int32 {
         try checked(mesh_new_memory(String(mode & 0o7777, radix: 8)), "cannot create a tmpfs to mask \(path)")
         {
-            $0 == ENOSYS ? "use Linux 5.9 or later" : ""
+            $0 == ENOSYS ? "use Linux 5.9 or later" : containerAdvice($0)
         }
     }
 
@@ -164,7 +164,7 @@ enum MountSetup {
     }
 
     private static func mounted(_ result: Int32, _ path: String) throws(LaunchFailure) {
-        try checked(result, "cannot mount over \(path)") { _ in "" }
+        try checked(result, "cannot mount over \(path)", fix: containerAdvice)
     }
 }
 

@@ -40,7 +40,8 @@ struct Builder {
 
     private func build() throws(LaunchFailure) {
         try checked(
-            mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)), "cannot enter the user namespace")
+            mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)), "cannot enter the user namespace",
+            fix: containerAdvice)
         close(userNamespace)
         let maker = KernelNetworkMaker()
         try makeNetworks(maker)
@@ -48,7 +49,8 @@ struct Builder {
         // A sibling, not a child: the launcher is its parent.
         let initProcess = try checked(
             mesh_clone(UInt64(MESH_SIBLING | MESH_NEW_PROCESS_IDS | MESH_NEW_MOUNTS), 0),
-            "cannot start the workload's init process", fix: ProcessLimits.fix)
+            "cannot start the workload's init process"
+        ) { ProcessLimits.fix($0) + containerAdvice($0) }
         if initProcess == 0 {
             InitialProcess(plan: plan, signals: signals, channel: initChannel, start: startPipe).run()
         }

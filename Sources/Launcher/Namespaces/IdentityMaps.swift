@@ -30,10 +30,13 @@ extension IdentityPlan {
             throw LaunchFailure(
                 "cannot write \"\(value.split(separator: "\n").joined(separator: ", "))\" to \(path): "
                     + denialText(code),
-                fix: code == EPERM || code == EACCES
-                    ? "if AppArmor restricts user namespaces (as on Ubuntu 24.04), run as root: "
-                        + "sysctl -w kernel.apparmor_restrict_unprivileged_userns=0; see `mesh check`"
-                    : "")
+                fix: HostKind.current == .container
+                    ? "run the container as a user other than root, or give it the capabilities SETUID, SETGID and SETFCAP"
+                        + HostKind.container.alternative
+                    : code == EPERM || code == EACCES
+                        ? "if AppArmor restricts user namespaces (as on Ubuntu 24.04), run as root: "
+                            + "sysctl -w kernel.apparmor_restrict_unprivileged_userns=0; see `mesh check`"
+                        : "")
         }
     }
 

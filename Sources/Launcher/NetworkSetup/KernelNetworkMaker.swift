@@ -21,6 +21,7 @@ final class KernelNetworkMaker: NetworkMaker {
         try checked(mesh_unshare(Int32(MESH_NEW_NETWORK)), "cannot create a network namespace") {
             switch $0 {
             case ENOSPC: "raise the sysctl user.max_net_namespaces"
+            case EPERM where HostKind.current == .container: HostKind.adviceForSeccomp
             // AppArmor lets the user namespace be made, and takes its capabilities away.
             case EPERM:
                 "sysctl kernel.apparmor_restrict_unprivileged_userns=0 (Ubuntu); run `mesh check` for details"
@@ -44,9 +45,10 @@ final class KernelNetworkMaker: NetworkMaker {
     func set(_ setting: NetworkPlan.Setting) throws(LaunchFailure) -> Bool {
         guard !FileBytes.set("/proc/sys/" + setting.path, to: setting.value) else { return true }
         if setting.isOptional { return false }
+        let code: Int32 = errno
         throw LaunchFailure(
-            "cannot set \(setting.path) to \(setting.value): \(errorText(errno))",
-            fix: errno == EROFS ? "mount /proc/sys read-write before starting mesh-launch" : "")
+            "cannot set \(setting.path) to \(setting.value): \(errorText(code))",
+            fix: code == EROFS ? "mount /proc/sys read-write; " + HostKind.current.adviceForProcesses : "")
     }
 
     func makeVeth() throws(LaunchFailure) {

@@ -76,8 +76,9 @@ enum NetworkSetup {
             throw LaunchFailure(
                 error.description,
                 fix: "datapath slirp needs /dev/net/tun: "
-                    + (HostKind.current == .lxc
-                        ? HostKind.lxc.adviceForTUN : "modprobe tun; chmod 666 /dev/net/tun"))
+                    + ([.lxc, .container].contains(HostKind.current)
+                        ? HostKind.current.adviceForTUN + HostKind.current.alternative
+                        : "modprobe tun; chmod 666 /dev/net/tun"))
         }
     }
 

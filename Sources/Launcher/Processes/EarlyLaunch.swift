@@ -17,8 +17,9 @@ final class EarlyLaunch {
     private(set) var directory: InstanceDirectory?
     private(set) var sidecar: FirstSidecar?
 
+    /// - Parameter identity: nil for a sidecar without a user namespace.
     func start(
-        in directory: InstanceDirectory, _ executable: String, _ identity: IdentityPlan, logs: Bool
+        in directory: InstanceDirectory, _ executable: String, _ identity: IdentityPlan?, logs: Bool
     ) throws(LaunchFailure) {
         self.directory = directory
         sidecar = try FirstSidecar(executable, identity, log: logs ? directory.log : nil)
@@ -35,16 +36,23 @@ struct FirstSidecar {
     let processID: pid_t
     /// The launcher's end of the control socket.
     let control: Int32
-    /// User namespace A.
+    /// User namespace A; -1 if there is none.
     let userNamespace: Int32
 
     /// - Parameter log: standard output and error; nil to keep the launcher's.
-    init(_ executable: String, _ identity: IdentityPlan, log: Int32?) throws(LaunchFailure) {
+    init(_ executable: String, _ identity: IdentityPlan?, log: Int32?) throws(LaunchFailure) {
         let (control, childControl) = try Packet.pair()
-        let (gate, childGate) = try Packet.pair()
-        defer { close(gate) }
+        self.control = control
         let spawnPlan = SidecarSpawnPlan(
             executable: executable, control: childControl, log: log, launcher: getpid())
+        guard let identity else {
+            userNamespace = -1
+            processID = try spawnPlan.start(in: userNamespace)
+            close(childControl)
+            return
+        }
+        let (gate, childGate) = try Packet.pair()
+        defer { close(gate) }
         let child = try checked(
             mesh_clone(UInt64(MESH_NEW_USER), SIGCHLD), "cannot create a user namespace",
             fix: FirstSidecar.fix)
@@ -66,7 +74,6 @@ struct FirstSidecar {
             throw error
         }
         processID = child
-        self.control = control
         // In a virtual machine the scheduler would wake the child on this CPU even if another is idle.
         mesh_keep_off_own_processor(child)
         Packet.send([0], to: gate)
@@ -81,11 +88,12 @@ struct FirstSidecar {
 
     private static func fix(_ code: Int32) -> String {
         switch code {
-        case ENOSPC, EUSERS: "raise the sysctl user.max_user_namespaces"
+        case ENOSPC, EUSERS: "raise the sysctl user.max_user_namespaces" + HostKind.current.alternative
+        case EPERM where HostKind.current == .container, ENOSYS: HostKind.adviceForSeccomp
         case EPERM:
             "enable user namespaces: sysctl kernel.unprivileged_userns_clone=1 (Debian), "
-                + "kernel.apparmor_restrict_unprivileged_userns=0 (Ubuntu); in a container, edit the seccomp "
-                + "profile; run `mesh check` for details"
+                + "kernel.apparmor_restrict_unprivileged_userns=0 (Ubuntu); "
+                + "run `mesh check` for details"
         case EAGAIN: ProcessLimits.fix(code)
         default: "run `mesh check` for details"
         }

@@ -94,7 +94,8 @@ struct InitialProcess {
         }
         let flags = UInt64(MESH_NEW_USER | MESH_NEW_MOUNTS)
         let child = try checked(mesh_clone(flags, SIGCHLD), "cannot start the workload's process") {
-            $0 == ENOSPC ? "raise the sysctl user.max_user_namespaces" : ProcessLimits.fix($0)
+            $0 == ENOSPC
+                ? "raise the sysctl user.max_user_namespaces" : ProcessLimits.fix($0) + containerAdvice($0)
         }
         if child == 0 { body() }
         return (child, nil)

@@ -72,6 +72,7 @@ final class LaunchShutdown {
     private func abortStartup() {
         if supervisor.startPipe >= 0 { close(supervisor.startPipe) }
         supervisor.docker?.end()
+        supervisor.guest?.cancel()
         for process in [supervisor.builder, supervisor.initProcess] where process > 0 {
             kill(process, SIGKILL)
         }
@@ -80,6 +81,7 @@ final class LaunchShutdown {
     // MARK: Waiting
 
     private func reapAll() {
+        if supervisor.sidecar.processID == 0 { stopAdoptedNode() }
         extendDeadline()
         var wasKilled = false
         var status: Int32 = 0
@@ -121,10 +123,19 @@ final class LaunchShutdown {
         supervisor.sidecar.closeControl()
         // The user-space stack carries the workload's last bytes, so it is stopped only after the sidecar.
         supervisor.sidecar.children.end(nil)
+        stopAdoptedNode()
         guard isReleased, status != 0 else { return }
         StandardStreams.printError(
             "mesh-sidecar ended with \(WaitStatus(raw: status).text) before the program's last bytes were "
                 + "delivered; the affected connections were reset")
+    }
+
+    /// Process 1 of a container adopts the node, and would wait for it. The node can't outlive that process anyway.
+    private func stopAdoptedNode() {
+        guard supervisor.launcher == 1, let node = NodeStart.answering(supervisor.plan.paths.topicsSocket),
+            node > 1
+        else { return }
+        kill(node, SIGTERM)
     }
 
     private func handleSignals() {

@@ -40,6 +40,16 @@ enum NodeStart {
             standing: wanted)
     }
 
+    /// Starts the node for a sidecar that finds none. Does nothing for the system node, which only root can start.
+    ///
+    /// - Parameter givesUp: whether to report the last node's error instead of retrying.
+    static func onRequest(_ paths: MeshPaths, givesUp: Bool) throws(LaunchFailure) {
+        var status = stat()
+        guard lstat(paths.nodeDirectory, &status) != 0 || status.st_mode & S_IFMT == S_IFDIR else { return }
+        if givesUp, let reason = lastError(paths) { throw LaunchFailure(reason, fix: "") }
+        try ensure(paths, programs: try Programs.beside())
+    }
+
     /// For a caller that polls every two milliseconds: a node that has ended meanwhile is started again, now and then.
     static func again(_ attempt: Int, _ paths: MeshPaths) throws(LaunchFailure) {
         let interval = Int(Limits.nodeRequestDelay.milliseconds)

@@ -41,9 +41,20 @@ struct SidecarSpawnPlan {
         _exit(ExitCode.notExecutable)
     }
 
-    /// Starts a sidecar from outside A.
+    /// Starts a sidecar from outside A, or without a user namespace if the descriptor is -1.
     func start(in userNamespace: Int32) throws(LaunchFailure) -> pid_t {
         try Spawn.fork(executable) {
+            guard userNamespace >= 0 else {
+                // The capabilities that a sidecar keeps for its namespaces would apply to the host here. It drops this last
+                // capability itself, which root may need to reach the executable.
+                guard mesh_keep_capabilities(1 << UInt64(MESH_CAN_READ_ALL)) == 0,
+                    mesh_set_no_new_privileges() == 0
+                else {
+                    StandardStreams.printError("cannot drop capabilities: \(errorText(errno))")
+                    _exit(ExitCode.ownFailure)
+                }
+                become()
+            }
             guard mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)) == 0 else {
                 StandardStreams.printError("cannot enter the user namespace: \(errorText(errno))")
                 _exit(ExitCode.ownFailure)

@@ -24,7 +24,7 @@ final class Supervisor {
     let plan: LaunchPlan
     let signals: InheritedSignals
     private(set) var directory: InstanceDirectory
-    private var recovery = DirectoryRecovery()
+    var recovery = DirectoryRecovery()
     let signalDescriptor: Int32
     let launcher = getpid()
     var builder: pid_t
@@ -32,26 +32,26 @@ final class Supervisor {
     var sidecar: SidecarSupervision
     /// The launcher's ends of the channels; -1 once closed.
     private var builderChannel: Int32
-    private var initChannel: Int32
+    private(set) var initChannel: Int32
     private(set) var startPipe: Int32
     private var notify: NotifyRelay?
     private(set) var docker: DockerSocket?
     var refusals: RefusalNotices
     private var log: OutputLog?
     /// Set for a workload with several programs, once it runs.
-    private var group: ProgramGroup?
+    var group: ProgramGroup?
 
     private var ports: GatewayPorts
     /// When to send the stop signal even if the sidecar hasn't reported `left`, in nanoseconds.
-    private var leaveDeadline: UInt64?
+    var leaveDeadline: UInt64?
 
     private var hasNetwork = false
     /// The workload's process ID on the host; 0 until it is ready to start.
     private var workload: pid_t = 0
-    private var isRunning = false
+    private(set) var isRunning = false
     private var failure: LaunchFailure?
     private var waitStatus: Int32?
-    private(set) var outcome: Outcome?
+    var outcome: Outcome?
     /// The wait statuses of children that exited before their process IDs were reported.
     private var unknownChildren: [pid_t: Int32] = [:]
     /// How many times the sidecar has asked for the node to be started.
@@ -64,6 +64,7 @@ final class Supervisor {
     /// Watches the runner. Set only for a managed workload, once it is running.
     private var runner: RunnerWatch?
     var lease = LeaseWatch()
+    private(set) var guest: GuestRenewal?
     private var calls = WaitingCalls()
     /// Cleanup is delayed so that it doesn't compete with the program's startup for CPU.
     private static let cleanupDelay: UInt64 = 1_000_000_000
@@ -85,6 +86,7 @@ final class Supervisor {
         docker = handles.docker
         self.sidecar = sidecar
         ports = GatewayPorts(plan)
+        guest = plan.guest
         refusals = RefusalNotices(plan)
         startDeadline = MonotonicTime.current().nanoseconds &+ Supervisor.startTimeout
         for descriptor in [builderChannel, initChannel] { Descriptors.makeNonBlocking(descriptor) }
@@ -136,8 +138,7 @@ final class Supervisor {
             isRunning
             ? [
                 sidecar.nextDeadline, group?.next, cleanupAt, runner?.next, lease?.next, leaveDeadline,
-                calls.next,
-                recovery.next,
+                calls.next, recovery.next, guest?.next,
             ] : [startDeadline]
         guard let due = deadlines.compactMap({ $0 }).min() else { return -1 }
         let now = MonotonicTime.current().nanoseconds
@@ -157,6 +158,7 @@ final class Supervisor {
         if let due = leaveDeadline, now >= due { finishLeaving() }
         if let due = recovery.next, now >= due { recoverDirectory() }
         runner?.act(at: now)
+        guest?.act(at: now)
         group?.act()
         if let status = group?.outcome, outcome == nil {
             outcome = .workload(waitStatus: status, failure: nil)
@@ -208,6 +210,10 @@ final class Supervisor {
             guard !descriptors.isEmpty else { return }
             hasNetwork = true
             sidecar.setNetwork(network, descriptors: descriptors)
+            if !network.hasTAP, !plan.configuration.egress.isEmpty {
+                StandardStreams.printError(
+                    "warning: egress is unreachable without /dev/net/tun; " + HostKind.current.adviceForTUN)
+            }
         case .dials:
             if let socket = descriptors.first { sidecar.setDialQueue(socket) }
         case .packets:
@@ -310,26 +316,15 @@ final class Supervisor {
         _ = ports.keep([])
     }
 
-    /// Starts the node if it isn't running. Does nothing for the system node, which only root can start.
     private func startNode() {
         // A node exits when its directory is removed, so the instance's directory may be gone too.
         if isRunning { recovery.schedule() }
-        var status = stat()
-        guard lstat(plan.paths.nodeDirectory, &status) != 0 || status.st_mode & S_IFMT == S_IFDIR else {
-            return
-        }
         nodeRequests += 1
         do throws(LaunchFailure) {
-            // After repeated failures, report the node's error instead of retrying.
-            if !isRunning, nodeRequests > Limits.nodeStartsMaximum,
-                let reason = NodeStart.lastError(plan.paths)
-            {
-                throw LaunchFailure(reason, fix: "")
-            }
-            try NodeStart.ensure(plan.paths, programs: try Programs.beside())
+            try NodeStart.onRequest(
+                plan.paths, givesUp: !isRunning && nodeRequests > Limits.nodeStartsMaximum)
         } catch {
-            // Once the program is running, the sidecar retries, and its log and `mesh check` report the
-            // problem.
+            // Once the program is running, the sidecar retries, and its log and `mesh check` report the problem.
             if !isRunning { fail(error.description, fix: "") }
         }
     }
@@ -366,72 +361,9 @@ final class Supervisor {
         mesh_release_start_memory()
     }
 
-    // MARK: Signals and children
+    // MARK: Children
 
-    private func handleSignals() {
-        var signal = mesh_signal()
-        while mesh_read_signal(signalDescriptor, &signal) == 0 {
-            // The log has reached this process's file size limit; the signal isn't the program's.
-            if signal.number == SIGXFSZ, signal.process == launcher { continue }
-            if recovery.take(signal) { continue }
-            switch SignalRoute(signal: signal.number, code: signal.code) {
-            case .reap: reap()
-            case _ where !isRunning || plan.configuration.isGateway: applyDefaultAction(signal.number)
-            case _
-            where signal.number == SIGTERM && signal.code == -1
-                && signal.value == LaunchProtocolLevel.leaveValue:
-                startLeaving()
-            case let route where group != nil: forwardToPrograms(signal, route)
-            case .ignore: continue
-            case .forward:
-                // A signal sent with sigqueue(3) (SI_QUEUE) carries a value.
-                let value = signal.code == -1 ? Int64(signal.value) : nil
-                sendToInit(.forward(signal: signal.number, value: value))
-            case .forwardToOutsider: sendToInit(.hangUp(signal: signal.number))
-            }
-        }
-    }
-
-    /// Notifies callers before stopping the program, when the runner replaces this instance.
-    private func startLeaving() {
-        guard leaveDeadline == nil else { return }
-        leaveDeadline = MonotonicTime.current().nanoseconds &+ Limits.leavingDuration.nanoseconds
-        if !sidecar.leave() { finishLeaving() }
-    }
-
-    private func finishLeaving() {
-        guard leaveDeadline != nil else { return }
-        leaveDeadline = nil
-        if group != nil {
-            group?.pass(SIGTERM, isLast: true)
-        } else {
-            sendToInit(.forward(signal: SIGTERM, value: nil))
-        }
-    }
-
-    private func stopGateway() {
-        if outcome == nil { outcome = .workload(waitStatus: 0, failure: nil) }
-    }
-
-    /// Forwards a signal to all programs. Terminal signals don't reach their separate sessions.
-    private func forwardToPrograms(_ signal: mesh_signal, _ route: SignalRoute) {
-        guard route == .forward || [SIGINT, SIGQUIT, SIGHUP].contains(signal.number) else { return }
-        // SIGHUP from kill(1) requests a reload, but SIGHUP from a closed terminal requests a stop.
-        let isLast = [SIGTERM, SIGINT, SIGQUIT].contains(signal.number) || route == .forwardToOutsider
-        group?.pass(signal.number, isLast: isLast)
-    }
-
-    /// Applies a signal's default action to the launcher while there is no program to receive it.
-    private func applyDefaultAction(_ signal: Int32) {
-        guard outcome == nil, !signals.ignores(signal) else { return }
-        if SignalRoute.endsByDefault(signal) {
-            outcome = .signal(signal)
-        } else if SignalRoute.stopsByDefault(signal) {
-            JobControl.stop(with: signal, until: initChannel)
-        }
-    }
-
-    private func sendToInit(_ order: InitOrder) {
+    func sendToInit(_ order: InitOrder) {
         if initChannel >= 0 { Packet.send(order.encoded(), to: initChannel) }
     }
 
@@ -445,7 +377,7 @@ final class Supervisor {
         }
     }
 
-    private func reap() {
+    func reap() {
         // The children's last messages are in the sockets by now.
         readBuilderReports()
         readInitReports()
@@ -460,6 +392,7 @@ final class Supervisor {
             case initProcess: initExited(status)
             case _ where sidecar.reapedChild(child, status: WaitStatus(raw: status)): continue
             case _ where docker?.reaped(child, status: status) == true: continue
+            case _ where guest?.reaped(child, status: status) == true: continue
             default: unknownChildren[child] = status
             }
         }
@@ -474,6 +407,7 @@ final class Supervisor {
 
     private func sidecarExited(_ status: Int32) {
         sidecar.exited(at: MonotonicTime.current().nanoseconds, isClean: status == 0)
+        if plan.configuration.isBeside { finishLeaving() }
         guard !isRunning else { return }
         fail(
             "mesh-sidecar ended with \(WaitStatus(raw: status).text) before it was ready",

@@ -39,6 +39,11 @@ func denialText(_ code: Int32) -> String {
     return "\(errorText(code)) (\(suspect))"
 }
 
+/// The advice for a failed call about namespaces or mounts; empty unless a container may have denied it.
+func containerAdvice(_ code: Int32) -> String {
+    [EPERM, EACCES, ENOSYS].contains(code) && HostKind.current == .container ? HostKind.adviceForSeccomp : ""
+}
+
 /// Passes a system call's result on, or says what failed.
 ///
 /// - Parameters:

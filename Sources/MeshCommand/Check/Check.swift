@@ -4,6 +4,7 @@ import Deployments
 import Glibc
 import HostClient
 import HostSupport
+import Identity
 import Inspection
 import Sites
 import Volumes
@@ -23,6 +24,9 @@ struct Check: Command {
 
     func answer() throws -> CommandOutput {
         let paths = options.directories.paths
+        if let issuer = try? TrustFiles(paths)?.issuer, issuer.isGuest {
+            return output(GuestChecks.findings(issuer, paths), forecast: [])
+        }
         var findings = NamespaceChecks.findings(NamespaceProbe.run())
         findings += HostChecks.findings()
         findings += UserChecks.findings()
@@ -32,6 +36,7 @@ struct Check: Command {
         findings += ClosedPorts.findings(of: nil, paths)
         findings += ClockChecks.findings(paths)
         findings += OperatingHosts.findings(paths)
+        findings += GuestTokens.findings(options)
         findings += SealChecks.findings(paths)
         findings += InstanceChecks.findings(paths) + InstanceChecks.addressClashes(paths)
         findings += VolumeChecks.findings(paths)
@@ -58,7 +63,10 @@ struct Check: Command {
         } catch {
             findings.append(.bad("forecast", CommandError(error).what, fix: CommandError(error).fix))
         }
-        findings += forecast.map(\.finding)
+        return output(findings + forecast.map(\.finding), forecast: forecast)
+    }
+
+    private func output(_ findings: [Finding], forecast: [ForecastReport.Row]) -> CommandOutput {
         let exitCode: Int32 = findings.contains { $0.state == .bad } ? 1 : 0
         if options.json {
             let facts = JSON.object([

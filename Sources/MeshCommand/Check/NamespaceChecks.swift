@@ -46,7 +46,7 @@ enum NamespaceChecks {
                 ? "as root: raise user.max_user_namespaces (now \(sysctl("user.max_user_namespaces") ?? 0))"
                 : HostKind.current == .lxc
                     ? HostKind.lxc.adviceForProcesses
-                    : SecurityModule.suspect() ?? "in a container, allow unshare(2) in its seccomp profile")
+                    : SecurityModule.suspect() ?? "in a container, " + HostKind.adviceForSeccomp)
     }
 
     private static let appArmor = "kernel.apparmor_restrict_unprivileged_userns"

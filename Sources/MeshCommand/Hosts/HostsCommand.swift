@@ -40,10 +40,19 @@ struct HostsList: Command {
             Exit codes: 0 success; 1 the local node is not running or did not respond.
             """)
 
+    @Flag(help: "List the connected guests instead, and the host that each is connected to.") var guests:
+        Bool = false
+
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
-        var output = try list()
+        let paths: MeshPaths = options.directories.paths
+        if let issuer = try? TrustFiles(paths)?.issuer, issuer.isGuest {
+            throw CommandError(
+                "this is guest \(issuer.hostName ?? ""), which doesn't track the domain's hosts",
+                fix: "run this command on a host")
+        }
+        var output = try guests ? GuestList.output(paths, isJSON: options.json) : list()
         output.warning += HostMembership.problem(options.directories.paths)?.warning ?? ""
         return output
     }

@@ -17,6 +17,7 @@ struct Invitation {
     var port: UInt16?
     var hosts: Int = 1
     var managers: Bool = false
+    var isForGuests: Bool = false
     var ttl: String = "10m"
     let directories: MeshDirectories
     var isJSON: Bool = false
@@ -27,9 +28,13 @@ struct Invitation {
         }
         let life = try PolicyGrammar.stated { () throws(ConfigurationError) in try PolicyGrammar.duration(ttl)
         }
-        guard life <= Limits.invitationLife else {
+        do throws(JoinRefusal) { if isForGuests { try GuestRegister.validate(patterns) } } catch {
+            throw CommandError(refusal: "\(error)")
+        }
+        guard isForGuests || life <= Limits.invitationLife else {
             throw CommandError(
-                "a join token is valid for ten minutes at most, not for \(ttl)", fix: "omit --ttl")
+                "a join token is valid for ten minutes at most, not for \(ttl)",
+                fix: "omit --ttl, or invite containers with --guests")
         }
         // A first runner moves this user's node, and so comes before that is asked.
         if !patterns.isEmpty { _ = try? RunnerClient.started(directories) }
@@ -42,20 +47,22 @@ struct Invitation {
         let node = try RunningNode(directories)
         try DomainManagers.refuseUnlessManager(paths)
         let secret = try Invitation.secret()
-        let order = HostOrder.invite(
-            proof: SHA256.hash(secret.proof), names: patterns, for: life, hosts: hosts, manages: managers)
-        let bundle = try Invitation.open(order, paths)
-        try node.expect(secret, for: life)
-
+        let proof: [UInt8] = SHA256.hash(secret.proof)
+        let order: HostOrder =
+            isForGuests
+            ? .inviteGuests(proof: proof, names: patterns, for: life)
+            : .invite(proof: proof, names: patterns, for: life, hosts: hosts, manages: managers)
         let places = named.isEmpty ? HostEndpoints.own(port: listening.port) : named
         guard !places.isEmpty else {
             throw CommandError(
                 "this host has no address that other hosts can reach",
                 fix: "connect it to a network, or specify an address with --address")
         }
-        let code = JoinToken(addresses: places, bundle: bundle, secret: secret)
+        let bundle = try Invitation.open(order, paths)
+        try node.expect(isForGuests ? .inviteGuests(secret) : .invite(secret, for: life))
+        let code = JoinToken(addresses: places, bundle: bundle, secret: secret, isForGuests: isForGuests)
         var answer = answer(code, bundle, patterns, life)
-        if !patterns.isEmpty {
+        if !patterns.isEmpty, !isForGuests {
             answer.warning += OwnWork.shareAfterInvitation(directories).map {
                 Table.visible($0) + "\n"
             }
@@ -97,12 +104,28 @@ struct Invitation {
         let end = WallTime.rfc3339(seconds: WallTime.currentSeconds() + Int(life.milliseconds / 1000))
         if isJSON {
             let facts: JSON = .object([
-                "code": .text(code.text), "expires": .text(end), "hosts": .number(hosts),
+                "code": .text(code.text), "expires": .text(end),
+                "hosts": isForGuests ? .null : .number(hosts),
                 "trust_domain": .text(bundle.trustDomain),
                 "addresses": .list(code.addresses.map { .text($0.description) }),
                 "may_run": .list(patterns.map { .text($0.description) }),
             ])
-            return CommandOutput(text: "\(facts)\n")
+            return CommandOutput(
+                text: "\(isForGuests ? facts.adding(["id": .text(code.secret.tokenID.hex)]) : facts)\n")
+        }
+        if isForGuests {
+            // Only the token is on standard output, so that it can be redirected into a secret file.
+            return CommandOutput(
+                text: code.text + "\n",
+                warning: """
+                    Guests may join \(bundle.trustDomain) with this token until \(end).
+                    They may run \(patterns.map(\.description).joined(separator: ", ")).
+                    They join at \(code.addresses.map(\.description).joined(separator: " or ")) over TCP.
+                    To cancel the token and cut their connections: mesh invite --cancel \(GuestTokens.shortID(code.secret.tokenID))
+                    \(NodeUnit(directories.paths).enable().map { $0 + "\n" } ?? "")Save the token in a secret file, and set \
+                    MESH_JOIN_FILE to its path in each container.
+
+                    """)
         }
         let mayRun =
             patterns.isEmpty

@@ -22,6 +22,10 @@ struct Invite: Command {
             a single port, 7400/tcp, which must be open in the firewall. The port is saved in the node's \
             config file.
 
+            With --guests, the token admits any number of containers for up to a year. Guests run only the \
+            named workloads, take no part in placement, and disappear when they stop. Cancelling their token \
+            cuts their open connections.
+
             Exit codes: 0 token created, or tokens cancelled; 1 failed, and no host can join.
             """)
 
@@ -54,13 +58,30 @@ struct Invite: Command {
     @Flag(help: "Let the hosts run all workloads, and make them managers until the domain has five.")
     var managers = false
 
-    @Option(help: "Token lifetime, such as 90s; at most 10m.") var ttl = "10m"
+    @Flag(help: "Create a long-lived token for containers, which join as guests.") var guests: Bool = false
 
-    @Flag(help: "Cancel all existing join tokens instead of creating one.") var cancel = false
+    @Option(help: "Token lifetime, such as 90s. The default and maximum is 10m, or 365d with --guests.")
+    var ttl: String?
+
+    @Flag(help: "List this manager's guest tokens instead of creating a token.") var list: Bool = false
+
+    @Flag(help: "Cancel the given guest token, or else all join tokens for hosts.") var cancel = false
+
+    @Argument(help: "With --cancel: a guest token's ID (see --list), or the token itself.") var token: String?
 
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
+        guard token == nil || cancel else {
+            throw ValidationError("an argument is accepted only with --cancel; name workloads with --may-run")
+        }
+        guard !(list && cancel) else { throw ValidationError("--list and --cancel cannot be combined") }
+        guard !(guests && cancel) || token != nil else {
+            throw ValidationError("name the guest token to cancel; see mesh invite --list")
+        }
+        guard !guests || !managers && hosts == 1 else {
+            throw ValidationError("--guests cannot be combined with --managers or --hosts")
+        }
         guard port != 0 else { throw ValidationError("--port must be 1 to 65535") }
         guard (1...Limits.invitationHostsMaximum).contains(hosts) else {
             throw ValidationError(
@@ -76,9 +97,12 @@ struct Invite: Command {
     }
 
     func answer() throws -> CommandOutput {
+        if list { return try GuestTokens(options).list() }
+        if let token { return try GuestTokens(options).cancel(token) }
         if cancel { return try takeBack() }
         return try Invitation(
-            names: names, addresses: addresses, port: port, hosts: hosts, managers: managers, ttl: ttl,
+            names: names, addresses: addresses, port: port, hosts: hosts, managers: managers,
+            isForGuests: guests, ttl: ttl ?? (guests ? "365d" : "10m"),
             directories: options.directories.value, isJSON: options.json
         ).issue()
     }
@@ -87,9 +111,12 @@ struct Invite: Command {
         _ = try RunningNode(options.directories.value)
         try DomainManagers.refuseUnlessManager(options.directories.paths)
         try IssuerLink.ask(.endInvitations, options.directories.paths)
+        let hasGuests: Bool = (try? GuestTokens(options))?.active.isEmpty == false
         return CommandOutput(
             text: options.json
                 ? "\(JSON.object(["cancelled": .bool(true)]))\n"
-                : "all earlier join tokens are cancelled\n")
+                : "all earlier join tokens are cancelled\n",
+            warning: hasGuests
+                ? "mesh: guest tokens stay valid; see mesh invite --list, and cancel each by its ID\n" : "")
     }
 }

@@ -22,6 +22,9 @@ struct Join: Command {
             If this host's certificate has expired, it is renewed instead. The host keeps its name, data and \
             workloads.
 
+            With a guest token, this command joins as a guest, and may be repeated. It starts nothing: the \
+            guest is connected while a launch runs. mesh-launch runs it by itself if MESH_JOIN_FILE is set.
+
             Exit codes: 0 joined; 1 failed and nothing was changed, or joined but not connected yet.
             """)
 
@@ -44,9 +47,12 @@ struct Join: Command {
 
     @Flag(help: "Leave the multi-host domain that this host is in, or was removed from.") var leave = false
 
+    @Option(help: "File with guest tokens, one on each line.", completion: .file()) var file: String?
+
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
+        guard file == nil || words.isEmpty else { throw ValidationError("give either a token or --file") }
         guard port != 0 else { throw ValidationError("--port must be 1 to 65535") }
         if let host, !WorkloadName.isLabel(host) {
             throw ValidationError("invalid --host \(host): use a single label of a-z, 0-9 and -")
@@ -54,7 +60,9 @@ struct Join: Command {
     }
 
     func answer() throws -> CommandOutput {
+        if let file { return try joinAsGuest(GuestTokenFile.read(file)) }
         let code = try JoinTokenInput.read(words)
+        if code.isForGuests { return try joinAsGuest([code]) }
         let current = try TrustFiles(options.directories.paths)
         if !leave, let current, let former = HostMembership.invalidIssuer(current) {
             return try renew(former, of: current.bundle, by: code)
@@ -66,6 +74,32 @@ struct Join: Command {
         DomainPart.takeAgain(options.directories)
         StandardError.write(work.resume(hasJoined: (try? answer.get()) != nil))
         return try answer.get()
+    }
+
+    private func joinAsGuest(_ tokens: [JoinToken]) throws -> CommandOutput {
+        guard !leave, port == nil else {
+            throw CommandError(
+                "--leave and --port don't apply to guests", fix: "omit the option", exitCode: 64)
+        }
+        let paths: MeshPaths = options.directories.paths
+        let (issuer, isNew) = try GuestJoin(tokens: tokens, name: host ?? Join.ownName(), paths: paths).run()
+        // Launches need the token for renewals, and find it here unless MESH_JOIN_FILE names it.
+        let variable: String? = getenv(MeshPaths.joinFileName).map { String(cString: $0) }
+        let isKnownToLaunches: Bool = file != nil && [variable, paths.savedGuestTokenFile].contains(file)
+        if !isKnownToLaunches {
+            try KeyFiles.replace(paths.savedGuestTokenFile, tokens.flatMap { ($0.text + "\n").utf8 })
+        }
+        let (name, names): (String, [String]) = (issuer.hostName ?? "", issuer.names.map(\.description))
+        if options.json {
+            let facts: JSON = .object([
+                "host": .text(name), "guest": .bool(true), "trust_domain": .text(issuer.trustDomain),
+                "may_run": .list(names.map(JSON.text)), "not_after": .text(issuer.notAfter.rfc3339),
+            ])
+            return CommandOutput(text: "\(facts)\n")
+        }
+        let line: String =
+            "this is guest \(name) in \(issuer.trustDomain); it may run \(names.joined(separator: ", "))\n"
+        return CommandOutput(text: isNew || !isKnownToLaunches ? line : "")
     }
 
     private func join(_ code: JoinToken, _ current: TrustFiles?, _ work: inout JoiningWork) throws

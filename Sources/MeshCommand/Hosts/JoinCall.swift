@@ -163,6 +163,10 @@ struct JoinCall {
         let addresses = code.addresses.map(\.description).joined(separator: ", ")
         let port = attempt.address.port
         switch outcome {
+        case .strange where code.isForGuests:
+            return CommandError(
+                "the host at \(attempt.address) doesn't know this token",
+                fix: "check mesh invite --list on that host, or create a new token with mesh invite --guests")
         case .strange:
             return CommandError(
                 "the host at \(attempt.address) doesn't know this token",

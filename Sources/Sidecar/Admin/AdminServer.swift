@@ -44,10 +44,7 @@ final class AdminServer {
         switch route {
         case .live: answer(.text(200, "live"))
         case .ready:
-            answer(
-                driver.stage == .ready && !driver.drainer.isDraining && driver.identity.hasValidCertificate
-                    ? .text(200, "ready") : .text(503, "not ready")
-            )
+            answer(readiness())
         case .metrics:
             answer(
                 AdminResponse(
@@ -69,6 +66,27 @@ final class AdminServer {
         case .replace: answer(replacement.replace(request.body))
         case .cut: answer(cutCalls(request.body))
         }
+    }
+
+    private func readiness() -> AdminResponse {
+        guard driver.stage == .ready, !driver.drainer.isDraining, driver.identity.hasValidCertificate else {
+            return .text(503, "not ready")
+        }
+        if driver.isBeside, driver.drainer.isLeaving {
+            return .text(503, "not ready: the sidecar is stopping")
+        }
+        if driver.identity.credentials?.current.chain.first?.isGuest == true {
+            guard driver.core.status.policy?.isOwnRevoked != true else {
+                return .text(503, "not ready: the guest token was cancelled, or the workload is revoked")
+            }
+            // Sessions outlast a later loss of the host, so the guest stays ready then.
+            guard driver.node.guestHost != nil else {
+                return .text(
+                    503, "not ready: no host has accepted this guest yet; see node.log in the state directory"
+                )
+            }
+        }
+        return .text(200, "ready")
     }
 
     // MARK: Flows and configuration
@@ -99,10 +117,14 @@ final class AdminServer {
     private func reload(_ body: [UInt8]) -> AdminResponse {
         let new: WorkloadConfiguration
         do {
-            let read = try WorkloadConfiguration(canonical: body)
+            var read = try WorkloadConfiguration(canonical: body)
+            read.isBeside = driver.isBeside
             new = driver.isGateway ? read.withoutRelay : read
         } catch {
             return .text(400, "request body is not a configuration in canonical form: \(error)")
+        }
+        do throws(ConfigurationError) { if new.isBeside { try BesideMode.check(new) } } catch {
+            return .text(409, "\(error)")
         }
         let old = driver.core.configuration
         // Channels need a state, and a sidecar that has one keeps it while no key asks for it.
@@ -149,7 +171,7 @@ final class AdminServer {
     /// workload exits.
     private func shutDown() -> AdminResponse {
         let launcher = getppid()
-        guard launcher > 1, kill(launcher, SIGTERM) == 0 else {
+        guard launcher == LauncherLink.processID, kill(launcher, SIGTERM) == 0 else {
             return .text(500, "cannot signal mesh-launch: \(SystemError("kill(\(launcher))"))")
         }
         return .json { $0.member("launcher_pid", launcher) }

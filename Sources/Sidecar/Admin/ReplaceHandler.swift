@@ -27,7 +27,8 @@ final class ReplaceHandler {
     init(_ driver: Driver) { self.driver = driver }
 
     private var handsOver: Bool {
-        driver.isGateway && driver.launcher.protocolLevel >= LaunchProtocolLevel.handingOver
+        driver.isGateway && !driver.isBeside
+            && driver.launcher.protocolLevel >= LaunchProtocolLevel.handingOver
     }
 
     /// `GET`: returns the information needed to plan a replacement.

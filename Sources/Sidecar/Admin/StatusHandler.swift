@@ -59,7 +59,13 @@ struct StatusHandler {
         json.member("instance", driver.launch.instance.description)
         json.member("incarnation", driver.launch.incarnation)
         json.member("version", driver.core.configuration.statedVersion)
-        json.member("datapath", driver.network?.datapath.rawValue)
+        json.member("datapath", driver.isBeside ? "beside" : driver.network?.datapath.rawValue)
+        if driver.isBeside {
+            json.member("unprotected", strings: BesideMode.unprotected)
+            if let ports = driver.program.exposedPorts() {
+                json.member("exposed_ports", strings: ports.map(\.description))
+            }
+        }
         json.member("ready", driver.stage == .ready && driver.identity.hasValidCertificate)
         json.member("address", driver.core.ownAddress?.description)
         json.member("launcher_pid", getppid())

@@ -50,9 +50,28 @@ final class Drainer {
     /// Set once the program has exited.
     private var drain: DrainState?
 
+    /// Whether callers have been told to go elsewhere.
+    private(set) var isLeaving: Bool = false
+
     init(_ driver: Driver) { self.driver = driver }
 
     var isDraining: Bool { drain != nil }
+
+    /// Sends new callers elsewhere. With `--beside` no exit of the program follows, so open connections are awaited here.
+    func leave() {
+        isLeaving = true
+        if driver.isBeside {
+            driver.logger.info("stopping; open connections: \(driver.router.connectionCount)")
+        }
+        driver.sessions.leave { [self] in reportLeft() }
+    }
+
+    private func reportLeft() {
+        guard driver.isBeside, driver.router.connectionCount > 0 else { return driver.launcher.send(.left) }
+        if !driver.isShuttingDown {
+            driver.socketEvents.later(after: .milliseconds(20)) { [self] in reportLeft() }
+        }
+    }
 
     /// Starts draining after the program or the launcher has exited.
     func start() {
@@ -60,6 +79,11 @@ final class Drainer {
         guard driver.stage == .ready else {
             driver.markStopping()
             return driver.flushAndExit()
+        }
+        if driver.isBeside, case let count = driver.router.connectionCount, count > 0 {
+            // The program may still be writing, so these connections must not end as if they were complete.
+            driver.logger.warning("resetting the connections that are still open: \(count)")
+            return driver.stopImmediately()
         }
         drain = DrainState(
             schedule: DrainSchedule(
@@ -134,7 +158,7 @@ final class Drainer {
         for (id, link) in driver.sessions.links {
             let (bytes, hasSignal) = link.checkReceipts()
             // A gateway's clients keep sending, so its links would never be empty.
-            guard bytes > 0, !driver.isGateway else {
+            guard bytes > 0, !driver.isGateway || driver.isBeside else {
                 backlog.needsGrace = backlog.needsGrace || hasSignal || bytes > 0
                 continue
             }

@@ -35,6 +35,8 @@ final class Driver {
     let workload: WorkloadName
     /// Whether the launch has no program.
     let isGateway: Bool
+    /// Whether a program that mesh hasn't started shares this process's network.
+    let isBeside: Bool
     let logger: Logger
     let startedAt = Now.current()
 
@@ -95,6 +97,7 @@ final class Driver {
         self.logger = logger
         workload = configuration.workload
         isGateway = configuration.isGateway
+        isBeside = configuration.isBeside
         paths = MeshPaths(
             runtime: launch.runtimeDirectory, state: launch.stateDirectory, config: launch.configDirectory,
             cache: launch.stateDirectory)
@@ -209,7 +212,7 @@ final class Driver {
             // Request the certificate early, so that the issuer works in parallel with the rest of the
             // startup.
             identity.requestCredential()
-            try sockets.start(hasNetwork: !isGateway)
+            try sockets.start(hasNetwork: !isGateway, sharesNetwork: isBeside)
             Confinement.stayOnHost()
             try sessions.startListening()
         } catch {
@@ -218,6 +221,7 @@ final class Driver {
         files.restorePolicy()
         sessions.reportEndpoints()
         node.client.start()
+        if isBeside { program.expectBeside() }
     }
 
     func handle(_ event: NamespaceEvent) {
@@ -230,7 +234,7 @@ final class Driver {
             if version >= LaunchProtocolLevel.keeping { dials.meshListeners.beginKeeping() }
         case .message(.kept(let name), let socket): dials.meshListeners.take(name, socket)
         case .message(.dials, _): dials.enableKernelHolding()
-        case .message(.leave, _): sessions.leave { [self] in launcher.send(.left) }
+        case .message(.leave, _): drainer.leave()
         case .message(.port(let line, let failure), let socket):
             ports.handlePortResponse(line, socket, failure: failure)
         case .message(.packets, _), .message(.unknown, _): break
@@ -268,9 +272,7 @@ final class Driver {
             logger.warning("\(error)")
         }
         if network.hasIPv6 { feed(.hasIPv6) }
-        for port in core.configuration.servesNamed.sorted() where port.protocol == .tcp {
-            program.probe(port)
-        }
+        program.probeServedPorts()
         identity.adoptPendingCredential()
     }
 
@@ -291,7 +293,11 @@ final class Driver {
         launcher.send(.ready)
         if !isGateway { admin.open() }
         logger.info(
-            "\(workload) ready \(network.map { "on \($0.datapath.rawValue)" } ?? "without a program")")
+            "\(workload) ready \(network.map { "on \($0.datapath.rawValue)" } ?? (isBeside ? "beside its program" : "without a program"))"
+        )
+        if isBeside {
+            logger.notice("not protected with --beside: \(BesideMode.unprotected.joined(separator: "; "))")
+        }
         if SecretMemory.pages.unlocked > 0 {
             logger.warning(
                 """

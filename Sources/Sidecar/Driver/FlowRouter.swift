@@ -59,6 +59,11 @@ final class FlowRouter: FlowOwner {
         flows.count + borrowedCount < driver.counters.descriptorsMaximum - 256
     }
 
+    /// The TCP connections that are open, being opened, or still delivering bytes.
+    var connectionCount: Int {
+        flows.values.count { !($0 is any Association) } + deliveries.count + closingCount
+    }
+
     func nextHandle() -> FlowHandle {
         lastFlow += 1
         return FlowHandle(number: lastFlow)
@@ -172,6 +177,7 @@ final class FlowRouter: FlowOwner {
         to port: ServicePort, from source: Endpoint, or localSource: Endpoint
     ) -> WorkloadRoutes {
         let place = driver.core.place(of: port)
+        if driver.isBeside { return WorkloadRoutes(beside: place.port, from: localSource.address) }
         return WorkloadRoutes(
             to: place.port, own: place.address, from: source, or: localSource,
             isVeth: driver.network?.datapath == .veth
@@ -182,6 +188,10 @@ final class FlowRouter: FlowOwner {
     /// ports.
     func routes(to port: ServicePort, of client: Endpoint) -> WorkloadRoutes {
         let place = driver.core.place(of: port)
+        if driver.isBeside {
+            return WorkloadRoutes(
+                beside: place.port, from: driver.ports.substitutes.address(for: client.address))
+        }
         let ways = ClientSources(
             isVeth: driver.network?.datapath == .veth && port.protocol == .tcp, own: place.address,
             substitutes: driver.ports.substitutes)

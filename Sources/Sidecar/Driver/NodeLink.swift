@@ -18,6 +18,8 @@ private struct NodeRetry {
 final class NodeLink {
     private let driver: Driver
     private(set) var isConnected = false
+    /// On a guest, the host that accepted it last.
+    private(set) var guestHost: String?
     private var retry = NodeRetry()
     private(set) lazy var client = NodeClient(
         path: driver.paths.topicsSocket, instanceDirectory: driver.instanceDirectory,
@@ -45,6 +47,10 @@ final class NodeLink {
             if sequence > driver.identity.credentials?.current.bundle.sequence ?? .max {
                 driver.identity.requestCredential()
             }
+        case .guestConnected(let host):
+            if host != guestHost { driver.logger.info("connected to the domain through host \(host)") }
+            guestHost = host
+            driver.feed(.nodeConnected)
         case .refused(let why): driver.logger.warning("mesh-node: \(why)")
         case .disconnected(let why):
             driver.sessions.handleNodeLoss()

@@ -81,13 +81,36 @@ final class ProgramSockets {
         driver.feed(.probed(port, isUp: port.protocol != .tcp || isListening(for: port) != false))
     }
 
+    func probeServedPorts() {
+        for port in driver.core.configuration.servesNamed.sorted() where port.protocol == .tcp { probe(port) }
+    }
+
+    /// With `--beside`, the program may already be running, or may be started once the sidecar is ready.
+    func expectBeside() {
+        startupDeadline = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
+        probeServedPorts()
+    }
+
+    /// With `--beside`, the served ports that other machines can reach without the sidecar; nil if that is unknown.
+    func exposedPorts() -> [ServicePort]? {
+        guard let listening = try? listeningSockets(hasDatagrams: true) else { return nil }
+        let configuration: WorkloadConfiguration = driver.core.configuration
+        return configuration.servesNamed.map(configuration.programPort).filter { port in
+            listening.contains {
+                $0.port == port.port && $0.protocol == port.protocol.rawValue
+                    && !$0.endpoint.address.isLoopback
+            }
+        }
+    }
+
     /// Whether a delivery to this TCP port would reach the program, or nil if unknown.
     private func isListening(for port: ServicePort) -> Bool? {
         guard let listening = try? listeningSockets(hasDatagrams: false),
             listening.count < Limits.listenersMaximum
         else { return nil }
         let place = driver.core.place(of: port)
-        let twin = place.address.flatMap { driver.core.ipv6Twin(of: $0) }
+        let twin: IPAddress? =
+            driver.isBeside ? .loopbackV6 : place.address.flatMap { driver.core.ipv6Twin(of: $0) }
         return listening.contains {
             $0.port == place.port && $0.place.isReached(own: place.address, twin: twin)
         }

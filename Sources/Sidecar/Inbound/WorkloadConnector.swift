@@ -61,6 +61,7 @@ final class WorkloadConnector {
                 case .unreachable: return complete(.failed(.unreachable))
                 }
             } catch {
+                if route.isOptional, error.code == EAFNOSUPPORT { continue }
                 return complete(.failed(.limit))
             }
         }

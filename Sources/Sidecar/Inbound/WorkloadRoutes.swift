@@ -2,6 +2,7 @@
 
 import Identity
 import Primitives
+import Workloads
 
 /// A namespace, the address that the workload shall see, and the one that it may listen on.
 struct WorkloadRoute {
@@ -46,6 +47,19 @@ struct WorkloadRoutes {
     var caller: Endpoint?
 
     init(_ first: [WorkloadRoute]) { self.first = first }
+
+    /// The routes to a program in the sidecar's own network.
+    init(beside port: UInt16, from source: IPAddress) {
+        first = [
+            .local(IPAddress(v4: 0x7F00_0001), from: Endpoint(BesideMode.source(for: source), 0), to: port)
+        ]
+        rest = {
+            var route: WorkloadRoute = .local(.loopbackV6, from: Endpoint(.loopbackV6, 0), to: port)
+            // Many containers have no IPv6.
+            route.isOptional = true
+            return [route]
+        }
+    }
 
     /// - Parameters:
     ///   - own: the workload's address; nil before its first certificate.

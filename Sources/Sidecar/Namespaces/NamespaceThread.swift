@@ -74,10 +74,12 @@ final class NamespaceThread: Sendable {
     }
 
     /// - Parameter hasNetwork: false where there are no namespaces to enter.
-    func start(hasNetwork: Bool = true) throws(SystemError) {
+    /// - Parameter sharesNetwork: whether the program is in this process's own network namespace.
+    func start(hasNetwork: Bool = true, sharesNetwork: Bool = false) throws(SystemError) {
+        if sharesNetwork { stock.open(keepingReady: false) }
         try startThread(named: "mesh-namespaces") {
             if !hasNetwork { Confinement.stayOnHost() }
-            self.run()
+            self.run(in: sharesNetwork ? .workload : nil)
         }
     }
 
@@ -86,10 +88,10 @@ final class NamespaceThread: Sendable {
 
     // MARK: On the thread
 
-    private func run() {
+    private func run(in first: SocketKind.Location?) {
         let clock = mesh_clock_step_descriptor()
-        var sources = [launcher, -1, clock, -1, -1].map(Poll.Source.input)
-        var location: SocketKind.Location?
+        var sources = [launcher, first.map(stock.requests) ?? -1, clock, -1, -1].map(Poll.Source.input)
+        var location: SocketKind.Location? = first
         while true {
             guard Poll.wait(for: &sources) != .failed else {
                 return report(.failed("\(SystemError("poll"))"))

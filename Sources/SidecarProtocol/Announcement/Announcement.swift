@@ -25,7 +25,7 @@ package struct Announcement: Hashable, Sendable {
     package var staticKey: X25519PublicKey
     /// Versions of the wire that it speaks.
     package var versions: ClosedRange<UInt8>
-    /// A bit each; none is defined yet.
+    /// A bit each, such as `acceptsGuests`.
     package var capabilities: UInt64 = 0
     /// In thousandths of the instance's capacity.
     package var load: UInt16 = 0

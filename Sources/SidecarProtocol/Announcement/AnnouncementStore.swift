@@ -143,6 +143,17 @@ package struct AnnouncementStore: Sendable {
 
     package func entry(_ instance: InstanceID, on topic: TopicID) -> Entry? { entries[topic]?[instance] }
 
+    package var topics: [TopicID] { Array(entries.keys) }
+
+    package func entries(of instance: InstanceID) -> [Entry] {
+        (memories[instance]?.topics ?? []).compactMap { entry(instance, on: $0) }
+    }
+
+    /// The key IDs of the issuers under which an instance is announced.
+    package func issuers(announcing instance: InstanceID) -> [[UInt8]] {
+        entries(of: instance).compactMap { chains[$0.announcement.certificateHash]?.leaf.issuerKeyID }
+    }
+
     package var burials: [StoredTombstone] { memories.values.compactMap(\.tombstone) }
 
     package func burials(on topic: TopicID) -> [StoredTombstone] {
@@ -164,6 +175,8 @@ package enum StoreRefusal: Error, Equatable, Sendable, CustomStringConvertible {
     /// The instance has said itself that this incarnation has ended.
     case buried(incarnation: UInt64)
     case full(String, limit: Int)
+    /// A guest has announced itself as a host.
+    case guestAsHost
 
     package var description: String {
         switch self {
@@ -172,6 +185,7 @@ package enum StoreRefusal: Error, Equatable, Sendable, CustomStringConvertible {
         case .announcement(let error): "announcement refused: \(error)"
         case .replaced(let incarnation): "superseded by incarnation \(incarnation) of the instance"
         case .buried(let incarnation): "incarnation \(incarnation) of the instance has exited"
+        case .guestAsHost: "a guest may not announce itself as a host"
         case .full(let what, let limit): "the node has reached its limit of \(limit) \(what)"
         }
     }
@@ -186,7 +200,7 @@ extension StoreRefusal {
             case .certificateOver, .unknownCriticalField, .needsReader: false
             default: true
             }
-        case .certificate, .untrusted, .replaced, .buried, .full: false
+        case .certificate, .untrusted, .replaced, .buried, .full, .guestAsHost: false
         }
     }
 }
@@ -260,6 +274,9 @@ extension AnnouncementStore {
         do { announcement = try Announcement(canonical: bytes) } catch { throw .announcement(error) }
         guard let chain = chains[announcement.certificateHash] else { return nil }
         guard chain.isValid(at: now.wall) else { throw .announcement(.certificateOver) }
+        if announcement.topic == hostsTopic || chain.leaf.kind == .host, chain.issuer.isGuest {
+            throw .guestAsHost
+        }
         do {
             try announcement.verify(
                 certificate: chain.leaf, discoveryKey: discoveryKey, at: now.wall)

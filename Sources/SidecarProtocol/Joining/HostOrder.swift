@@ -43,6 +43,9 @@ package enum HostOrder: Hashable, Sendable {
     case takeOver
     /// `mesh hosts accept`.
     case confirm(code: String)
+    /// Creates a guest token; `proof` is the hash of `InvitationSecret.proof`.
+    case inviteGuests(proof: [UInt8], names: [IdentityPattern], for: MonotonicTime.Duration)
+    case cancelGuests(tokenID: [UInt8])
 
     package func encoded() -> [UInt8] {
         let items: [CBOR] =
@@ -69,6 +72,12 @@ package enum HostOrder: Hashable, Sendable {
                 [.unsigned(Kind.end), .byteStrings(roots), .text(host), .byteStrings(keys)]
             case .takeOver: [.unsigned(Kind.takeOver)]
             case .confirm(let code): [.unsigned(Kind.confirm), .text(code)]
+            case .inviteGuests(let proof, let names, let life):
+                [
+                    .unsigned(Kind.inviteGuests), .bytes(proof), .texts(names.map(\.description)),
+                    .unsigned(life.milliseconds),
+                ]
+            case .cancelGuests(let id): [.unsigned(Kind.cancelGuests), .bytes(id)]
             }
         return CBOR.array(items).encoded()
     }
@@ -93,6 +102,8 @@ package enum HostOrder: Hashable, Sendable {
         static let end: UInt64 = 52
         static let takeOver: UInt64 = 53
         static let confirm: UInt64 = 54
+        static let inviteGuests: UInt64 = 55
+        static let cancelGuests: UInt64 = 56
     }
 
     /// Nil where the message is something else, such as a certificate request.
@@ -116,6 +127,11 @@ package enum HostOrder: Hashable, Sendable {
                 proof: try fields.bytes(0, "proof", count: 32),
                 try JoinRequest(
                     canonical: try fields.bytes(1, "request", maximum: Limits.joinMessageBytesMaximum)))
+        case Kind.inviteGuests:
+            self = try .inviteGuests(
+                proof: fields.bytes(0, "proof", count: 32), names: fields.patterns(1),
+                for: fields.duration(2, "life", maximum: Limits.guestTokenLife))
+        case Kind.cancelGuests: self = .cancelGuests(tokenID: try fields.bytes(0, "token ID", count: 16))
         case Kind.renewal: self = .renewal
         case Kind.operating: self = .operating
         case Kind.renew:

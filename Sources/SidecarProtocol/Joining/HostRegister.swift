@@ -130,6 +130,8 @@ package struct HostRegister: Sendable {
         invitations[SHA256.hash(proof)].flatMap { try? TrustBundle(canonical: $0.bundle) }
     }
 
+    package func hasInvitation(_ proof: [UInt8]) -> Bool { invitations[SHA256.hash(proof)] != nil }
+
     /// Whether no further host may join by the invitation.
     package func isUsedUp(_ proof: [UInt8]) -> Bool {
         invitations[SHA256.hash(proof)].map { $0.joined.count >= $0.places } ?? true
@@ -190,7 +192,7 @@ extension HostRegister.Host {
         throws(JoinRefusal)
     {
         guard !isRevoked else { throw .removed }
-        guard let former = try? Certificate(canonical: bytes), former.kind == .issuer,
+        guard let former = try? Certificate(canonical: bytes), former.kind == .issuer, !former.isGuest,
             former.signingKey == request.issuerKey, bundle.root(of: former) != nil, let name = former.hostName
         else { throw .notRenewable }
         self.init(name: name, key: former.signingKey, names: former.names, joined: former.notBefore)
@@ -231,6 +233,12 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
     case tooManyManagers
     case rosterFull
     case otherClock(milliseconds: Int64)
+    case noGuestNames
+    case notForGuests(IdentityPattern)
+    case tooManyGuestTokens
+    case guestTokenCancelled
+    case guestTokenExpired(WallTime)
+    case guestRevoked
 
     package var description: String {
         switch self {
@@ -267,6 +275,18 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
         case .mayNotOperate(let host):
             "host \(host) wasn't invited to run all workloads, so it gets no operator key; see"
                 + " mesh trust operator-key"
+        case .noGuestNames: "a guest token must name its workloads; add --may-run NAME"
+        case .notForGuests(let pattern):
+            "guests may not run \(pattern), which includes mesh's own workloads; name another namespace,"
+                + " as in --may-run shop/web or 'shop/*'"
+        case .tooManyGuestTokens:
+            "this manager has reached its limit of \(Limits.guestTokensMaximum) guest tokens; cancel an"
+                + " unused token (see mesh invite --list)"
+        case .guestTokenCancelled:
+            "this guest token was cancelled; create a new token with mesh invite --guests"
+        case .guestTokenExpired(let time):
+            "this guest token expired at \(time.rfc3339); create a new token with mesh invite --guests"
+        case .guestRevoked: "the policy has revoked this guest's key; see mesh policy show on a host"
         case .otherClock(let milliseconds):
             "this host's clock is \(JoinRefusal.duration(milliseconds))"
                 + " \(milliseconds < 0 ? "behind" : "ahead of") the inviting host's; fix the wrong clock"

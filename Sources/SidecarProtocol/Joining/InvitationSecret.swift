@@ -21,5 +21,8 @@ package struct InvitationSecret: Hashable, Sendable {
     /// Tells the issuer, which never sees the secret, whom the node speaks for.
     package var proof: [UInt8] { derived("mesh/1 proof of an invitation") }
 
+    /// The public ID of a guest token with this secret.
+    package var tokenID: [UInt8] { GuestRegister.Token.id(ofProofHash: SHA256.hash(proof)) }
+
     private func derived(_ purpose: String) -> [UInt8] { BLAKE2b.hash(Array(purpose.utf8), key: bytes) }
 }

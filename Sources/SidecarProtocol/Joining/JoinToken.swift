@@ -1,7 +1,7 @@
 // The token that `mesh invite` prints and `mesh join` is given: where the inviting host is, which domain it is of, and
 // a secret that both ends know.
 //
-//   places     each a byte (version 1 in its upper half, then 8 where it is the last one, and its kind) and the
+//   places     each a byte (in its upper half 1, or 2 for guests; then 8 where it is the last one, and its kind) and the
 //              place:  0 IPv4 · 1 IPv4, port · 2 IPv6 · 3 IPv6, port · 4 length, host name, port
 //   12 bytes   the beginning of the trust bundle's hash
 //   16 bytes   the secret
@@ -24,9 +24,13 @@ package struct JoinToken: Hashable, Sendable {
     package let addresses: [Address]
     private let bundle: [UInt8]
     package let secret: InvitationSecret
+    package let isForGuests: Bool
 
     /// - Parameter addresses: one at least; those past `Limits.invitationEndpointsMaximum` are left out.
-    package init(addresses: [Address], bundle: TrustBundle, secret: InvitationSecret) {
+    package init(
+        addresses: [Address], bundle: TrustBundle, secret: InvitationSecret, isForGuests: Bool = false
+    ) {
+        self.isForGuests = isForGuests
         self.addresses = Array(addresses.prefix(Limits.invitationEndpointsMaximum))
         self.bundle = JoinToken.beginning(of: bundle)
         self.secret = secret
@@ -47,9 +51,10 @@ package struct JoinToken: Hashable, Sendable {
 
     package var encoded: [UInt8] {
         var bytes: [UInt8] = []
+        let version: UInt8 = isForGuests ? JoinToken.guestVersion : JoinToken.hostVersion
         for (index, address) in addresses.enumerated() {
             let (kind, content) = address.encoded
-            bytes.append(JoinToken.version | (index == addresses.count - 1 ? Mark.last : 0) | kind)
+            bytes.append(version | (index == addresses.count - 1 ? Mark.last : 0) | kind)
             bytes += content
         }
         bytes += bundle + secret.bytes
@@ -57,7 +62,9 @@ package struct JoinToken: Hashable, Sendable {
         return bytes
     }
 
-    private static let version: UInt8 = 0x10
+    private static let hostVersion: UInt8 = 0x10
+    /// Earlier releases refuse this version, since they would join as hosts.
+    private static let guestVersion: UInt8 = 0x20
 
     private enum Mark {
         static let last: UInt8 = 8
@@ -80,6 +87,7 @@ package struct JoinToken: Hashable, Sendable {
         guard CRC32C.checksum(Array(bytes[..<(count - 4)])) == sum else { throw .checksum }
         let secretStart = end + JoinToken.bundleBytes
         self.addresses = addresses.compactMap { $0 }
+        isForGuests = bytes[0] & 0xF0 == JoinToken.guestVersion
         bundle = Array(bytes[end..<secretStart])
         secret = InvitationSecret(Array(bytes[secretStart..<(count - 4)]))!
         guard self.addresses.count == addresses.count else { throw .malformed }
@@ -92,7 +100,8 @@ package struct JoinToken: Hashable, Sendable {
         while addresses.count < Limits.invitationEndpointsMaximum {
             guard start < bytes.count else { throw .length(expected: nil) }
             let head = bytes[start]
-            guard head & 0xF0 == version else { throw addresses.isEmpty ? .laterVersion : .checksum }
+            guard head & 0xF0 == bytes[0] & 0xF0 else { throw .checksum }
+            guard [hostVersion, guestVersion].contains(head & 0xF0) else { throw .laterVersion }
             guard let count = try Address.byteCount(head & Mark.kind, bytes[(start + 1)...]) else {
                 throw .checksum
             }

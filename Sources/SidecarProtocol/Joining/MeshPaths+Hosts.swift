@@ -9,6 +9,12 @@ extension MeshPaths {
     package var invitationsFile: String { issuerDirectory + "/invitations" }
     /// The secrets of open invitations, as the node needs them.
     package var invitationSecretsFile: String { tombstonesDirectory + "/invitations" }
+    /// The guest tokens that this manager has created, without their secrets.
+    package var guestRegisterFile: String { issuerDirectory + "/guest-tokens" }
+    /// The secrets of those tokens, as the node needs them.
+    package var guestSecretsFile: String { tombstonesDirectory + "/guest-secrets" }
+    /// On a guest, the node's configuration in canonical form.
+    package var guestNodeFile: String { issuerDirectory + "/guest-node" }
     /// The hosts that this one's node has seen.
     package var knownHostsFile: String { tombstonesDirectory + "/hosts" }
     /// Nodes of the DHT that have answered this one.

@@ -29,6 +29,7 @@ package struct KnownHosts: Sendable {
         if !seen.names.isEmpty {
             known.names = seen.names
             known.readsSealedOrders = seen.readsSealedOrders
+            known.acceptsGuests = seen.acceptsGuests
         }
         hosts[seen.name] = known
         return known != before
@@ -89,7 +90,8 @@ extension KnownHost {
 
     fileprivate var savedItem: CBOR {
         guard !names.isEmpty, let parts = item.asArray else { return item }
-        let rights: [CBOR] = [.bool(readsSealedOrders), .texts(names.map(\.description))]
+        var rights: [CBOR] = [.bool(readsSealedOrders), .texts(names.map(\.description))]
+        if acceptsGuests { rights.append(.bool(true)) }
         return .array(Array(parts.prefix(9)) + [.unsigned(0), .bool(false)] + rights)
     }
 
@@ -108,6 +110,7 @@ extension KnownHost {
         }
         guard let patterns = fields[12]?.asArray?.compactMap(\.asText) else { return }
         readsSealedOrders = fields.isTrue(11)
+        acceptsGuests = fields.isTrue(13)
         names = patterns.compactMap { try? IdentityPattern(parsing: $0, namespace: "", trustDomain: nil) }
     }
 

@@ -36,6 +36,10 @@ package enum ClientMessage: Hashable, Sendable {
     case call(CallRoute)
     /// From the runner: this host's zone by its labels; nil where they name none.
     case zone(Zone?)
+    /// `mesh invite --guests`. Answered like `invite`.
+    case inviteGuests(InvitationSecret)
+    /// `mesh hosts --guests`: asks for the guests whose key IDs follow this one.
+    case guests(after: [UInt8])
     case unknown(kind: UInt64)
 }
 
@@ -73,6 +77,7 @@ package enum NodeMessage: Hashable, Sendable {
     case trust(sequence: UInt64)
     /// Between nodes: the sender's time, so that clocks that differ can be named.
     case clock(WallTime)
+    case guest(GuestMessage)
     case unknown(kind: UInt64)
 }
 
@@ -175,6 +180,8 @@ extension ClientMessage {
             case .invite(let secret, let duration):
                 [.unsigned(32), .bytes(secret.bytes), .unsigned(duration.milliseconds)]
             case .hosts: [.unsigned(33)]
+            case .inviteGuests(let secret): [.unsigned(36), .bytes(secret.bytes)]
+            case .guests(let keyID): [.unsigned(37), .bytes(keyID)]
             case .call(let route): [.unsigned(34)] + route.items
             case .zone(let zone): [.unsigned(35), .text(zone?.name ?? "")]
             case .unknown(let kind): [.unsigned(kind)]
@@ -204,6 +211,8 @@ extension ClientMessage {
         case 33: self = .hosts
         case 34: self = .call(try CallRoute(fields))
         case 35: self = .zone(Zone(try fields.text(0, "zone", maximum: Limits.zoneBytesMaximum)))
+        case 36: self = .inviteGuests(try fields.bytes(0, "secret", as: InvitationSecret.init))
+        case 37: self = .guests(after: try fields.bytes(0, "key ID", maximum: 16))
         default: self = .unknown(kind: kind)
         }
     }
@@ -254,6 +263,7 @@ extension NodeMessage {
                     + (relays.isEmpty && zone == nil ? [] : [.byteStrings(relays.map(\.packed))])
                     + (zone.map { [.text($0.name)] } ?? [])
             case .reach(let message): message.items
+            case .guest(let message): message.items
             case .probe(let port): [.unsigned(34), .unsigned(UInt64(port))]
             case .probed(let port, let isReached, let seenAt):
                 [.unsigned(35), .unsigned(UInt64(port)), .bool(isReached)]
@@ -309,6 +319,7 @@ extension NodeMessage {
         case 6: self = .policy(try PolicyMessage(try fields.item(0, "policy message")))
         case 32...37: self = try NodeMessage.ofHosts(kind, fields)
         case ReachMessage.kinds: self = .reach(try ReachMessage(kind, fields))
+        case GuestMessage.kinds: self = .guest(try GuestMessage(kind, fields))
         case 48: self = .overlay(try OverlayMessage(fields.elements))
         case 50:
             self = .manager(

@@ -128,7 +128,11 @@ package struct CompiledPolicy: Sendable {
 
     private func revocation(of subject: PolicySubject) -> Int? {
         revokedNames[subject.workload] ?? subject.instance.flatMap { revokedInstances[$0] }
-            ?? revokedIssuers[subject.issuerKeyID] ?? subject.serial.flatMap { revokedSerials[$0] }
+            ?? issuerRevocation(of: subject) ?? subject.serial.flatMap { revokedSerials[$0] }
+    }
+
+    private func issuerRevocation(of subject: PolicySubject) -> Int? {
+        revokedIssuers[subject.issuerKeyID] ?? subject.guestTokenID.flatMap { revokedIssuers[$0] }
     }
 
     private func lock(of workload: WorkloadName, at time: PolicyTime) -> Int? {

@@ -98,7 +98,7 @@ package struct PolicyRevocation: Hashable, Sendable {
     package enum Subject: Hashable, Sendable, CustomStringConvertible {
         case identity(WorkloadName)
         case instance(InstanceID)
-        /// The key id (16 bytes) of an issuer, or of a policy key.
+        /// The key id (16 bytes) of an issuer or a policy key, or the ID of a guest token.
         case issuer(keyID: [UInt8])
         /// A single certificate, by its serial number.
         case serial(UInt64)

@@ -88,13 +88,15 @@ package struct PolicySubject: Hashable, Sendable {
     package var topics: [String] = []
     package var instance: InstanceID?
     package var issuerKeyID: [UInt8] = []
+    /// Set for a workload on a guest.
+    package var guestTokenID: [UInt8]?
     package var serial: UInt64?
 
     /// A subject of which only the name is known.
     package init(_ workload: WorkloadName) { self.workload = workload }
 
     /// Nil for a certificate that isn't a workload's.
-    package init?(_ certificate: Certificate) {
+    package init?(_ certificate: Certificate, issuer: Certificate? = nil) {
         guard let workload = certificate.identity?.workload else { return nil }
         self.workload = workload
         labels = certificate.labels
@@ -103,6 +105,7 @@ package struct PolicySubject: Hashable, Sendable {
         topics = certificate.topics
         instance = certificate.contents.instance
         issuerKeyID = certificate.issuerKeyID
+        guestTokenID = issuer?.guestTokenID
         serial = certificate.serial
     }
 }

@@ -119,7 +119,10 @@ extension PolicyQuestion {
     package static func entry(
         _ publication: Publication, of configuration: WorkloadConfiguration, _ own: PolicySubject
     ) -> PolicyQuestion? {
-        guard let outside = PolicySubject.outside, !publication.isForwarded else { return nil }
+        // The clients of these ports are the workload's own program or user.
+        guard let outside = PolicySubject.outside, !publication.isForwarded, !configuration.isBeside else {
+            return nil
+        }
         let port = ServicePort(publication.target, publication.port.protocol)
         let entry = PolicyQuestion(from: outside, to: own, port: port)
         guard let way = configuration.way(of: publication) else { return entry }

@@ -39,6 +39,8 @@ package struct NodeSession {
     /// The other host's certificate, once established.
     package private(set) var peer: Certificate?
     package private(set) var peerIssuer: Certificate?
+    /// Whether either end is a guest, once established.
+    package private(set) var hasGuest: Bool = false
     /// Statements about managers from the peer's handshake, even if the peer wasn't trusted. They are unverified.
     package private(set) var offeredStatements: [[UInt8]] = []
     /// The other host's time, from its handshake; also where only the clocks kept it from being trusted.
@@ -217,11 +219,15 @@ package struct NodeSession {
 
     // MARK: Time
 
+    private var pingInterval: MonotonicTime.Duration {
+        hasGuest ? Limits.guestPingInterval : Limits.pingDuration
+    }
+
     package var nextDeadline: MonotonicTime? {
         switch phase {
         case .awaitingFirstFlight, .awaitingMessage2, .awaitingMessage3: start + Limits.handshakeTimeout
         case .established:
-            min(lastSent + Limits.pingDuration, lastHeard + Limits.silenceTimeout, end ?? lastHeard)
+            min(lastSent + pingInterval, lastHeard + Limits.silenceTimeout, end ?? lastHeard)
         case .failed: nil
         }
     }
@@ -235,7 +241,7 @@ package struct NodeSession {
             case .established:
                 if let end, end <= time { throw SessionError.over }
                 if lastHeard + Limits.silenceTimeout <= time { throw SessionError.silence }
-                if lastSent + Limits.pingDuration <= time { try seal([], at: now) }
+                if lastSent + pingInterval <= time { try seal([], at: now) }
             case .failed: break
             }
         } catch {
@@ -329,6 +335,7 @@ extension NodeSession {
         transport = state.split()
         peer = verified.certificate
         peerIssuer = verified.chain.issuer
+        hasGuest = verified.chain.issuer.isGuest || credential.chain.first?.isGuest == true
         phase = .established
         lastHeard = now.monotonic
         // The certificate may expire in millennia: capping at the rekey interval avoids an overflow.

@@ -1,5 +1,6 @@
 // OverlayProbe PICTURE NODES…: how updates spread among so many simulated nodes, as a table and an SVG; `-` for no picture.
 // OverlayProbe hosts COUNT SECONDS: what so many whole nodes say to each other while nothing happens.
+// OverlayProbe guests COUNT HOSTS: the memory and traffic of whole nodes with so many idle guests.
 
 import Glibc
 import Simulator
@@ -55,6 +56,14 @@ if CommandLine.arguments.dropFirst().first == "hosts" {
         fatalError("usage: OverlayProbe hosts COUNT SECONDS, 2 to 256 of them for an hour at most")
     }
     measureHosts(numbers[0], seconds: UInt64(numbers[1]))
+    exit(0)
+}
+if CommandLine.arguments.dropFirst().first == "guests" {
+    let numbers = CommandLine.arguments.dropFirst(2).compactMap { Int($0) }
+    guard numbers.count == 2, 20...20_000 ~= numbers[0], 1...256 ~= numbers[1] else {
+        fatalError("usage: OverlayProbe guests COUNT HOSTS, with 20 to 20000 guests and 1 to 256 hosts")
+    }
+    try measureGuests(numbers[0], hosts: numbers[1])
     exit(0)
 }
 let counts = CommandLine.arguments.dropFirst(2).compactMap { Int($0) }

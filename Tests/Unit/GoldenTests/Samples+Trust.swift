@@ -107,7 +107,7 @@ extension Samples {
         var register = HostRegister()
         register.invitations[filled(1)] = .init(names: [], until: end, places: 1)
         register.invitations[filled(2)] = .init(
-            names: [.everything], until: end, places: 3, guests: hosts, manages: true, bundle: [4])
+            names: [.everything], until: end, places: 3, joined: hosts, manages: true, bundle: [4])
         try add(
             "issuer-invitations", [register], by: { $0.invitations.mapValues(\.joined) },
             write: { $0.invitations(in: "boot", at: given.now) ?? [] },

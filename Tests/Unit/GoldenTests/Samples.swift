@@ -28,6 +28,7 @@ struct Samples {
         try addNodeMessages()
         try addNodeAnswers()
         try addNodeFiles()
+        try addGuests()
         try addSessions()
         try addWorkloads()
         try addLaunches()

@@ -59,9 +59,9 @@ package final class Certificate: Hashable, Sendable {
         contents.issuerKeyID == key.keyID && signed.isValid(context: .certificate, signedBy: key)
     }
 
-    /// The key ids whose revocation voids this key's signatures: its own, and its host's.
+    /// The key ids whose revocation voids this key's signatures: its own, and that of its host or guest token.
     package var revocableKeyIDs: [[UInt8]] {
-        [contents.signingKey.keyID] + (contents.hostKeyID.map { [$0] } ?? [])
+        [contents.signingKey.keyID] + [contents.hostKeyID, guestTokenID].compactMap { $0 }
     }
 
     package static func == (left: Certificate, right: Certificate) -> Bool {

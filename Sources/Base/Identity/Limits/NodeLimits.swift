@@ -77,6 +77,15 @@ extension Limits {
     package static let hostsAllConnected = 20
 
     package static let policySettlesMaximum = 8
+
+    // MARK: Guests
+
+    /// The guests that may be connected to one host. Further guests go to other hosts.
+    package static let hostGuestsMaximum: Int = 1_024
+    /// The instances that one guest may announce at the same time.
+    package static let guestInstancesMaximum: Int = 64
+    /// Keepalives are most of an idle guest's traffic, so they are rarer than between hosts.
+    package static let guestPingInterval: MonotonicTime.Duration = .seconds(35)
 }
 
 /// The node's limits on what it holds, as one value, so that tests reach them sooner.
@@ -87,6 +96,7 @@ package struct NodeCapacity: Hashable, Sendable {
     package var certificates = Limits.nodeCertificatesMaximum
     package var instances = Limits.nodeInstancesMaximum
     package var waiting = Limits.nodeWaitingAnnouncementsMaximum
+    package var guests: Int = Limits.hostGuestsMaximum
 
     package init() {}
 }

@@ -21,6 +21,8 @@ package struct KnownHost: Hashable, Sendable {
     package var names: [IdentityPattern] = []
     /// As the host's announcement states it.
     package var readsSealedOrders = false
+    /// Whether guests may connect to the host. This is stored only in the node's file, too.
+    package var acceptsGuests = false
 
     /// Seconds by which its clock was ahead of this host's when it last told it; 0 for less than two.
     package var clockAhead: Int64 = 0

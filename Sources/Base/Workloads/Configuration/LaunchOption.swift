@@ -12,6 +12,8 @@ package struct LaunchOption: Sendable {
 
     package static let all = [
         LaunchOption("--config", takesFile: true, "the workload's config file"),
+        LaunchOption("--beside", "start no program: serve one that shares this network, as in a Pod"),
+        LaunchOption("--ready", "exit with 0 if the sidecars here are ready, for a readiness probe"),
         LaunchOption("--init", "run the image's program under an init, not as process 1"),
         LaunchOption("--join", "run alongside an instance of this name with a different config"),
         LaunchOption("--keep-changes", "keep changes to the image's files for the next start"),

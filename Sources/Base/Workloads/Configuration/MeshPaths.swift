@@ -145,6 +145,10 @@ package struct MeshPaths: Hashable, Sendable {
     /// The runner's managed workloads: a directory for each namespace, and in it one for each workload.
     package var managedDirectory: String { state + "/kept" }
     package var tombstonesDirectory: String { state + "/node" }
+    /// The variable that names a file of guest tokens.
+    package static let joinFileName: String = "MESH_JOIN_FILE"
+    /// The guest token that was given to `mesh join`, with which launches renew the certificate.
+    package var savedGuestTokenFile: String { issuerDirectory + "/join-token" }
     /// The file that a node leaves for the next one: incarnations and tombstones.
     package var nodeMemoryFile: String { tombstonesDirectory + "/instances" }
 

@@ -143,6 +143,8 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var placement = PlacementSettings()
     /// The limits on the workload's use of its host.
     package var limits = ResourceLimits()
+    /// Set by `mesh-launch --beside`: the program shares the sidecar's network, and isn't started by mesh.
+    package var isBeside: Bool = false
 
     /// How the workload's state is kept, where there is any.
     package struct State: Hashable, Sendable {
@@ -240,6 +242,7 @@ extension WorkloadConfiguration {
         static let hasInit: UInt64 = 98
         static let hasInstanceAddresses: UInt64 = 100
         static let runDirectories: UInt64 = 102
+        static let isBeside: UInt64 = 104
     }
 
     package static let schema: UInt64 = 1
@@ -289,6 +292,7 @@ extension WorkloadConfiguration {
         if !needs.isEmpty { fields[Key.needs] = .array(needs.map(\.item)) }
         if image != ImageSettings() { fields[Key.image] = image.item }
         if !runDirectories.isEmpty { fields[Key.runDirectories] = .texts(runDirectories) }
+        if isBeside { fields[Key.isBeside] = .bool(true) }
         fields[Key.hasInit] = hasInit.map { .bool($0) }
         fields[Key.hasInstanceAddresses] = hasInstanceAddresses.map { .bool($0) }
         if !names.isEmpty { fields[Key.names] = .texts(names.map(\.spelling)) }
@@ -385,6 +389,7 @@ extension WorkloadConfiguration {
                 runDirectories.allSatisfy { (try? ConfigurationGrammar.runDirectory($0)) == $0 },
                 "run-directories")
         }
+        isBeside = fields.isTrue(Key.isBeside)
         if fields.has(Key.hasInit) { hasInit = try fields.bool(Key.hasInit, "init") }
         if fields.has(Key.hasInstanceAddresses) {
             hasInstanceAddresses = try fields.bool(Key.hasInstanceAddresses, "instance-addresses")

@@ -16,8 +16,9 @@ extension WorkloadName {
 extension WorkloadConfiguration {
     /// Whether the launch is a sidecar alone, without a program and a network of its own.
     package var isGateway: Bool {
-        command.isEmpty && programs.isEmpty && image.name.isEmpty && !publish.isEmpty
-            && publish.allSatisfy { $0.callee != nil }
+        isBeside
+            || command.isEmpty && programs.isEmpty && image.name.isEmpty && !publish.isEmpty
+                && publish.allSatisfy { $0.callee != nil }
     }
 
     /// The index of the line of `accepts` that names the hosts' gateways.

@@ -141,7 +141,7 @@ extension SidecarCore {
                     .warning, "ignoring announcement from \(verified.identity) on the topic of \(name)")
             }
             let provider = Provider(
-                announcement: announcement, certificate: verified.certificate, host: chain.issuer.hostName,
+                announcement: announcement, certificate: verified.certificate, issuer: chain.issuer,
                 expiry: now.monotonic + announcement.life(under: verified.certificate, at: now.wall))
             if namespace != nil { return subscriberAnnounced(provider) }
             if isReplica { replicaAnnounced(provider) }
@@ -154,7 +154,7 @@ extension SidecarCore {
     private mutating func addProvider(_ provider: Provider, of name: WorkloadName, _ callee: Callee) {
         let id = provider.announcement.instance
         guard id != instance else { return }
-        guard let subject = PolicySubject(provider.certificate), !authorizer.isRevoked(subject) else {
+        guard let subject = provider.subject, !authorizer.isRevoked(subject) else {
             return log(.warning, "ignoring announcement from \(name): its certificate is revoked")
         }
         if let known = callee.providers[id]?.announcement, known.supersedes(provider.announcement) { return }
@@ -168,7 +168,7 @@ extension SidecarCore {
         callees[name]?.providers[id, default: provider].announcement = provider.announcement
         callees[name]?.providers[id]?.certificate = provider.certificate
         callees[name]?.providers[id]?.expiry = provider.expiry
-        callees[name]?.providers[id]?.host = provider.host
+        callees[name]?.providers[id]?.issuer = provider.issuer
         // A fresh sidecar needn't wait for the back-off that its predecessor caused.
         if isNew { timers.remove(.redial(name, id)) }
         if isElsewhere { instanceMoved(id, name) }

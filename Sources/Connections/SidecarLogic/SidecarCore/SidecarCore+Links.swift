@@ -7,7 +7,8 @@ import Workloads
 
 extension SidecarCore {
     mutating func handleLinkEstablished(_ id: LinkID, _ session: SessionPeer, _ path: LinkPath) {
-        guard !isStopping, let subject = PolicySubject(session.certificate), trustError(of: session) == nil
+        guard !isStopping, let subject = PolicySubject(session.certificate, issuer: session.issuer),
+            trustError(of: session) == nil
         else { return drop(id, .untrusted) }
         guard !isOwnCertificateExpired else { return drop(id, .expiry) }
         let workload = subject.workload
@@ -147,7 +148,7 @@ extension SidecarCore {
         guard trustError(of: session) == nil else { return close(id, .untrusted) }
         links[id]?.session = session
         links[id]?.peer?.notAfter = session.notAfter
-        if let subject = PolicySubject(session.certificate) {
+        if let subject = PolicySubject(session.certificate, issuer: session.issuer) {
             links[id]?.peer?.subject = subject
             if authorizer.isRevoked(subject) { return close(id, .revocation) }
         }

@@ -136,7 +136,9 @@ extension SidecarCore {
     }
 
     private mutating func adoptStanding(_ credential: Credential, floor: PolicyHead) {
-        guard let subject = PolicySubject(credential.certificate) else { return }
+        guard let subject = PolicySubject(credential.certificate, issuer: credential.chain.first) else {
+            return
+        }
         authorizer.adopt(
             Authorizer.Standing(
                 notAfter: credential.validUntil, head: floor, subject: subject,
@@ -249,7 +251,7 @@ extension SidecarCore {
         }
         for (name, callee) in callees {
             let kept = callee.providers.filter {
-                PolicySubject($0.value.certificate).map { !authorizer.isRevoked($0) } ?? false
+                $0.value.subject.map { !authorizer.isRevoked($0) } ?? false
             }
             callees[name]?.providers = kept
         }

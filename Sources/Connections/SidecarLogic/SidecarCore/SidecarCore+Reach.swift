@@ -205,7 +205,7 @@ extension SidecarCore {
 
     /// Throws unless this workload accepts the caller.
     private func validate(_ caller: VerifiedIdentity) throws(CallRefusal) {
-        guard let subject = PolicySubject(caller.certificate) else {
+        guard let subject = PolicySubject(caller.certificate, issuer: caller.chain.issuer) else {
             throw .untrusted("not a workload certificate")
         }
         let name = subject.workload

@@ -384,14 +384,16 @@ extension SidecarCore {
     struct Provider {
         var announcement: Announcement
         var certificate: Certificate
-        /// The host name from the issuer's certificate.
-        var host: String?
+        var issuer: Certificate
         var expiry: MonotonicTime
         /// The dial in progress.
         var link: LinkID?
         var failures: UInt64 = 0
         /// The number of callback requests since the last successful connection.
         var requests: UInt64 = 0
+
+        var host: String? { issuer.hostName }
+        var subject: PolicySubject? { PolicySubject(certificate, issuer: issuer) }
     }
 
     struct Link {

@@ -73,7 +73,7 @@ struct HostRegistrar {
             guard let signer = HostSigner(domain, at: now.wall) else { break }
             return try renew(
                 request, shown: shown.flatMap { try? Certificate(canonical: $0) }, signer, revokes, at: now)
-        case .invite, .admit, .remove, .promote, .endInvitations:
+        case .invite, .admit, .remove, .promote, .endInvitations, .inviteGuests, .cancelGuests:
             guard let signer = HostSigner(domain, at: now.wall) else { throw JoinRefusal.noManager }
             return try manage(order, signer, revokes, at: now)
         }
@@ -86,6 +86,7 @@ struct HostRegistrar {
         let domain = signer.domain
         var register = try register ?? read(at: now)
         defer { self.register = register }
+        let guests = GuestRegistrar(paths: paths, signer: signer)
         switch order {
         case .invite(let proof, let names, let duration, let hosts, let manages):
             try register.invite(
@@ -93,16 +94,24 @@ struct HostRegistrar {
                 bundle: domain.bundle.encoded,
                 at: now.monotonic)
             try save(invitationsOf: register, at: now)
+        case .inviteGuests(let proof, let names, let life):
+            try guests.invite(proof, toRun: names, for: life, revokes: revokes, at: now.wall)
+        case .cancelGuests(let id): try guests.cancel(id)
         case .endInvitations:
             register.endInvitations(at: now.monotonic)
             try save(invitationsOf: register, at: now)
         case .admit(let proof, let spec):
             if let refusal = JoinRefusal.ofClock(spec.time, at: now.wall) { throw refusal }
+            let request = try TrustRequest(canonical: spec.request)
+            if !register.hasInvitation(proof),
+                let answer = try guests.admit(request, by: proof, revokes: revokes)
+            {
+                return .admitted(answer)
+            }
             // Hosts that another manager has removed give their names back.
             for host in register.hosts where revokes(host.key.keyID) { _ = register.remove(host.name) }
             let own = domain.issuerCertificate.hostName ?? ""
             let roster = domain.bundle.roster
-            let request = try TrustRequest(canonical: spec.request)
             let key = request.issuerKey.keyID
             let former = try spec.former.map {
                 try HostRegister.Host(renewing: $0, request, domain.bundle, isRevoked: revokes(key))
@@ -216,7 +225,8 @@ struct HostRegistrar {
     /// (`IssuerDomain.needsRenewal`).
     private func renewal(of domain: IssuerDomain, at now: WallTime) -> HostReply {
         let certificate = domain.issuerCertificate
-        guard domain.rootKey == nil, now >= CertificateLifetime(of: certificate).renewal(at: now),
+        guard domain.rootKey == nil, !certificate.isGuest,
+            now >= CertificateLifetime(of: certificate).renewal(at: now),
             let name = certificate.hostName
         else { return .done }
         let request = TrustRequest(host: name, issuerKey: domain.issuerKey.publicKey)

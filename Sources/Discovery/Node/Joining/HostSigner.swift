@@ -20,7 +20,7 @@ struct HostSigner {
 
     /// The certificate, where it is that of this issuer and the domain trusts it now.
     func trusted(_ shown: Certificate?, of issuer: SigningPublicKey) -> Certificate? {
-        guard let shown, shown.kind == .issuer, shown.signingKey == issuer,
+        guard let shown, shown.kind == .issuer, !shown.isGuest, shown.signingKey == issuer,
             now < shown.notAfter + Limits.peerClockSkew,
             domain.bundle.root(of: shown) != nil
         else { return nil }
@@ -58,6 +58,13 @@ struct HostSigner {
         try host.certificate(
             of: domain.bundle.trustDomain, by: root, at: now, for: TestDurations.issuerLifetime,
             serial: .random(in: 1...UInt64.max))
+    }
+
+    func certificate(ofGuest request: TrustRequest, _ token: GuestRegister.Token) throws -> Certificate {
+        try token.admit(
+            request, to: domain.bundle.trustDomain, for: TestDurations.issuerLifetime,
+            serial: .random(in: 1...UInt64.max), at: now
+        ).signed(by: root)
     }
 
     func certificate(_ request: PolicyKeyRequest) throws -> Certificate {

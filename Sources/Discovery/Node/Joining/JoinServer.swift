@@ -27,6 +27,7 @@ final class JoinServer {
     }
 
     private var invitations: [TrustDomainID: Invitation] = [:]
+    private var guestSecrets: GuestSecrets
     private let file: String
     private let issuerSocket: String
     private let logger: Logger
@@ -39,13 +40,20 @@ final class JoinServer {
         issuerSocket = paths.issuerSocket
         self.logger = logger
         self.eventLoop = eventLoop
+        guestSecrets = GuestSecrets(paths)
         restore(at: Now.current())
+        do throws(FileError) { try guestSecrets.restore() } catch {
+            logger.error("guests cannot join: \(error)")
+        }
     }
 
     /// Returns once it is on the disk.
-    func expect(_ secret: InvitationSecret, for duration: MonotonicTime.Duration, at now: Now)
+    ///
+    /// - Parameter duration: nil for a guest token, whose lifetime only the issuer checks.
+    func expect(_ secret: InvitationSecret, for duration: MonotonicTime.Duration?, at now: Now)
         throws(FileError)
     {
+        guard let duration else { return try guestSecrets.add(secret) }
         invitations = invitations.filter { now.monotonic < $0.value.until + Limits.invitationMemory }
         invitations[secret.place] = Invitation(secret: secret, until: now.monotonic + duration)
         do throws(FileError) { try save(at: now) } catch {
@@ -97,12 +105,16 @@ final class JoinServer {
     // MARK: Connections
 
     func add(to keys: inout FirstFlightKeys) {
+        for (place, secret) in guestSecrets.all { keys.add([secret.tagKey], for: .invitation, of: place) }
         for (place, entry) in invitations { keys.add([entry.secret.tagKey], for: .invitation, of: place) }
     }
 
     /// A connection whose first flight names an invitation, and has its tag.
     func take(_ socket: Int32, _ flight: FirstFlight) {
-        guard let secret = invitations[flight.preamble.domain]?.secret else { return Socket.abort(socket) }
+        let place: TrustDomainID = flight.preamble.domain
+        guard let secret = invitations[place]?.secret ?? guestSecrets.all[place] else {
+            return Socket.abort(socket)
+        }
         let issuer = issuerSocket
         let logger = logger
         let bound = NIOLoopBound(self, eventLoop: eventLoop)

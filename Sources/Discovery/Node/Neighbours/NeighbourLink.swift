@@ -73,7 +73,7 @@ final class NeighbourLink: ChannelInboundHandler {
     var localAddress: IPAddress? { localPlace?.address }
 
     func isOf(_ issuers: Set<[UInt8]>) -> Bool {
-        session.peer.map { issuers.contains($0.issuerKeyID) } ?? false
+        session.peerIssuer?.revocableKeyIDs.contains(where: issuers.contains) ?? false
     }
 
     func send(_ message: NodeMessage) {
@@ -172,7 +172,7 @@ final class NeighbourLink: ChannelInboundHandler {
             self.timer = nil
             self.attempt { now throws(SessionError) in
                 // On an idle link it takes the place of the ping.
-                if self.session.isEstablished, self.tellsClockAt <= now.monotonic {
+                if self.session.isEstablished, !self.session.hasGuest, self.tellsClockAt <= now.monotonic {
                     self.tellsClockAt = now.monotonic + Limits.pingDuration
                     try self.session.send(.clock(now.wall), at: now)
                 }

@@ -26,6 +26,7 @@ extension Neighbours {
     /// Replaces a neighbour that has sent data which no honest node sends.
     func replace(_ neighbour: TopicTable.Neighbour, because fault: String) {
         guard let link = links[neighbour] else { return }
+        guard !guests.contains(neighbour) else { return link.close(fault) }
         replacements += 1
         logger.warning(
             "replacing neighbour \(link.name): \(fault); \(replacements) replaced since startup")
@@ -99,6 +100,8 @@ extension Neighbours {
     ///
     /// - Parameter neighbour: who has just come; nil: all that are there.
     func renewCertificates(at neighbour: TopicTable.Neighbour? = nil) {
+        // A guest's launcher renews the certificate with the token.
+        guard !isGuest else { return }
         for order in [HostOrder.renewal, .operating, .offer] {
             ask(order) { reply in
                 if order == .operating { self.presence.lookAtKeys() }

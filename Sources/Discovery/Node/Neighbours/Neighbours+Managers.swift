@@ -18,7 +18,8 @@ extension Neighbours {
 
     /// The issuer has written a bundle with other statements.
     func spread(_ bundle: TrustBundle) {
-        for link in links.values where established.contains(link.neighbour) {
+        for link in links.values where established.contains(link.neighbour) || guests.contains(link.neighbour)
+        {
             tellManagers(of: bundle, to: link)
             link.send(.trust(sequence: bundle.sequence))
             guard let issuer = link.session.peerIssuer, bundle.root(of: issuer) == nil else { continue }

@@ -133,7 +133,7 @@ extension Neighbours {
     /// Hosts that are there, as others say, and that this one isn't connected with. Of many, that is most of them.
     var unlinkedHosts: [String] {
         let here = delegate.hosts.filter(\.isHere)
-        guard here.count < Limits.hostsAllConnected else { return [] }
+        guard !isGuest, here.count < Limits.hostsAllConnected else { return [] }
         let linked = Set(established.compactMap { links[$0]?.hostName })
         return here.filter { !$0.isOwn && !linked.contains($0.name) }.map(\.name)
     }

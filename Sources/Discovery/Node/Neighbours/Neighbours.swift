@@ -54,6 +54,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     private var credential: HostCredential!
     private(set) var links: [TopicTable.Neighbour: NeighbourLink] = [:]
     private(set) var established: Set<TopicTable.Neighbour> = []
+    var guests: Set<TopicTable.Neighbour> = []
     private var listeners: [String: NodeListener] = [:]
     /// Why others can't connect, by the endpoint as it is configured.
     private var listenProblems: [String: String] = [:]
@@ -139,11 +140,15 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     func start() { credential.renew() }
 
     /// Whether other hosts may need this node though nobody here does.
-    var areWanted: Bool { !configuration.listen.isEmpty || !configuration.otherSeeds.isEmpty }
+    var areWanted: Bool { !isGuest && !(configuration.listen.isEmpty && configuration.otherSeeds.isEmpty) }
+
+    /// Whether this node is itself a guest's.
+    var isGuest: Bool { credential.current?.chain.first?.isGuest == true }
 
     private func begin() {
         guard !hasBegun else { return }
         hasBegun = true
+        if isGuest { neighbourhood = Neighbourhood(guest: credential.current?.chain.first?.hostName ?? "") }
         delegate.trustIsThere()
         meet()
     }
@@ -319,7 +324,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     // MARK: Joining
 
     /// Lets a host in that knows the secret, as the issuer decides.
-    func expect(_ secret: InvitationSecret, for duration: MonotonicTime.Duration) throws(FileError) {
+    func expect(_ secret: InvitationSecret, for duration: MonotonicTime.Duration?) throws(FileError) {
         try joins.expect(secret, for: duration, at: Now.current())
         changeKeys()
     }
@@ -367,6 +372,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         // A removed host keeps its slot among the handshakes, which bounds its connections.
         guard !delegate.isRemoved(link) else { return showRemoval(to: link) }
         handshakes.leave(link.neighbour)
+        if let issuer = link.session.peerIssuer, issuer.isGuest {
+            return guestConnected(link, issuer: issuer)
+        }
         if let seed = link.seed, !neighbourhood.isWanted(seed) { return link.close(Self.unwanted) }
         guard established.count < Limits.neighboursMaximum else {
             return link.close("too many neighbours (limit \(Limits.neighboursMaximum))")
@@ -398,6 +406,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     }
 
     func received(_ message: NodeMessage, from link: NeighbourLink) {
+        if case .manager = message, guests.contains(link.neighbour) { return }
         if case .manager(let statement) = message { return heard(statement: statement, from: link) }
         guard !link.isShownRemoval else {
             return delegate.removalMessages(after: message).forEach(link.send)
@@ -413,6 +422,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     func closed(_ link: NeighbourLink, reason: String) {
         links[link.neighbour] = nil
         handshakes.leave(link.neighbour)
+        if guests.remove(link.neighbour) != nil { return guestDisconnected(link, reason: reason) }
         if established.remove(link.neighbour) != nil {
             logger.info("neighbour \(link.name) is disconnected: \(reason)")
             delegate.handleNeighbour(.neighbourLeft(link.neighbour))

@@ -5,6 +5,7 @@ import CLinuxShims
 import Glibc
 import Identity
 import Primitives
+import SidecarProtocol
 import SystemIO
 import Workloads
 
@@ -18,7 +19,22 @@ enum NodeConfigurationFile {
     }
 
     static func load(_ paths: MeshPaths) -> Outcome {
-        let file = paths.nodeConfigurationFile
+        let outcome: Outcome = compile(paths.nodeConfigurationFile)
+        guard
+            var guest = FileBytes.read(paths.guestNodeFile).flatMap({ try? NodeConfiguration(canonical: $0) })
+        else { return outcome }
+        switch outcome {
+        case .invalid: return outcome
+        case .absent: break
+        // A guest neither listens nor relays, so only these keys apply.
+        case .read(let own):
+            guest.seeds += own.seeds
+            guest.zone = own.zone
+        }
+        return .read(guest)
+    }
+
+    private static func compile(_ file: String) -> Outcome {
         guard access(file, F_OK) == 0 else { return .absent }
         guard let mesh = beside() else { return .invalid("\(file): mesh was not found next to mesh-node") }
         guard let child = run([mesh, "config", "compile-node", file]) else {

@@ -155,7 +155,9 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         table.removalMessages(after: message)
     }
 
-    var isSearchedOnInternet: Bool { table.signedPolicy?.document.discovery == .internet }
+    var isSearchedOnInternet: Bool {
+        neighbours?.isGuest != true && table.signedPolicy?.document.discovery == .internet
+    }
 
     // MARK: Connections
 
@@ -245,6 +247,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             if let directory = directories.left(instance) { remove(directory) }
         case .tell(let neighbour, let message): neighbours?.send(message, to: neighbour)
         case .replace(let neighbour, let reason): neighbours?.replace(neighbour, because: reason)
+        case .dismiss(let guest, let reason): neighbours?.dismiss(guest, because: reason)
         case .reload(let client):
             askingForReload.append(client)
             // To the first thread, which may wait for the compiler.

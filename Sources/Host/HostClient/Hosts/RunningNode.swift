@@ -118,11 +118,12 @@ package struct RunningNode {
     }
 
     /// Tells the node to admit a host that knows the secret. The node listens once it has a certificate.
-    package func expect(_ secret: InvitationSecret, for duration: MonotonicTime.Duration) throws(CommandError)
-    {
+    ///
+    /// - Parameter message: `invite` or `inviteGuests`.
+    package func expect(_ message: ClientMessage) throws(CommandError) {
         let deadline = MonotonicTime.awakeMilliseconds() + 10_000
         while true {
-            guard case .refused(let reason) = try ask(.invite(secret, for: duration)) else { return }
+            guard case .refused(let reason) = try ask(message) else { return }
             let problem = try status().configurationProblem
             guard problem.isEmpty, MonotonicTime.awakeMilliseconds() < deadline else {
                 throw problem.isEmpty

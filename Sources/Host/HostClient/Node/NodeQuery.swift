@@ -40,14 +40,36 @@ package struct NodeQuery: ~Copyable {
     }
 
     package static func hosts(_ paths: MeshPaths) throws(CommandError) -> [KnownHost] {
+        try ask(.hosts, paths) { if case .hosts(let hosts) = $0 { hosts } else { nil } }
+    }
+
+    /// The guests by name, and the hosts whose guests the node can't know.
+    package static func guests(_ paths: MeshPaths) throws(CommandError) -> (
+        guests: [KnownGuest], unlistedHosts: [String]
+    ) {
+        var all: [KnownGuest] = []
+        while true {
+            let (page, unlisted): ([KnownGuest], [String]) = try ask(
+                .guests(after: all.last?.issuerKeyID ?? []), paths
+            ) {
+                if case .guest(.page(let guests, let hosts)) = $0 { (guests, hosts) } else { nil }
+            }
+            guard !page.isEmpty else { return (all.sorted { $0.name < $1.name }, unlisted) }
+            all += page
+        }
+    }
+
+    /// Sends a message, and waits for the first response that `read` accepts.
+    package static func ask<Answer>(
+        _ message: ClientMessage, _ paths: MeshPaths, _ read: (NodeMessage) -> Answer?
+    ) throws(CommandError) -> Answer {
         guard let client = try NodeQuery(paths) else {
             throw CommandError("no node is running on this host", fix: "see mesh node status")
         }
-        client.send(.hosts)
+        client.send(message)
         while true {
             switch client.receive(within: 5) {
-            case .message(.hosts(let hosts)): return hosts
-            case .message: continue
+            case .message(let response): if let answer = read(response) { return answer }
             case .end, .silence, .malformed:
                 throw CommandError(
                     "the node is not responding, or runs an older version",

@@ -15,8 +15,19 @@ package enum StatusReport {
         let programs = instances.map { ProgramFigures($0, host) }
         let troubled = instances.filter { $0.stateTrouble?.stops == true || isDetailed }
         return StatusReport.table(instances, programs) + (isDetailed ? "" : host.troubleLines)
-            + troubled.map(\.toldTrouble).joined()
+            + troubled.map(\.toldTrouble).joined() + instances.map(unprotected).joined()
             + (isDetailed ? zip(instances, programs).map(StatusReport.details).joined() : "")
+    }
+
+    /// The limits of `mesh-launch --beside`; empty for other launches.
+    private static func unprotected(_ instance: Instance) -> String {
+        let exposed: [String] = instance.report["exposed_ports"].list.compactMap(\.text).map {
+            "port \($0) is open to the network now; make the program listen on 127.0.0.1"
+        }
+        let lines: [String] = instance.report["unprotected"].list.compactMap(\.text) + exposed
+        guard !lines.isEmpty else { return "" }
+        return "\n\(instance.workload) runs with --beside, so:\n"
+            + lines.map { "  \(Table.visible($0))\n" }.joined()
     }
 
     private static func table(_ instances: [Instance], _ programs: [ProgramFigures]) -> String {

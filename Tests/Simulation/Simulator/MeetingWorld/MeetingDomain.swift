@@ -10,6 +10,8 @@ struct MeetingDomain {
     private let now: WallTime
     private var issuers: [String: (key: SigningKeyPair, certificate: Certificate)] = [:]
     private var serial: UInt64 = 1
+    /// The names whose issuers are guests.
+    var guests: Set<String> = []
 
     init(random: inout SeededRandom, at now: WallTime) {
         self.now = now
@@ -32,6 +34,9 @@ struct MeetingDomain {
         let key = SigningKeyPair(seed: random.bytes(32))
         var contents = contents(.issuer, .host(host), key)
         contents.names = [IdentityPattern(namespace: .any, name: .any)]
+        if guests.contains(host) {
+            contents.labels[Certificate.guestLabel] = String(repeating: "0", count: 32)
+        }
         issuers[host] = (key, try! contents.signed(by: rootKey))
         return issuers[host]!
     }

@@ -24,6 +24,7 @@ package struct MeetingNode {
     }
 
     package let name: String
+    package let isGuest: Bool
     let configuration: NodeConfiguration
     /// The host's current address.
     var address: IPAddress
@@ -31,7 +32,7 @@ package struct MeetingNode {
     var side = 0
     /// Counts the runs of its node; nothing that was meant for an earlier one counts.
     var run = 0
-    var isAlive = false
+    package internal(set) var isAlive = false
     var table = TopicTable(ownUserID: 0)
     var neighbourhood = Neighbourhood()
     var credential: Credential!
@@ -43,12 +44,14 @@ package struct MeetingNode {
     var lanAnnouncement: LANAnnouncement?
     /// Maps each connection's local number to its index in the world's connections.
     var links: [TopicTable.Neighbour: Int] = [:]
+    package internal(set) var guestLinks: Set<TopicTable.Neighbour> = []
     var workloads: [Workload] = []
     var listensTo: Set<WorkloadName> = []
     var told: [InstanceID: Told] = [:]
     var malice = MeetingMalice()
     /// Includes headers, acknowledgements, and the keepalives of idle connections.
     package internal(set) var sentBytes = 0
+    package internal(set) var receivedBytes = 0
     private var lastOutput: [TopicTable.Neighbour: MonotonicTime] = [:]
     /// Messages, by their sort.
     package internal(set) var sent: [String: Int] = [:]
@@ -67,19 +70,25 @@ package struct MeetingNode {
 
     /// Accounts for the keepalives due since this connection's last message, and for acknowledging as many of the peer's.
     mutating func showLife(on link: TopicTable.Neighbour, until now: MonotonicTime) {
+        let interval = isGuest || guestLinks.contains(link) ? Limits.guestPingInterval : Limits.pingDuration
         let silence = now - (lastOutput.updateValue(now, forKey: link) ?? now)
-        let signs = Int(silence.nanoseconds / Limits.pingDuration.nanoseconds)
+        let signs = Int(silence.nanoseconds / interval.nanoseconds)
         sentBytes += signs * (MeetingNode.packetBytes + MeetingNode.acknowledgementBytes)
+        receivedBytes += signs * (MeetingNode.packetBytes + MeetingNode.acknowledgementBytes)
     }
 
     var endpoint: Endpoint { Endpoint(address, 7400) }
     package var linkCount: Int { links.count }
 
-    init(_ name: String, at address: IPAddress, seeds: [String]) {
+    init(_ name: String, at address: IPAddress, seeds: [String], isGuest: Bool = false) {
+        self.isGuest = isGuest
         self.name = name
         self.address = address
-        configuration = NodeConfiguration(
-            listen: ["0.0.0.0:7400"], seeds: seeds, discover: ["hosts", "lan"])
+        configuration =
+            isGuest
+            ? NodeConfiguration(seeds: seeds)
+            : NodeConfiguration(
+                listen: ["0.0.0.0:7400"], seeds: seeds, discover: ["hosts", "lan"])
     }
 }
 

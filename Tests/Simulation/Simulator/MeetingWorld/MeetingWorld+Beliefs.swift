@@ -43,6 +43,13 @@ extension MeetingWorld {
         }
     }
 
+    package func hostNames(at index: Int) -> [String] { nodes[index].table.hosts(at: time).map(\.name) }
+
+    package func guestNames(at index: Int) -> Set<String> { Set(nodes[index].table.knownGuests.map(\.name)) }
+
+    /// Frees a node's table, for a caller that measures its memory. The world can't run afterwards.
+    package mutating func freeTable(of index: Int) { nodes[index].table = TopicTable(ownUserID: 0) }
+
     /// The hosts that this host believes to be gone.
     package func absent(from index: Int) -> [String] {
         nodes[index].table.hosts(at: time).filter { !$0.isHere }.map(\.name)

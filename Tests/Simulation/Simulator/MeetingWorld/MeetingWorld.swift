@@ -22,6 +22,8 @@ package struct MeetingWorld {
         case silence(Int)
         case lanAnnouncement(Int, run: Int, LANAnnouncement)
         case silent(Int, run: Int, host: String)
+        case dismiss(Int)
+        case register(Int, run: Int, TopicTable.Client)
     }
 
     private struct End {
@@ -49,18 +51,23 @@ package struct MeetingWorld {
     /// Whether the network passes multicast on.
     package var passesMulticast = true
     var random: SeededRandom
-    private(set) var domain: MeetingDomain
+    var domain: MeetingDomain
     private var connections: [Connection] = []
     private var events = EventQueue<Event>()
-    private var lastNumber: UInt64 = 100
+    var lastNumber: UInt64 = 100
     private var lastAddress: UInt32 = 0x0A4F_0000
     private var leftAddresses: [IPAddress] = []
+    private let capacity: NodeCapacity
+    /// Each node's next deadline in nanoseconds, and the nodes whose deadlines may have changed since.
+    private var deadlines: [UInt64] = []
+    private var changed: Set<Int> = []
 
     static let start = WallTime(seconds: 1_800_000_000)
     var time: Now { Now(monotonic: now, wall: Self.start + (now - MonotonicTime(nanoseconds: 0))) }
 
     /// All but the first have its first address for a seed, as after `mesh join`.
-    package init(hosts count: Int, seed: UInt64) {
+    package init(hosts count: Int, seed: UInt64, capacity: NodeCapacity = NodeCapacity()) {
+        self.capacity = capacity
         random = SeededRandom(seed: seed)
         domain = MeetingDomain(random: &random, at: Self.start)
         nodes = []
@@ -74,13 +81,24 @@ package struct MeetingWorld {
 
     // MARK: What happens to it
 
+    /// Starts a guest that the first host has invited, and returns its index.
+    package mutating func addGuest() -> Int {
+        lastAddress += 1
+        let name = "g\(nodes.count)"
+        domain.guests.insert(name)
+        nodes.append(
+            MeetingNode(name, at: IPAddress(v4: lastAddress), seeds: ["\(nodes[0].endpoint)"], isGuest: true))
+        start(nodes.count - 1)
+        return nodes.count - 1
+    }
+
     package mutating func start(_ index: Int) {
         guard !nodes[index].isAlive else { return }
         let old = nodes[index]
         nodes[index].isAlive = true
         nodes[index].run += 1
-        nodes[index].table = TopicTable(ownUserID: 0)
-        nodes[index].neighbourhood = Neighbourhood()
+        nodes[index].table = TopicTable(ownUserID: 0, capacity: capacity)
+        nodes[index].neighbourhood = old.isGuest ? Neighbourhood(guest: old.name) : Neighbourhood()
         nodes[index].credential = domain.credential(.host(old.name), on: old.name, &random)
         nodes[index].sequence = 0
         nodes[index].topics = HostTopics()
@@ -100,8 +118,10 @@ package struct MeetingWorld {
     package mutating func crash(_ index: Int) {
         guard nodes[index].isAlive else { return }
         nodes[index].isAlive = false
+        changed.insert(index)
         for place in nodes[index].links.values.sorted() { close(place) }
         nodes[index].links = [:]
+        nodes[index].guestLinks = []
     }
 
     /// Moves a host to an address that has never been used.
@@ -127,49 +147,20 @@ package struct MeetingWorld {
         noticeSilence()
     }
 
-    package mutating func run(_ name: WorkloadName, on index: Int) {
-        guard nodes[index].isAlive else { return }
-        lastNumber += 1
-        let credential = domain.credential(.workload(name), on: nodes[index].name, &random)
-        nodes[index].workloads.append(
-            .init(name: name, credential: credential, client: TopicTable.Client(number: lastNumber)))
-        register(index, nodes[index].workloads.count - 1)
-    }
-
-    /// Runs a workload on all hosts, each of which subscribes to the others' instances.
-    package mutating func runEverywhere(_ name: String) {
-        guard let name = try? WorkloadName(namespace: "mesh", name: name) else { return }
-        for index in nodes.indices {
-            subscribe(index, to: name)
-            run(name, on: index)
-        }
-    }
-
-    package mutating func end(workload position: Int, on index: Int) {
-        guard nodes[index].isAlive, nodes[index].workloads.indices.contains(position) else { return }
-        let workload = nodes[index].workloads.remove(at: position)
-        hand(.disconnected(workload.client), to: index)
-        hand(.processEnded(workload.client), to: index)
-    }
-
-    package mutating func subscribe(_ index: Int, to name: WorkloadName) {
-        nodes[index].listensTo.insert(name)
-        if nodes[index].isAlive {
-            hand(.message(MeetingNode.listener, .subscribe(domain.topic(name))), to: index)
-        }
-    }
-
     // MARK: Time
 
     package mutating func run(for duration: MonotonicTime.Duration) {
         let end = now + duration
         while true {
             var due: (time: MonotonicTime, node: Int?)? = events.next.map { ($0, nil) }
-            for index in nodes.indices where nodes[index].isAlive {
-                let deadlines = [nodes[index].table.nextDeadline, nodes[index].neighbourhood.nextDeadline]
-                if let next = deadlines.compactMap({ $0 }).min(), next < due?.time ?? next + .seconds(1) {
-                    due = (next, index)
-                }
+            deadlines += repeatElement(.max, count: nodes.count - deadlines.count)
+            while let index = changed.popFirst() {
+                let next = [nodes[index].table.nextDeadline, nodes[index].neighbourhood.nextDeadline]
+                    .compactMap { $0 }.min()
+                deadlines[index] = nodes[index].isAlive ? next?.nanoseconds ?? .max : .max
+            }
+            if let next = deadlines.min(), next < due?.time.nanoseconds ?? .max {
+                due = (MonotonicTime(nanoseconds: next), deadlines.firstIndex(of: next))
             }
             guard let due, due.time <= end else { break }
             now = max(now, due.time)
@@ -221,8 +212,17 @@ package struct MeetingWorld {
             guard connections[place].isOpen else { return }
             guard isWhole(place) else { return connections[place].waiting.append((fromFirst, message)) }
             let end = connections[place].ends[fromFirst ? 1 : 0]
+            let bytes = message.encoded()
             nodes[end.node].sentBytes += MeetingNode.acknowledgementBytes
-            hand(.neighbourSaid(end.link, message), to: end.node)
+            nodes[end.node].receivedBytes += MeetingNode.packetBytes + bytes.count
+            // Decoding gives each node its own copy, so that its memory can be measured.
+            hand(.neighbourSaid(end.link, (try? NodeMessage(canonical: bytes)) ?? message), to: end.node)
+        case .dismiss(let place): close(place)
+        case .register(let index, let run, let client):
+            guard isCurrent(index, run),
+                let position = nodes[index].workloads.firstIndex(where: { $0.client == client })
+            else { return }
+            register(index, position)
         case .silence(let place):
             if let since = connections[place].silence, since + Limits.silenceTimeout <= now { close(place) }
         case .lanAnnouncement(let index, let run, let lanAnnouncement):
@@ -282,7 +282,13 @@ package struct MeetingWorld {
         connections.append(Connection(ends: ends, delay: delay()))
         let place = connections.count - 1
         for (end, other) in [(ends[0], ends[1]), (ends[1], ends[0])] where connections[place].isOpen {
-            meet(end, nodes[other.node].name, place)
+            guard nodes[other.node].isGuest else {
+                meet(end, nodes[other.node].name, place)
+                continue
+            }
+            nodes[end.node].links[end.link] = place
+            nodes[end.node].guestLinks.insert(end.link)
+            hand(.guestCame(end.link, issuer: nodes[other.node].credential.chain[0]), to: end.node)
         }
     }
 
@@ -324,6 +330,7 @@ package struct MeetingWorld {
         let other = connections[position].ends.first { $0.link != end.link }!
         let host = nodes[other.node].name
         hand(.neighbourLeft(end.link), to: index)
+        guard nodes[index].guestLinks.remove(end.link) == nil else { return }
         hand(.hostIsLinked(host, issuerKeyID: keyID(of: host), false), to: index)
         know(index)
         leave(end)
@@ -338,6 +345,7 @@ package struct MeetingWorld {
     // MARK: The shell of a node
 
     private mutating func follow(_ effects: [Neighbourhood.Effect], _ index: Int) {
+        changed.insert(index)
         for effect in effects {
             switch effect {
             case .dial(let address):
@@ -374,6 +382,7 @@ package struct MeetingWorld {
             topic: TopicID(name: TopicName.hosts, key: domain.discoveryKey),
             certificate: credential.certificate, incarnation: 1, sequence: node.sequence,
             timeToLive: Limits.announcementLife, endpoints: [node.endpoint], versions: 1...1)
+        announcement.capabilities = Announcement.acceptsGuests
         announcement.extensions[HostTopics.key] = node.topics.bytes
         announcement.extensions[KnownHost.missedKey] = node.missed.isEmpty ? nil : node.missed
         let chain = CertificateChain(leaf: credential.certificate, issuer: credential.chain[0])
@@ -383,33 +392,16 @@ package struct MeetingWorld {
     }
 
     private mutating func announceOnLAN(_ index: Int) {
-        guard passesMulticast, let lanAnnouncement = nodes[index].lanAnnouncement else { return }
-        for other in nodes.indices where other != index && nodes[other].side == nodes[index].side {
+        guard passesMulticast, !nodes[index].isGuest, let lanAnnouncement = nodes[index].lanAnnouncement
+        else { return }
+        for other in nodes.indices
+        where other != index && !nodes[other].isGuest && nodes[other].side == nodes[index].side {
             events.add(.lanAnnouncement(other, run: nodes[other].run, lanAnnouncement), at: now + delay())
         }
     }
 
-    private mutating func register(_ index: Int, _ position: Int) {
-        nodes[index].workloads[position].sequence += 1
-        let workload = nodes[index].workloads[position]
-        let credential = workload.credential
-        let announcement = Announcement(
-            topic: domain.topic(workload.name), certificate: credential.certificate, incarnation: 1,
-            sequence: workload.sequence, timeToLive: Limits.announcementLife,
-            endpoints: [nodes[index].endpoint],
-            versions: 1...1)
-        let tombstone = Tombstone(
-            certificate: credential.certificate, incarnation: 1, sequence: workload.sequence)
-        hand(.connected(workload.client, userID: 0), to: index)
-        let registration = NodeRegistration(
-            announcements: [try! announcement.signed(by: credential.signingKey)],
-            leaf: credential.certificate.encoded, issuer: credential.chain[0].encoded,
-            tombstone: tombstone.signed(by: credential.signingKey), instanceDirectory: "/run/instance",
-            launcherProcessID: 1)
-        hand(.message(workload.client, .register(registration)), to: index)
-    }
-
-    private mutating func hand(_ input: TopicTable.Input, to index: Int) {
+    mutating func hand(_ input: TopicTable.Input, to index: Int) {
+        changed.insert(index)
         var effects: [TopicTable.Effect] = []
         nodes[index].table.handle(input, at: time, effects: &effects)
         for effect in effects {
@@ -419,6 +411,10 @@ package struct MeetingWorld {
                 nodes[index].replacements += 1
                 follow(nodes[index].neighbourhood.avoid(link, because: fault, at: now), index)
             case .send(MeetingNode.listener, let message): told(message, index)
+            case .send(let client, .guest(.connected)):
+                events.add(.register(index, run: nodes[index].run, client), at: now)
+            case .dismiss(let link, _):
+                if let place = nodes[index].links[link] { events.add(.dismiss(place), at: now + .seconds(2)) }
             case .listen(let topics):
                 nodes[index].topics = topics
                 announce(index)
@@ -450,20 +446,9 @@ package struct MeetingWorld {
         let isOwn = nodes[index].speaksOfItself(message)
         for (word, later) in nodes[index].malice.words(for: message, isOwn: isOwn) {
             nodes[index].sentBytes += MeetingNode.packetBytes + word.encoded().count
+            nodes[index].receivedBytes += MeetingNode.acknowledgementBytes
             nodes[index].sent[word.sort, default: 0] += 1
             events.add(.word(place, fromFirst: fromFirst, word), at: now + connections[place].delay + later)
-        }
-    }
-
-    private mutating func told(_ message: NodeMessage, _ index: Int) {
-        switch message {
-        case .announcement(let bytes, _):
-            guard let announcement = try? Announcement(canonical: bytes) else { return }
-            nodes[index].told[announcement.instance] = .init(
-                topic: announcement.topic, until: now + announcement.timeToLive)
-        case .tombstone(let bytes):
-            if let ended = try? Tombstone(canonical: bytes) { nodes[index].told[ended.instance] = nil }
-        default: break
         }
     }
 

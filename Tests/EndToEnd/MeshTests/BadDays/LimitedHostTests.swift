@@ -1,14 +1,14 @@
 import Testing
 
 @Suite("Hosts that may not run a service", .scheduled(.long))
-struct GuestHostTests {
+struct LimitedHostTests {
     @Test("they neither stop it by leaving, nor block a new service")
     func leaving() async throws {
         try await LocalNetwork.with("s1", "s2", "ci1", "ci2", "ci3") { hosts in
-            let (s1, guests) = (hosts[0], hosts[2...])
+            let (s1, others) = (hosts[0], hosts[2...])
             let site = try await DataHosts(Array(hosts[..<2]))
             let token = try await s1.invite("--may-run", "ci/*", "--hosts", "3")
-            for guest in guests { try await site.type(guest, "join", "--host", guest.name, token) }
+            for other in others { try await site.type(other, "join", "--host", other.name, token) }
             func answering() async throws -> Int {
                 try JSON(parsing: try await site.outcome(s1, ["ps", "--wide", "--json"]).output)["hosts"].list
                     .count { $0["answers"].isTrue }
@@ -24,8 +24,8 @@ struct GuestHostTests {
             let started = "busybox cut -d' ' -f22 /proc/1/stat"
             let before = try await site.inside("db", started, from: s1)
 
-            for guest in guests { await guest.stopHard() }
-            try await eventually("the guests to be missed", within: DataHosts.slow) {
+            for other in others { await other.stopHard() }
+            try await eventually("the others to be missed", within: DataHosts.slow) {
                 try await answering() == 2
             }
             try s1.mesh.write(

@@ -1,0 +1,57 @@
+import Identity
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+/// The issuer's answers about guest tokens. Admitting a guest writes nothing, so it also works on a full disk.
+struct GuestRegistrar {
+    let paths: MeshPaths
+    let signer: HostSigner
+
+    static func read(_ paths: MeshPaths) throws(FileError) -> GuestRegister {
+        let path: String = paths.guestRegisterFile
+        guard let bytes = try FileBytes.readPrivate(path, limit: Limits.guestRegisterBytes) else {
+            return GuestRegister()
+        }
+        do { return try GuestRegister(canonical: bytes) } catch {
+            throw FileError(
+                path, "the list of guest tokens is corrupt (\(error))",
+                fix: "restore it from a backup, or remove it and create new tokens")
+        }
+    }
+
+    func invite(
+        _ proofHash: [UInt8], toRun names: [IdentityPattern], for life: MonotonicTime.Duration,
+        revokes: ([UInt8]) -> Bool, at now: WallTime
+    ) throws {
+        var register: GuestRegister = try GuestRegistrar.read(paths)
+        register.cancel(where: revokes)
+        try register.invite(proofHash, toRun: names, for: life, bundle: signer.domain.bundle.encoded, at: now)
+        // Names that don't fit into a certificate are refused now, and not at each guest's start.
+        let longest = TrustRequest(
+            host: String(repeating: "a", count: Limits.nameBytesMaximum),
+            issuerKey: signer.domain.issuerKey.publicKey)
+        if let token = register.tokens.last { _ = try signer.certificate(ofGuest: longest, token) }
+        try FileBytes.replace(paths.guestRegisterFile, with: register.encoded())
+    }
+
+    func cancel(_ id: [UInt8]) throws(FileError) {
+        var register: GuestRegister = try GuestRegistrar.read(paths)
+        register.cancel { $0 == id }
+        try FileBytes.replace(paths.guestRegisterFile, with: register.encoded())
+    }
+
+    /// Returns nil if the proof isn't that of a guest token.
+    func admit(_ request: TrustRequest, by proof: [UInt8], revokes: ([UInt8]) -> Bool) throws -> JoinAnswer? {
+        var register: GuestRegister = try GuestRegistrar.read(paths)
+        // The token may have been cancelled on another host, or after this disk's backup was made.
+        register.cancel(where: revokes)
+        guard let token = register.token(proving: proof) else { return nil }
+        guard !revokes(request.issuerKey.keyID) else { throw JoinRefusal.guestRevoked }
+        let grant = try TrustGrant(
+            bundle: TrustBundle(canonical: token.bundle), discoveryKey: signer.domain.discoveryKey,
+            issuer: signer.certificate(ofGuest: request, token))
+        return .admitted(grant, by: signer.domain.issuerCertificate.hostName ?? "")
+    }
+}

@@ -1,0 +1,42 @@
+import Identity
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+/// The secrets of this manager's guest tokens. A secret only opens a join session; the issuer decides on admission.
+struct GuestSecrets {
+    private let paths: MeshPaths
+    /// Keyed by the name that a first flight has for the secret.
+    private(set) var all: [TrustDomainID: InvitationSecret] = [:]
+
+    init(_ paths: MeshPaths) { self.paths = paths }
+
+    mutating func restore() throws(FileError) { use(try read()) }
+
+    /// Saves a new secret, and drops those whose tokens the issuer has forgotten.
+    mutating func add(_ secret: InvitationSecret) throws(FileError) {
+        let known: Set<[UInt8]> = Set(try GuestRegistrar.read(paths).tokens.map(\.id))
+        let secrets: [InvitationSecret] = (try read().filter { $0 != secret } + [secret]).filter {
+            known.contains($0.tokenID)
+        }
+        try Directory.makePrivate(Directory.parent(of: paths.guestSecretsFile))
+        try FileBytes.replace(paths.guestSecretsFile, with: GuestRegister.encoded(secrets: secrets))
+        use(secrets)
+    }
+
+    private mutating func use(_ secrets: [InvitationSecret]) {
+        all = Dictionary(secrets.map { ($0.place, $0) }) { $1 }
+    }
+
+    private func read() throws(FileError) -> [InvitationSecret] {
+        let path: String = paths.guestSecretsFile
+        guard let bytes = try FileBytes.readPrivate(path, limit: Limits.hostsFileBytesMaximum, isSecret: true)
+        else { return [] }
+        do { return try GuestRegister.secrets(bytes) } catch {
+            throw FileError(
+                path, "the secrets of guest tokens are corrupt (\(error))",
+                fix: "restore the file from a backup, or remove it and create new tokens")
+        }
+    }
+}

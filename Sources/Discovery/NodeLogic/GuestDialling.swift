@@ -1,0 +1,56 @@
+import Identity
+import Primitives
+
+/// Chooses the one host that a guest stays connected to.
+///
+/// Each guest ranks the hosts in its own order, which spreads the guests evenly. Without a connection it dials the
+/// hosts in that order, shortly after one another, and keeps the first that answers. A new guest knows only its inviter,
+/// so it tries once to move to its first choice. It keeps the old connection meanwhile, since the new host may be full.
+struct GuestDialling: Sendable {
+    let name: String
+    /// Since when the guest has had a connection.
+    private var connectedSince: MonotonicTime?
+
+    private static let moveDelay: MonotonicTime.Duration = .seconds(10)
+    private static let moveTimeout: MonotonicTime.Duration = .seconds(6)
+
+    init(name: String) { self.name = name }
+
+    /// When `addresses` may change by itself.
+    func nextChange(after now: MonotonicTime) -> MonotonicTime? {
+        guard let start = connectedSince.map({ $0 + Self.moveDelay }) else { return nil }
+        return [start, start + Self.moveTimeout].first { now < $0 }
+    }
+
+    /// The addresses to dial or to stay connected to, the best first.
+    ///
+    /// - Parameter linked: the dialled addresses of each connected host.
+    mutating func addresses(
+        hosts: [KnownHost], seeds: [String], linked: [String: [String]], at now: MonotonicTime
+    ) -> [String] {
+        // Several hosts may have the same address on a bridge, and an earlier release would list the guest as a host.
+        let doubtful: Set<Endpoint> = Set(hosts.filter { !$0.acceptsGuests }.flatMap(\.endpoints))
+        let ranked: [(rank: UInt64, addresses: [String])] = hosts.filter(\.acceptsGuests).map { host in
+            (rank(of: host.name), host.endpoints.filter { !doubtful.contains($0) }.map { "\($0)" })
+        }.filter { !$0.1.isEmpty }.sorted { $0.0 < $1.0 }
+        guard let host = linked.keys.min(by: { rank(of: $0) < rank(of: $1) }),
+            let address = linked[host]?.min()
+        else {
+            connectedSince = nil
+            let others: [String] = ranked.dropFirst().prefix(Limits.hostsAllConnected).flatMap(\.addresses)
+            return (ranked.first?.addresses ?? []) + seeds + others
+        }
+        let since: MonotonicTime = connectedSince ?? now
+        connectedSince = since
+        guard (Self.moveDelay..<Self.moveDelay + Self.moveTimeout).contains(now - since) else {
+            return [address]
+        }
+        let connected: [String] = linked.values.compactMap { $0.min() }.sorted()
+        guard let first = ranked.first, first.rank < rank(of: host) else { return connected }
+        return connected + first.addresses
+    }
+
+    private func rank(of host: String) -> UInt64 {
+        SHA256.hash(Array("\(name)/\(host)".utf8)).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
+    }
+}

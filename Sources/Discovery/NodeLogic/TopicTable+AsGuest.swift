@@ -1,0 +1,63 @@
+// A guest's side of the connection to its host (see TopicTable+Guests). The guest sends only its own topics and
+// workloads, and forwards nothing.
+
+import Identity
+import Primitives
+import SidecarProtocol
+
+extension TopicTable {
+    /// Takes the place of a host's announcement, which a guest never publishes.
+    mutating func describeGuest(_ bytes: [UInt8], at now: Now, effects: inout [Effect]) {
+        guard let announcement = try? Announcement(canonical: bytes) else { return }
+        isGuest = true
+        ownHost = announcement.identity
+        let topics = HostTopics(of: announcement)
+        if topics != listening.said {
+            listening.said = topics
+            effects += sortedNeighbours.map { .tell($0, topicsMessage) }
+        }
+        reviewTopics(at: now.monotonic, effects: &effects)
+    }
+
+    private var topicsMessage: NodeMessage {
+        .guest(.listens(topics: (listening.said ?? HostTopics()).bytes, version: Release.version))
+    }
+
+    mutating func hostSaid(_ message: NodeMessage, _ link: Neighbour, at now: Now, effects: inout [Effect]) {
+        switch message {
+        case .guest(.accepted(false)):
+            effects.append(.replace(link, because: "the host has no room for more guests"))
+        // After a change of its trust bundle, the host may accept what it has refused.
+        case .guest(.accepted(true)), .trust:
+            neighbours[link]?.hasAccepted = true
+            sentChains[link] = []
+            effects.append(.tell(link, topicsMessage))
+            sendOpeningMessages(link, effects: &effects)
+            askToRegister(owners, effects: &effects)
+        case .refused(let reason): effects += owners.map { .send($0, .refused(reason)) }
+        case .certificate, .announcement, .tombstone, .policy, .reach(.request), .reach(.relays),
+            .reach(.waits):
+            receive(message, from: link, at: now, effects: &effects)
+        default: break
+        }
+    }
+
+    /// Has the sidecars announce themselves again, because a previous host is about to publish their last tombstones.
+    func askToRegister(_ clients: [Client], effects: inout [Effect]) {
+        guard isGuest,
+            let host = sortedNeighbours.compactMap({ neighbours[$0] }).last(where: \.hasAccepted)?.host
+        else { return }
+        effects += clients.map { .send($0, .guest(.connected(host: host))) }
+    }
+
+    mutating func tellHost(of entry: AnnouncementStore.Entry, at now: Now, effects: inout [Effect]) {
+        guard let registration = registrations[entry.announcement.instance],
+            let tombstone = registration.tombstone
+        else { return }
+        for link in sortedNeighbours {
+            tell(link, registration.chain.message, registration.chain.leaf.hash, effects: &effects)
+            effects.append(.tell(link, .guest(.deposit(tombstone: tombstone))))
+            tell(link, entry, at: now, effects: &effects)
+        }
+    }
+}

@@ -1,0 +1,58 @@
+// The list for `mesh hosts --guests`. A host tells its neighbours when a guest arrives or leaves, so an idle guest costs
+// them no traffic. Nothing depends on this list, and nothing of it is stored.
+
+import Identity
+import Primitives
+import SidecarProtocol
+
+extension TopicTable {
+    mutating func list(_ link: Neighbour, effects: inout [Effect]) {
+        guard var guest = guests.links[link]?.guest else { return }
+        guest.since = guests.listed[guest.issuerKeyID]?.since ?? guest.since
+        guard guests.listed.updateValue(guest, forKey: guest.issuerKeyID) != guest else { return }
+        effects += sortedNeighbours.map { .tell($0, .guest(.arrived(guest))) }
+    }
+
+    mutating func unlist(_ keyID: [UInt8], effects: inout [Effect]) {
+        guard !guests.links.values.contains(where: { $0.guest.issuerKeyID == keyID }),
+            guests.listed.removeValue(forKey: keyID) != nil
+        else { return }
+        effects += sortedNeighbours.map { .tell($0, .guest(.left(issuerKeyID: keyID))) }
+    }
+
+    func tellGuestList(to neighbour: Neighbour, effects: inout [Effect]) {
+        effects += guests.listed.values.map { .tell(neighbour, .guest(.arrived($0))) }
+    }
+
+    mutating func updateGuestList(_ message: GuestMessage, from neighbour: Neighbour) {
+        switch message {
+        // A full host also lists the guests that have just left.
+        case .arrived(var guest) where neighbours[neighbour]?.guests.count ?? 0 < 2 * capacity.guests:
+            guest.host = neighbours[neighbour]?.host ?? ""
+            neighbours[neighbour]?.guests[guest.issuerKeyID] = guest
+        case .left(let keyID): neighbours[neighbour]?.guests[keyID] = nil
+        default: break
+        }
+    }
+
+    /// The guests of this host and its neighbours. A guest that is moving is listed at its new host.
+    package var knownGuests: [KnownGuest] {
+        var all: [[UInt8]: KnownGuest] = guests.listed
+        for neighbour in neighbours.values { all.merge(neighbour.guests) { $0.since < $1.since ? $1 : $0 } }
+        return Array(all.values)
+    }
+
+    func guestPage(after keyID: [UInt8], at now: Now) -> GuestMessage {
+        var room: Int = Limits.nodeFrameBytesMaximum / 2
+        let page: [KnownGuest] = knownGuests.filter { keyID.lexicographicallyPrecedes($0.issuerKeyID) }
+            .sorted { $0.issuerKeyID.lexicographicallyPrecedes($1.issuerKeyID) }
+            .prefix {
+                room -= NodeMessage.guest(.arrived($0)).encoded().count
+                return room >= 0
+            }
+        let unlisted: [KnownHost] = hosts(at: now).filter {
+            $0.acceptsGuests && !$0.isOwn && (isGuest || linkedHosts[$0.name] == nil)
+        }
+        return .page(page, unlistedHosts: unlisted.map(\.name))
+    }
+}

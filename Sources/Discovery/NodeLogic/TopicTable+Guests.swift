@@ -1,0 +1,184 @@
+// A host's side of its guests.
+//
+// Theory of operation
+//
+//   A guest is no neighbour: it takes no part in gossip, and no list of hosts has it. Its host treats it almost like a
+//   sidecar. The host listens to the guest's topics, sends the guest what arrives on them, and spreads the announcements
+//   of the guest's own workloads. Other hosts, also those of earlier releases, see only these workloads.
+//
+//   A container's processes are killed together, so no node is left to publish its tombstones. The guest therefore
+//   deposits them with its host, which publishes them if the connection ends and the guest doesn't return at once. A
+//   guest that has only moved announces its workloads again, with sequence numbers that these tombstones don't cover.
+
+import Identity
+import Primitives
+import SidecarProtocol
+
+extension TopicTable {
+    struct Guests: Sendable {
+        struct Link: Sendable {
+            var guest: KnownGuest
+            var topics = HostTopics()
+            /// The latest tombstone of each announced instance.
+            var deposits: [InstanceID: [UInt8]] = [:]
+        }
+
+        var links: [Neighbour: Link] = [:]
+        /// Connections that have ended, in the order in which their deposits are due.
+        var ended: [(link: Link, due: MonotonicTime)] = []
+        /// This host's guests as its neighbours know them, by key ID.
+        var listed: [[UInt8]: KnownGuest] = [:]
+
+        var topics: HostTopics { links.values.reduce(HostTopics()) { $0.union($1.topics) } }
+
+        /// The connections in a fixed order, so that the same inputs have the same effects.
+        func connections(where isWanted: (Link) -> Bool) -> [Neighbour] {
+            links.compactMap { isWanted($0.value) ? $0.key : nil }.sorted { $0.number < $1.number }
+        }
+    }
+
+    mutating func guestCame(_ link: Neighbour, _ issuer: Certificate, at now: Now, effects: inout [Effect]) {
+        guard !isGuest, case .host(let own)? = ownHost?.subject,
+            let guest = KnownGuest(issuer, host: own, since: now.wall)
+        else { return effects.append(.dismiss(link, because: "this node doesn't accept guests")) }
+        // A guest that finds no room needs the other hosts, too.
+        sentChains[link] = []
+        tellHosts(to: link, at: now, effects: &effects)
+        let hasRoom: Bool = guests.links.count < capacity.guests
+        effects.append(.tell(link, .guest(.accepted(hasRoom))))
+        guard hasRoom else {
+            return effects.append(.dismiss(link, because: "too many guests (limit \(capacity.guests))"))
+        }
+        guests.links[link] = Guests.Link(guest: guest)
+        sendOpeningMessages(link, effects: &effects)
+    }
+
+    mutating func guestSaid(_ message: NodeMessage, _ link: Neighbour, at now: Now, effects: inout [Effect]) {
+        guard let state = guests.links[link] else { return }
+        switch message {
+        case .guest(.listens(let filter, let version)):
+            guests.links[link]?.guest.version = version
+            list(link, effects: &effects)
+            listen(for: link, to: HostTopics(filter) ?? .everything, at: now, effects: &effects)
+        case .certificate(let leaf, _):
+            guard (try? Certificate(canonical: leaf))?.issuerKeyID == state.guest.issuerKeyID else { return }
+            receive(message, from: link, at: now, effects: &effects)
+        case .guest(.deposit(let bytes)):
+            guard let tombstone = try? Tombstone(canonical: bytes),
+                isOwn(tombstone.certificateHash, of: state.guest)
+            else { return }
+            guard
+                state.deposits[tombstone.instance] != nil
+                    || state.deposits.count < Limits.guestInstancesMaximum
+            else {
+                let problem: String =
+                    "guest \(state.guest.name) may announce at most \(Limits.guestInstancesMaximum) instances"
+                effects += [.log(.warning, problem), .tell(link, .refused(problem))]
+                return
+            }
+            guests.links[link]?.deposits[tombstone.instance] = bytes
+        case .announcement(let bytes, _):
+            guard let announcement = try? Announcement(canonical: bytes),
+                state.deposits[announcement.instance] != nil,
+                isOwn(announcement.certificateHash, of: state.guest)
+            else { return }
+            // The announcement may be known already, from the guest's previous connection.
+            heard(of: announcement, from: link)
+            receive(message, from: link, at: now, effects: &effects)
+        case .tombstone(let bytes):
+            guard let tombstone = try? Tombstone(canonical: bytes),
+                isOwn(tombstone.certificateHash, of: state.guest)
+            else { return }
+            guests.links[link]?.deposits[tombstone.instance] = nil
+            receive(message, from: link, at: now, effects: &effects)
+        case .trust:
+            // The guest may have refused announcements under roots that it knows only now.
+            sentChains[link] = []
+            guests.links[link]?.topics = HostTopics()
+            tellHosts(to: link, at: now, effects: &effects)
+            sendOpeningMessages(link, effects: &effects)
+            listen(for: link, to: state.topics, at: now, effects: &effects)
+        case .policy, .reach(.relayMe): receive(message, from: link, at: now, effects: &effects)
+        default: break
+        }
+    }
+
+    /// Whether a certificate is the guest's own, and isn't for an instance ID that another issuer's workload uses.
+    private func isOwn(_ certificateHash: [UInt8], of guest: KnownGuest) -> Bool {
+        guard let chain = store?.chain(certificateHash), chain.leaf.issuerKeyID == guest.issuerKeyID else {
+            return false
+        }
+        return store?.issuers(announcing: chain.verified.instance).allSatisfy { $0 == guest.issuerKeyID }
+            == true
+    }
+
+    private mutating func listen(
+        for link: Neighbour, to topics: HostTopics, at now: Now, effects: inout [Effect]
+    ) {
+        guard let known = guests.links[link]?.topics, known != topics else { return }
+        guests.links[link]?.topics = topics
+        func isNew(_ topic: TopicID) -> Bool { topics.contains(topic) && !known.contains(topic) }
+        for burial in store?.burials ?? [] where burial.topics.contains(where: isNew) {
+            tell(link, burial, effects: &effects)
+        }
+        for topic in store?.topics ?? [] where isNew(topic) && topic != store?.hostsTopic {
+            for entry in store?.announcements(on: topic) ?? [] where now.monotonic < entry.expires {
+                tell(link, entry, at: now, effects: &effects)
+            }
+        }
+        reviewTopics(at: now.monotonic, effects: &effects)
+    }
+
+    // MARK: Updates
+
+    /// Sends a workload's announcement to the guests that listen to it, and a host's announcement to all guests.
+    mutating func tellGuests(
+        of announcement: Announcement, except sender: Neighbour?, at now: Now, effects: inout [Effect]
+    ) {
+        let topic: TopicID = announcement.topic
+        guard !guests.links.isEmpty, let entry = store?.entry(announcement.instance, on: topic) else {
+            return
+        }
+        let needed: HostTopics = topic == store?.hostsTopic ? HostTopics() : HostTopics([topic])
+        for link in guests.connections(where: { $0.topics.isSuperset(of: needed) }) where link != sender {
+            tell(link, entry, at: now, effects: &effects)
+        }
+    }
+
+    mutating func tellGuests(
+        of burial: AnnouncementStore.StoredTombstone, except sender: Neighbour?, effects: inout [Effect]
+    ) {
+        for link in guests.connections(where: { burial.topics.contains(where: $0.topics.contains) })
+        where link != sender {
+            tell(link, burial, effects: &effects)
+        }
+    }
+
+    // MARK: Departures
+
+    mutating func guestLeft(_ link: Neighbour, at now: MonotonicTime) {
+        guard let state = guests.links.removeValue(forKey: link) else { return }
+        guests.ended.append((state, now + Limits.guestReturnDelay))
+    }
+
+    mutating func guestDeadline(at now: Now, effects: inout [Effect]) {
+        while let (link, due) = guests.ended.first, due <= now.monotonic {
+            guests.ended.removeFirst()
+            for bytes in link.deposits.values.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
+                guard let tombstone = try? Tombstone(canonical: bytes),
+                    isOwn(tombstone.certificateHash, of: link.guest),
+                    store?.entries(of: tombstone.instance).contains(where: {
+                        tombstone.buries($0.announcement)
+                    }) == true
+                else { continue }
+                bury(bytes, from: nil, at: now, effects: &effects)
+            }
+            unlist(link.guest.issuerKeyID, effects: &effects)
+        }
+    }
+}
+
+extension Limits {
+    /// The time in which a guest may reconnect before its workloads count as ended.
+    static let guestReturnDelay: MonotonicTime.Duration = .seconds(2)
+}

@@ -1,0 +1,101 @@
+import Glibc
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+/// Keeps a guest's certificate valid by running `mesh join --file`, which does nothing unless a renewal is needed. The
+/// launcher itself never reads the token.
+struct GuestRenewal {
+    let tokenFile: String
+    private let paths: MeshPaths
+    private let command: [String]
+    /// When to call `act`, in nanoseconds.
+    private(set) var next: UInt64 = 0
+    private var process: pid_t?
+    private var failures: UInt64 = 0
+    /// The state of the command's input files at its last start; empty after a failure.
+    private var stamps: [Int] = []
+
+    private static let interval: UInt64 = 5_000_000_000
+
+    /// Nil unless this launch is a guest's.
+    init?(_ paths: MeshPaths, _ programs: Programs) throws(LaunchFailure) {
+        guard
+            let file = GuestRenewal.namedFile
+                ?? (Directories.exists(paths.savedGuestTokenFile) ? paths.savedGuestTokenFile : nil)
+        else { return nil }
+        guard file.hasPrefix("/") else {
+            // The value isn't shown, because it may be the token itself.
+            throw LaunchFailure(
+                "\(MeshPaths.joinFileName) is not an absolute path",
+                fix: "set it to the path of a file that contains the guest token")
+        }
+        tokenFile = file
+        self.paths = paths
+        command = [try programs.own("mesh"), "join", "--file", file]
+    }
+
+    static var namedFile: String? { Directories.environment(MeshPaths.joinFileName) }
+
+    private var lifetime: CertificateLifetime? {
+        guard
+            let issuer = FileBytes.read(paths.issuerCertificateFile).flatMap({
+                try? Certificate(canonical: $0)
+            }), issuer.isGuest,
+            Directories.exists(paths.trustBundleFile)
+        else { return nil }
+        return CertificateLifetime(of: issuer)
+    }
+
+    /// Joins before the node starts. A guest with a valid certificate starts even if its inviter is down.
+    mutating func joinIfNeeded() throws(LaunchFailure) {
+        if let lifetime, WallTime.current() < lifetime.end { return }
+        guard ChildProcess.wait(for: try start()) == 0 else {
+            throw LaunchFailure("cannot join the domain with the token in \(tokenFile)", fix: "")
+        }
+        next = MonotonicTime.current().nanoseconds &+ GuestRenewal.interval
+    }
+
+    mutating func act(at now: UInt64) {
+        guard now >= next else { return }
+        next = now &+ GuestRenewal.interval
+        let time: WallTime = .current()
+        guard process == nil,
+            stamps != currentStamps || lifetime.map({ time >= $0.renewal(at: time) }) != false
+        else { return }
+        process = try? start()
+    }
+
+    /// - Returns: whether the child was the command.
+    mutating func reaped(_ child: pid_t, status: Int32) -> Bool {
+        guard child == process else { return false }
+        process = nil
+        failures = status == 0 ? 0 : min(failures + 1, 12)
+        if status != 0 { stamps = [] }
+        next = MonotonicTime.current().nanoseconds &+ GuestRenewal.interval * max(failures, 1)
+        return true
+    }
+
+    func cancel() { if let process { kill(process, SIGKILL) } }
+
+    /// A new token, a cancellation in the policy, or the removal of a manager can each require a renewal.
+    private var currentStamps: [Int] {
+        [tokenFile, paths.policyFile, paths.trustBundleFile].flatMap { (path: String) -> [Int] in
+            var status = stat()
+            _ = stat(path, &status)
+            return [Int(truncatingIfNeeded: status.st_ino), status.st_ctim.tv_sec, status.st_ctim.tv_nsec]
+        }
+    }
+
+    private mutating func start() throws(LaunchFailure) -> pid_t {
+        stamps = currentStamps
+        return try Spawn.fork(command[0], parentDeathSignal: SIGKILL) { [command, paths] in
+            // Standard input and output belong to the program.
+            dup2(open("/dev/null", O_RDONLY), STDIN_FILENO)
+            dup2(STDERR_FILENO, STDOUT_FILENO)
+            ChildProcess.execute(
+                command, environment: OwnEnvironment.pointers(own: OwnEnvironment.directories(paths)))
+        }
+    }
+}

@@ -1,0 +1,81 @@
+// The signals that the launcher receives: it forwards them to the program, or acts on them if there is no program.
+
+import CLinuxShims
+import Glibc
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+extension Supervisor {
+    func handleSignals() {
+        var signal = mesh_signal()
+        while mesh_read_signal(signalDescriptor, &signal) == 0 {
+            // The log has reached this process's file size limit; the signal isn't the program's.
+            if signal.number == SIGXFSZ, signal.process == launcher { continue }
+            if recovery.take(signal) { continue }
+            switch SignalRoute(signal: signal.number, code: signal.code) {
+            case .reap: reap()
+            case _
+            where isRunning && plan.configuration.isBeside && [SIGTERM, SIGINT].contains(signal.number):
+                if leaveDeadline == nil { startLeaving() } else { finishLeaving() }
+            case _ where !isRunning || plan.configuration.isGateway: applyDefaultAction(signal.number)
+            case _
+            where signal.number == SIGTERM && signal.code == -1
+                && signal.value == LaunchProtocolLevel.leaveValue:
+                startLeaving()
+            case let route where group != nil: forwardToPrograms(signal, route)
+            case .ignore: continue
+            case .forward:
+                // A signal sent with sigqueue(3) (SI_QUEUE) carries a value.
+                let value = signal.code == -1 ? Int64(signal.value) : nil
+                sendToInit(.forward(signal: signal.number, value: value))
+            case .forwardToOutsider: sendToInit(.hangUp(signal: signal.number))
+            }
+        }
+    }
+
+    /// Notifies callers before stopping the program, when the runner replaces this instance. With `--beside`, the
+    /// sidecar also waits for its connections to end.
+    private func startLeaving() {
+        guard leaveDeadline == nil else { return }
+        let timeout: MonotonicTime.Duration =
+            plan.configuration.isBeside ? BesideMode.drainTimeout : Limits.leavingDuration
+        leaveDeadline = MonotonicTime.current().nanoseconds &+ timeout.nanoseconds
+        if !sidecar.leave() { finishLeaving() }
+    }
+
+    func finishLeaving() {
+        guard leaveDeadline != nil else { return }
+        leaveDeadline = nil
+        if plan.configuration.isBeside {
+            stopGateway()
+        } else if group != nil {
+            group?.pass(SIGTERM, isLast: true)
+        } else {
+            sendToInit(.forward(signal: SIGTERM, value: nil))
+        }
+    }
+
+    func stopGateway() {
+        if outcome == nil { outcome = .workload(waitStatus: 0, failure: nil) }
+    }
+
+    /// Forwards a signal to all programs. Terminal signals don't reach their separate sessions.
+    private func forwardToPrograms(_ signal: mesh_signal, _ route: SignalRoute) {
+        guard route == .forward || [SIGINT, SIGQUIT, SIGHUP].contains(signal.number) else { return }
+        // SIGHUP from kill(1) requests a reload, but SIGHUP from a closed terminal requests a stop.
+        let isLast = [SIGTERM, SIGINT, SIGQUIT].contains(signal.number) || route == .forwardToOutsider
+        group?.pass(signal.number, isLast: isLast)
+    }
+
+    /// Applies a signal's default action to the launcher while there is no program to receive it.
+    private func applyDefaultAction(_ signal: Int32) {
+        guard outcome == nil, !signals.ignores(signal) else { return }
+        if SignalRoute.endsByDefault(signal) {
+            outcome = .signal(signal)
+        } else if SignalRoute.stopsByDefault(signal) {
+            JobControl.stop(with: signal, until: initChannel)
+        }
+    }
+}

@@ -1,0 +1,45 @@
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+/// `mesh check` on a guest, to which the checks of a host's placement, data and neighbours don't apply.
+enum GuestChecks {
+    static func findings(_ issuer: Certificate, _ paths: MeshPaths) -> [Finding] {
+        let namespaces: [Finding] = NamespaceChecks.findings(NamespaceProbe.run()).map {
+            $0.state == .bad
+                ? .note($0.subject, $0.text + " (only a full launch needs this)", fix: $0.fix) : $0
+        }
+        return [certificate(issuer, paths), connection(paths)] + InstanceChecks.findings(paths) + namespaces
+    }
+
+    private static func certificate(_ issuer: Certificate, _ paths: MeshPaths) -> Finding {
+        let name: String = "\(issuer.hostName ?? "") in \(issuer.trustDomain)"
+        guard HeldPolicy.revokedKeyIDs(paths).isDisjoint(with: issuer.revocableKeyIDs) else {
+            return .bad(
+                "guest", "\(name) is revoked, or its token was cancelled",
+                fix: "put a new token into its file")
+        }
+        guard !CertificateLifetime(of: issuer).isAlarming(at: .current()) else {
+            return .bad(
+                "guest", "the certificate of \(name) ends at \(issuer.notAfter.rfc3339), and wasn't renewed",
+                fix: "see the launch's standard error")
+        }
+        return .ok("guest", "\(name), valid until \(issuer.notAfter.rfc3339)")
+    }
+
+    private static func connection(_ paths: MeshPaths) -> Finding {
+        let status: NodeStatus? = try? NodeQuery.ask(.status, paths) {
+            if case .status(let status) = $0 { status } else { nil }
+        }
+        guard let status else {
+            return .note("domain", "not connected, since no node is running", fix: "start a launch")
+        }
+        return status.neighbours > 0
+            ? .ok("domain", "connected to a host")
+            : .bad("domain", "no host is reachable", fix: "see \(paths.nodeLog)")
+    }
+}

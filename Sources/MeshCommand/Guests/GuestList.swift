@@ -1,0 +1,35 @@
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+/// `mesh hosts --guests`.
+enum GuestList {
+    static func output(_ paths: MeshPaths, isJSON: Bool) throws(CommandError) -> CommandOutput {
+        let (guests, unlisted) = try NodeQuery.guests(paths)
+        var table = Table(["GUEST", "MAY RUN", "TOKEN", "VERSION", "HOST", "SINCE"])
+        var rows: [JSON] = []
+        for guest in guests {
+            let names: [String] = guest.names.map(\.description)
+            let since: String = WallTime.rfc3339(seconds: Int(guest.since.seconds))
+            table.add([
+                guest.name, names.joined(separator: ","), GuestTokens.shortID(guest.tokenID), guest.version,
+                guest.host, since,
+            ])
+            rows.append(
+                .object([
+                    "name": .text(guest.name), "may_run": .list(names.map(JSON.text)),
+                    "token": .text(guest.tokenID.hex),
+                    "issuer": .text(guest.issuerKeyID.hex), "version": .text(guest.version),
+                    "host": .text(guest.host), "since": .text(since),
+                ]))
+        }
+        let warning: String =
+            "mesh: this host isn't connected to \(unlisted.joined(separator: ", ")), so any guests there aren't listed\n"
+        return CommandOutput(
+            text: isJSON ? "\(JSON.list(rows))\n" : guests.isEmpty ? "no guests are connected\n" : table.text,
+            warning: unlisted.isEmpty ? "" : warning)
+    }
+}

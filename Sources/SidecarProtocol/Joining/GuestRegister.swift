@@ -1,0 +1,148 @@
+// The guest tokens that a manager has created. Guests themselves are never stored: a guest renews its certificate by
+// joining again with the same key.
+//
+// On disk: `[1, [[hash of the proof, [pattern…], created, expires, cancelled, bundle]…]]`.
+
+import Identity
+import Primitives
+
+package struct GuestRegister: Equatable, Sendable {
+    package struct Token: Equatable, Sendable {
+        let proofHash: [UInt8]
+        /// The workloads that the guests may run.
+        package let names: [IdentityPattern]
+        package let created: WallTime
+        package let expires: WallTime
+        package var isCancelled: Bool = false
+        /// The trust bundle whose hash is in the token.
+        package let bundle: [UInt8]
+
+        package var id: [UInt8] { Token.id(ofProofHash: proofHash) }
+
+        static func id(ofProofHash hash: [UInt8]) -> [UInt8] { Array(hash.prefix(16)) }
+
+        package func isActive(at now: WallTime) -> Bool { !isCancelled && now < expires }
+
+        /// Whether the token is in the last tenth of its lifetime.
+        package func expiresSoon(at now: WallTime) -> Bool {
+            isActive(at: now)
+                && (expires.milliseconds - now.milliseconds) < (expires.milliseconds - created.milliseconds)
+                    / 10
+        }
+    }
+
+    /// The oldest first. Inactive tokens stay while there is room, so that their guests learn why they are refused.
+    package private(set) var tokens: [Token] = []
+
+    package init() {}
+
+    /// Refuses patterns that match mesh's own workloads, by which a guest could take part in placement.
+    package static func validate(_ names: [IdentityPattern]) throws(JoinRefusal) {
+        guard !names.isEmpty else { throw .noGuestNames }
+        for pattern in names
+        where pattern.namespace == .any || pattern.namespace == IdentityPattern.meshOwn.namespace {
+            throw .notForGuests(pattern)
+        }
+    }
+
+    package mutating func invite(
+        _ proofHash: [UInt8], toRun names: [IdentityPattern], for life: MonotonicTime.Duration,
+        bundle: [UInt8], at now: WallTime
+    ) throws(JoinRefusal) {
+        try GuestRegister.validate(names)
+        tokens.removeAll { $0.proofHash == proofHash }
+        if tokens.count >= Limits.guestTokensMaximum {
+            guard let oldest = tokens.firstIndex(where: { !$0.isActive(at: now) }) else {
+                throw .tooManyGuestTokens
+            }
+            tokens.remove(at: oldest)
+        }
+        tokens.append(
+            Token(proofHash: proofHash, names: names, created: now, expires: now + life, bundle: bundle))
+    }
+
+    package mutating func cancel(where isCancelled: (_ id: [UInt8]) -> Bool) {
+        for index in tokens.indices where isCancelled(tokens[index].id) { tokens[index].isCancelled = true }
+    }
+
+    /// The token that a joining guest has proved to know; nil if it isn't a guest token of this manager.
+    package func token(proving proof: [UInt8]) -> Token? {
+        let hash: [UInt8] = SHA256.hash(proof)
+        return tokens.first { $0.proofHash == hash }
+    }
+}
+
+extension GuestRegister.Token {
+    /// The issuer certificate for a guest, to be signed by a root.
+    package func admit(
+        _ request: TrustRequest, to domain: String, for life: MonotonicTime.Duration = Limits.guestLifetime,
+        serial: UInt64, at now: WallTime
+    ) throws(JoinRefusal) -> CertificateContents {
+        guard !isCancelled else { throw .guestTokenCancelled }
+        guard now < expires else { throw .guestTokenExpired(expires) }
+        var contents = CertificateContents(
+            kind: .issuer, trustDomain: domain, subject: .host(Self.name(for: request)),
+            signingKey: request.issuerKey,
+            notBefore: now - Limits.certificateBackdating, notAfter: now + min(life, Limits.guestLifetime),
+            serial: serial)
+        contents.names = names
+        contents.labels = [Certificate.guestLabel: id.hex]
+        return contents
+    }
+
+    /// Containers often share a hostname, so the name gets a suffix from the guest's key. A renewal keeps the name.
+    private static func name(for request: TrustRequest) -> String {
+        let suffix: String = "-" + request.issuerKey.keyID.prefix(4).hex
+        return request.host.hasSuffix(suffix)
+            ? request.host : request.host.prefix(Limits.nameBytesMaximum - suffix.count) + suffix
+    }
+}
+
+// MARK: - Encoding
+
+extension GuestRegister {
+    package func encoded() -> [UInt8] {
+        let items: [CBOR] = tokens.map {
+            .array([
+                .bytes($0.proofHash), .texts($0.names.map(\.description)), $0.created.item, $0.expires.item,
+                .bool($0.isCancelled), .bytes($0.bundle),
+            ])
+        }
+        return CBOR.array([.unsigned(1), .array(items)]).encoded()
+    }
+
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        let (schema, file) = try CBORFields.message(bytes, of: "guest tokens")
+        try file.require(schema == 1)
+        for item in try file.array(0, atMost: Limits.guestTokensMaximum) {
+            let fields = try CBORFields(array: item, of: "guest token", atLeast: 6)
+            tokens.append(
+                try Token(
+                    proofHash: fields.bytes(0, count: 32), names: fields.patterns(1),
+                    created: fields.wallTime(2),
+                    expires: fields.wallTime(3), isCancelled: fields.bool(4), bundle: fields.bytes(5)))
+        }
+    }
+
+    /// The node's file of the tokens' secrets: `[1, [secret…]]`.
+    package static func encoded(secrets: [InvitationSecret]) -> [UInt8] {
+        CBOR.array([.unsigned(1), .byteStrings(secrets.map(\.bytes))]).encoded()
+    }
+
+    package static func secrets(_ bytes: [UInt8]) throws(CBORError) -> [InvitationSecret] {
+        let (schema, file) = try CBORFields.message(bytes, of: "secrets of guest tokens")
+        try file.require(schema == 1)
+        return try file.list(0, atMost: Limits.guestTokensMaximum) {
+            $0.asBytes.flatMap(InvitationSecret.init)
+        }
+    }
+}
+
+extension Limits {
+    /// The guest tokens of one manager.
+    package static let guestTokensMaximum: Int = 256
+    package static let guestRegisterBytes: Int = 8 << 20
+    package static let guestTokenLife: MonotonicTime.Duration = .seconds(365 * 86_400)
+    /// The lifetime of a guest's issuer certificate. Hosts of earlier releases accept a cancelled guest for this long.
+    package static let guestLifetime: MonotonicTime.Duration = .seconds(86_400)
+}

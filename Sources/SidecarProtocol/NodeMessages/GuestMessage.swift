@@ -1,0 +1,100 @@
+// The nodes' messages about guests. Earlier releases skip them.
+
+import Identity
+import Primitives
+
+/// A guest, as the host that it is connected to describes it.
+package struct KnownGuest: Hashable, Sendable {
+    package let name: String
+    package let issuerKeyID: [UInt8]
+    package let tokenID: [UInt8]
+    /// The workloads that the guest may run.
+    package let names: [IdentityPattern]
+    package var host: String
+    package var version: String = ""
+    /// When the guest connected to that host.
+    package var since: WallTime
+
+    /// Nil unless the certificate is that of a guest's issuer.
+    package init?(_ issuer: Certificate, host: String, since: WallTime) {
+        guard let name = issuer.hostName, let tokenID = issuer.guestTokenID else { return nil }
+        self.name = name
+        issuerKeyID = issuer.signingKey.keyID
+        self.tokenID = tokenID
+        names = issuer.names
+        self.host = host
+        self.since = since
+    }
+
+    fileprivate var item: CBOR {
+        .array([
+            .text(name), .bytes(issuerKeyID), .bytes(tokenID), .texts(names.map(\.description)), .text(host),
+            .text(version), since.item,
+        ])
+    }
+
+    fileprivate init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "guest", atLeast: 7)
+        name = try fields.text(0, maximum: Limits.nameBytesMaximum)
+        issuerKeyID = try fields.bytes(1, count: 16)
+        tokenID = try fields.bytes(2, count: 16)
+        names = try fields.patterns(3)
+        host = try fields.text(4, maximum: Limits.nameBytesMaximum)
+        version = try fields.text(5, maximum: Limits.versionBytesMaximum)
+        since = try fields.wallTime(6)
+    }
+}
+
+package enum GuestMessage: Hashable, Sendable {
+    /// From a guest to its host: the filter of the topics that it listens to, and its version of mesh.
+    case listens(topics: [UInt8], version: String)
+    /// From a guest to its host: a tombstone to publish if the guest disappears.
+    case deposit(tombstone: [UInt8])
+    /// From a host to a guest: whether the host has room for the guest.
+    case accepted(Bool)
+    /// From a guest's node to its sidecars: the host that has accepted the guest.
+    case connected(host: String)
+    /// Between hosts: a guest has connected to the sender, or has left.
+    case arrived(KnownGuest)
+    case left(issuerKeyID: [UInt8])
+    /// To `mesh`: the next guests by key ID, and the hosts whose guests this node can't know. An empty page is the last.
+    case page([KnownGuest], unlistedHosts: [String])
+
+    static let kinds: ClosedRange<UInt64> = 100...106
+
+    var items: [CBOR] {
+        switch self {
+        case .listens(let topics, let version): [.unsigned(100), .bytes(topics), .text(version)]
+        case .deposit(let tombstone): [.unsigned(101), .bytes(tombstone)]
+        case .accepted(let hasRoom): [.unsigned(102), .bool(hasRoom)]
+        case .connected(let host): [.unsigned(103), .text(host)]
+        case .arrived(let guest): [.unsigned(104), guest.item]
+        case .left(let keyID): [.unsigned(105), .bytes(keyID)]
+        case .page(let guests, let hosts): [.unsigned(106), .array(guests.map(\.item)), .texts(hosts)]
+        }
+    }
+
+    init(_ kind: UInt64, _ fields: CBORFields) throws(CBORError) {
+        switch kind {
+        case 100:
+            self = try .listens(
+                topics: fields.bytes(0, "topics"),
+                version: fields.text(1, "version", maximum: Limits.versionBytesMaximum))
+        case 101:
+            self = .deposit(
+                tombstone: try fields.bytes(0, "tombstone", maximum: Limits.tombstoneBytesMaximum))
+        case 102: self = .accepted(try fields.bool(0, "room"))
+        case 103: self = .connected(host: try fields.text(0, "host", maximum: Limits.nameBytesMaximum))
+        case 104: self = .arrived(try KnownGuest(fields.item(0)))
+        case 105: self = .left(issuerKeyID: try fields.bytes(0, "issuer", count: 16))
+        default:
+            self = try .page(
+                fields.array(0, "guests").map(KnownGuest.init), unlistedHosts: fields.texts(1, "hosts"))
+        }
+    }
+}
+
+extension Announcement {
+    /// The bit of `capabilities` by which a host's node says that guests may connect to it.
+    package static let acceptsGuests: UInt64 = 1
+}
