@@ -76,6 +76,12 @@ enum Daemon {
             let configuration = NodeConfigurationFile.load(paths)
             eventLoop.execute { server.value.reload(configuration) }
         }
+        func startIssuer() {
+            do { try issuer.start(watch) } catch {
+                logger.critical("\(error)")
+                exit(NodeProgram.failure)
+            }
+        }
         var restarts = IssuerRestarts()
         watch.run { event in
             switch event {
@@ -83,12 +89,12 @@ enum Daemon {
             case .signal(SIGIO): eventLoop.execute { server.value.checkDirectory() }
             case .signal: eventLoop.execute { server.value.stop("signal") }
             case .ended(let token) where token == issuer.token:
-                logger.error("issuer exited with status \(issuer.reap()); restarting it")
+                let status: Int32 = issuer.reap()
+                if IssuerProcess.wasIdle(waitStatus: status), issuer.awaitClient(watch) { return }
+                logger.error("issuer exited with status \(status); restarting it")
                 restarts.pause(at: .current())
-                do { try issuer.start(watch) } catch {
-                    logger.critical("\(error)")
-                    exit(NodeProgram.failure)
-                }
+                startIssuer()
+            case .ended(let token) where token == issuer.clientToken: startIssuer()
             case .ended(let token): eventLoop.execute { server.value.processEnded(token) }
             }
         }

@@ -71,6 +71,7 @@ struct DomainSource: Sendable {
     /// Serves all users of the host, as a user of its own.
     var isShared: Bool { RuntimeDirectory(paths: paths).isShared }
     var isSystem: Bool { RuntimeDirectory(paths: paths).isSystem }
+    var isGuest: Bool { domain?.issuerCertificate.isGuest == true }
 
     mutating func current(at now: Now) throws(FileError) -> IssuerDomain {
         if let domain, stamp == DomainFiles.stamp(paths), !domain.needsRenewal(at: now.wall) {

@@ -31,6 +31,7 @@ final class IssuerServer: ServerConnectionDelegate {
     private var file: RightsFile
     private var warned: MonotonicTime?
     private var userNames = UserNamesFile()
+    private var idleTimer: Scheduled<Void>?
 
     init(source: DomainSource, watch: ProcessWatch, eventLoop: any EventLoop) {
         self.source = source
@@ -52,6 +53,22 @@ final class IssuerServer: ServerConnectionDelegate {
         socket.serve(listener).whenFailure { error in
             NodeProgram.say("cannot listen on the socket: \(error)")
             exit(NodeProgram.failure)
+        }
+        scheduleIdleExit()
+    }
+
+    /// Every guest has its own issuer, which is needed twice an hour. To save memory, that issuer exits when idle, and
+    /// the node starts it again for the next connection.
+    private func scheduleIdleExit() {
+        idleTimer?.cancel()
+        guard source.isGuest, let socket, socket.connectionCount == 0 else { return }
+        let lastNumber: UInt64 = socket.lastNumber
+        idleTimer = eventLoop.assumeIsolated().scheduleTask(in: .seconds(3)) { [self] in
+            // The next issuer must be able to restore which processes hold which names.
+            guard socket.lastNumber == lastNumber, file.isCurrent,
+                processes.values.allSatisfy({ $0.startTime > 0 })
+            else { return }
+            _exit(IssuerProcess.idleExitCode)
         }
     }
 
@@ -75,7 +92,7 @@ final class IssuerServer: ServerConnectionDelegate {
 
     func connected(_ connection: ServerConnection) {}
 
-    func disconnected(_ connection: ServerConnection, reason: String) {}
+    func disconnected(_ connection: ServerConnection, reason: String) { scheduleIdleExit() }
 
     func received(_ frame: [UInt8], from connection: ServerConnection) {
         if frame == PolicyNotice.frame {

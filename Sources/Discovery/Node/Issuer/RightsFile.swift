@@ -18,6 +18,9 @@ struct RightsFile {
 
     init(path: String) { self.path = path }
 
+    /// Whether the last write succeeded.
+    var isCurrent: Bool { descriptor >= 0 }
+
     /// The rights that the former issuer saved. If they can't be read, logs why and returns none.
     func read() -> [SavedRights] {
         do {

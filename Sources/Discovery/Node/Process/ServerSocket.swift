@@ -93,7 +93,8 @@ final class ServerSocket {
     private unowned let delegate: any ServerConnectionDelegate
     private let idleMemory: IdleMemory
     private(set) var connectionCount = 0
-    private var lastNumber: UInt64 = 0
+    /// The number of the most recently accepted connection.
+    private(set) var lastNumber: UInt64 = 0
 
     init(
         eventLoop: any EventLoop, connectionCountMaximum: Int, delegate: any ServerConnectionDelegate

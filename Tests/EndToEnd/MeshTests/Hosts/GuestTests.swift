@@ -98,6 +98,10 @@ struct GuestTests {
             #expect(try await a.hosts().count == 1)
             try await pod.does(["check"])
 
+            // The rest of the test needs the issuer again.
+            let node = try #require(pod.mesh.nodeProcess())
+            try await eventually("the idle issuer to exit") { Processes.children(of: node).isEmpty }
+
             let id = try #require(try await guests(at: a).first?["token"].text)
             #expect(try await !a.mesh("invite", "--cancel", "0123456789ab").isSuccess)
             // A stopped sidecar can't cut its own connections, so this shows that its peer does.
@@ -123,6 +127,7 @@ struct GuestTests {
             last.process.signal(SIGUSR1)
             #expect(try await last.outcome().output == "open\nended 1000000\n")
             #expect(try await sidecar.outcome().isSuccess)
+            #expect(!pod.nodeLog.contains("issuer exited"))
             #expect(!(sidecar.error + pod.nodeLog + a.nodeLog).contains(token.suffix(20)))
         }
     }
@@ -168,6 +173,12 @@ struct GuestTests {
                 "web", ["--serve", "7000", "--accept", "client"], pod.mesh.python("echo", Self.echo)
             ).says("listening")
             #expect(try await !pod.launch("db", [], ["true"]).outcome().isSuccess)
+            let file = try pod.mesh.write(token, to: "token")
+            let reader = try await pod.start(
+                ["mesh-launch", "--name", "web", "--join", "--", "sh", "-c", "cat \(file); echo ran"],
+                as: "reader", environment: ["MESH_JOIN_FILE": file]
+            ).outcome()
+            #expect(reader.output == "ran\n")
             let client = try await call(from: old)
             #expect(try await old.hosts().count == 2)
             let cancelled = try await a.mesh("invite", "--cancel", token)
