@@ -13,7 +13,10 @@ import Testing
             #expect(lxc.adviceForTUN.contains("pct set") && !lxc.adviceForTUN.contains("mknod"))
             #expect(lxc.adviceForProcesses.contains("nesting=1"))
         }
-        #expect(HostKind(container: "docker\n", firstEnvironment: [], model: "") == .machine)
+        #expect(HostKind(container: "docker\n", firstEnvironment: [], model: "") == .container)
+        #expect(HostKind.machine.advice(forModule: "veth") == "as root: modprobe veth")
+        #expect(
+            HostKind.container.advice(forModule: "veth") == "as root on the container's host: modprobe veth")
     }
 
     @Test("only a profile that is enforced can deny something")

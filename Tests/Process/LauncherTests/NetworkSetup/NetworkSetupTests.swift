@@ -1,5 +1,6 @@
 import Identity
 import Primitives
+import SystemIO
 import Testing
 import Workloads
 
@@ -91,7 +92,8 @@ struct NetworkSetupTests {
         var maker = ScriptedMaker(refusesVeth: true)
         let failure = refusal(of: .veth, &maker)
         #expect(
-            failure?.description == "no veth here; use --datapath slirp, or as root: modprobe veth")
+            failure?.description == "no veth here; use --datapath slirp, or "
+                + HostKind.current.advice(forModule: "veth"))
     }
 
     @Test("veth works without a TAP")

@@ -9,12 +9,12 @@ extension MeetingWorld {
     /// Listeners that don't know exactly what runs.
     package var misbeliefs: [String] {
         var problems: [String] = []
+        let running = Dictionary(grouping: nodes.filter(\.isAlive).flatMap(\.workloads), by: \.name)
         for node in nodes where node.isAlive {
             for name in node.listensTo.sorted() {
                 let topic = domain.topic(name)
                 let known = Set(node.told.filter { $0.value.topic == topic && now < $0.value.until }.keys)
-                let there = Set(
-                    nodes.filter(\.isAlive).flatMap(\.workloads).filter { $0.name == name }.map(\.instance))
+                let there = Set(running[name, default: []].map(\.instance))
                 if known != there {
                     problems.append("\(node.name) knows \(known.count) of \(there.count) of \(name)")
                 }

@@ -40,7 +40,7 @@ import Testing
         #expect(restricted.fix.contains("sysctl -w kernel.apparmor_restrict_unprivileged_userns=0"))
         #expect(
             NamespaceChecks.veth(NamespaceProbe(namespaces: 0, veth: EOPNOTSUPP)).fix
-                == "as root: modprobe veth")
+                == HostKind.current.advice(forModule: "veth"))
         #expect(NamespaceChecks.proc(NamespaceProbe(namespaces: 0, proc: EPERM)).state == .bad)
         #expect(NamespaceChecks.tap(NamespaceProbe(namespaces: 0, tap: EPERM)).state == .note)
     }
