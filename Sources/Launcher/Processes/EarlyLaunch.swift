@@ -36,7 +36,7 @@ struct FirstSidecar {
     let processID: pid_t
     /// The launcher's end of the control socket.
     let control: Int32
-    /// User namespace A; -1 if there is none.
+    /// The file descriptor of the sidecar's user namespace, or -1 if the launch creates no namespaces.
     let userNamespace: Int32
 
     /// - Parameter log: standard output and error; nil to keep the launcher's.
