@@ -64,10 +64,10 @@ class Bench:
 
     # wrk
 
-    def wrk(self, path, connections, seconds, close=False):
+    def wrk(self, path, connections, seconds, close=False, target="/"):
         command = ["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "--latency", "--timeout", "10s"]
         command += ["-H", "Connection: close"] if close else []
-        url = f"http://{path.host}:{path.web_port}/"
+        url = f"http://{path.host}:{path.web_port}{target}"
         output = self.processes.run(path.at_client(*command, url), seconds + 30)
         return wrk_numbers(output)
 

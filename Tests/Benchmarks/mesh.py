@@ -47,18 +47,19 @@ class Workload:
     @property
     def sidecars(self):
         """The sidecar, without the processes that are started for it."""
-        return [process for process in self._mesh_sidecars() if not any(command_line(process)[1:])]
+        return [process for process in self.sidecar_processes if not any(command_line(process)[1:])]
 
     @property
     def state_holders(self):
         """The sidecar and the state's process."""
-        return self.sidecars + [process for process in self._mesh_sidecars() if command_line(process)[1:2] == ["state"]]
+        return self.sidecars + [process for process in self.sidecar_processes if command_line(process)[1:2] == ["state"]]
 
     @property
     def stacks(self):
-        return [process for process in self._mesh_sidecars() if self._is_stack(process)]
+        return [process for process in self.sidecar_processes if self._is_stack(process)]
 
-    def _mesh_sidecars(self):
+    @property
+    def sidecar_processes(self):
         # By the program's file name: threads and the user-space stack give themselves other names.
         found = []
         for process in family(self.launcher.pid):
@@ -86,7 +87,7 @@ class Mesh:
             "MESH_CACHE_DIR": f"{folder}/cache",
         }
 
-    def configuration(self, name, datapath, command, calls=(), serves=(), accepts=(), more=""):
+    def configuration(self, name, datapath, command, calls=(), serves=(), accepts=(), more="", protocol="tcp"):
         """Writes a workload's config file, and returns its path."""
         file = f"{self.folder}/{name}.yaml"
 
@@ -98,7 +99,7 @@ class Mesh:
                 f"mesh: 1\nworkload: {name}\ndatapath: {datapath}\n"
                 f"command: {text(quoted(word) for word in command)}\n"
                 f"calls: {text(calls)}\n"
-                f"serves: {text(f'{{port: {port}, protocol: tcp}}' for port in serves)}\n"
+                f"serves: {text(f'{{port: {port}, protocol: {protocol}}}' for port in serves)}\n"
                 f"accepts: {text(f'{{from: {caller}}}' for caller in accepts)}\n{more}")
         return file
 

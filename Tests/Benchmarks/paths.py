@@ -150,10 +150,11 @@ class Topology:
 
     # haproxy
 
-    def haproxy_pair(self, name, ways, mode="tcp"):
+    def haproxy_pair(self, name, ways, mode="tcp", rules=""):
         """Two haproxy processes with mutual TLS between them, otherwise as haproxy comes.
 
-        ways: [(port that it is to take, port of the server)]. Returns the numbers of both."""
+        ways: [(port that it is to take, port of the server)]. rules: more lines for the server's side.
+        Returns the numbers of both."""
         needs("haproxy", "openssl")
         certificates = self.certificates()
         alpn = "alpn h2,http/1.1" if mode == "http" else ""
@@ -167,7 +168,7 @@ class Topology:
                 f" sni str(server) verifyhost server {alpn}\n")
             far += (
                 f"listen far{index}\n  bind 127.0.0.1:{between} ssl crt {certificates}/server.pem"
-                f" ca-file {certificates}/ca.pem verify required {alpn}\n  {reuse}\n"
+                f" ca-file {certificates}/ca.pem verify required {alpn}\n  {reuse}\n{rules}"
                 f"  server server 127.0.0.1:{server}\n")
         return [self.start_haproxy(f"{name}-{side}", text) for side, text in (("far", far), ("near", near))]
 
