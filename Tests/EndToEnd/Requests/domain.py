@@ -1,0 +1,113 @@
+"""The hosts and workloads that the checks share. Callees run on `home`, and files are applied on `other`."""
+
+import contextlib
+import json
+import os
+import shutil
+from functools import cached_property
+from pathlib import Path
+
+from callers import OUTSIDE, RULES, Way
+from images import copy_programs
+from world import Host, Unavailable, attempt, run, start
+
+ORIGIN = Path(__file__).resolve().with_name("origin")
+HTTP = {"port": 8080, "protocol": "http"}
+# The commit of 0.3.0, as in Scripts/build-releases.
+RELEASE = "0f5d99b9"
+
+
+def prepare(releases):
+    copy_programs("image", [shutil.which("socat")])
+    shutil.copy(ORIGIN, "image/bin")
+    run("tar -C image -cf image.tar .")
+    if releases and (archive := Path(releases, RELEASE, "bin.tar.xz")).exists():
+        run(f"tar --one-top-level=released -xf '{archive}'")
+
+
+def restricted(*callers, rules=RULES):
+    return [{"from": caller, "requests": rules} for caller in callers]
+
+
+def write(path, keys):
+    Path(path).parent.mkdir(exist_ok=True)
+    Path(path).write_text("".join(f"{key}: {json.dumps(value)}\n" for key, value in keys.items()))
+    return path
+
+
+def config(name, **keys):
+    """Writes the file of shop/NAME: by default `origin` on `home`, with rules for shop/client."""
+    defaults = {"command": [str(ORIGIN)], "hosts": ["h2"], "serves": [HTTP], "accepts": restricted("client")}
+    return write(f"configs/{name}.yaml", {"mesh": 1, "namespace": "shop", "workload": name} | defaults | keys)
+
+
+def peer(host, callee, port=8080, caller="client"):
+    launch = f"{host.prefix} mesh-launch --name shop/{caller} --join --call {callee}:{port} --"
+    return Way(f"{caller} on {host.name}", launch, f"http://{callee}.mesh:{port}", f"shop/{caller}")
+
+
+def published(host, port):
+    return Way(f"port {port} of {host.name}", "", f"http://{host.address}:{port}")
+
+
+def site(host, name="api.test"):
+    options = f"--http1.1 --insecure --resolve {name}:443:{host.address}"
+    return Way(f"the site on {host.name}", "", f"https://{name}", options=options, site_host=host)
+
+
+class Domain:
+    def __init__(self):
+        self.other = Host(1)
+        self.home = self.join(Host(2))
+        self.other.run("mesh image import image.tar origin")
+        self.apply_project(RULES)
+
+    def join(self, host):
+        token = self.other.run("mesh invite --may-run */*").split()[-1]
+        host.run(f"mesh join --host {host.name} {token}")
+        return host
+
+    def apply(self, file):
+        return self.other.run(f"sh -c 'mesh apply {file} 2>&1'")
+
+    def apply_project(self, rules):
+        keys = {
+            "hosts": ["h2"], "serves": [HTTP], "site": "api.test",
+            "accepts": ["admin", *restricted("client", "web", OUTSIDE, rules=rules)]}
+        api = {"image": "origin", "command": ["/bin/origin"], "ports": ["8000:8080"], "x-mesh": keys}
+        self.apply(write("shop/compose.yaml", {"services": {"api": api}}))
+
+    @contextlib.contextmanager
+    def workload(self, name, **keys):
+        """Yields the output of `mesh apply`."""
+        try:
+            yield self.apply(config(name, **keys))
+        finally:
+            attempt(f"{self.other.prefix} mesh rm shop/{name}")
+
+    @cached_property
+    def beside(self):
+        """A guest's machine, and the start of the command for its sidecar."""
+        self.other.invite_guests()
+        machine = Host(4)
+        token = os.path.abspath("secrets/mesh-token")
+        return machine, f"{machine.prefix} MESH_JOIN_FILE={token} mesh-launch --beside --name shop/web"
+
+    @cached_property
+    def ways(self):
+        """Every way into shop/api."""
+        machine, launch = self.beside
+        start("guest", f"{launch} --call api:8080 --publish 127.0.0.2:8080:api:8080")
+        hosts = self.other, self.home
+        ways = [way for host in hosts for way in (peer(host, "api"), published(host, 8000), site(host))]
+        ways.append(Way("the guest", machine.prefix, "http://127.0.0.2:8080", "shop/web"))
+        return [way.wait() for way in ways]
+
+    @cached_property
+    def old(self):
+        """A host of 0.3.0."""
+        if not os.path.exists("released"):
+            raise Unavailable(f"MESH_RELEASES has no {RELEASE}; Scripts/build-releases builds the earlier releases")
+        host = Host(3)
+        host.prefix += f" PATH={Path.cwd()}/released:/usr/bin:/usr/sbin:/bin:/sbin"
+        return self.join(host)
