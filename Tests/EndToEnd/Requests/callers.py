@@ -84,7 +84,7 @@ class Stream(contextlib.AbstractContextManager):
         self.expect_events(1)
 
     def resets_at_site(self):
-        return self.way.site_host.run("mesh logs mesh/sites --local --tail all").count(":8080: read: connection reset")
+        return self.way.site_host.run("mesh logs mesh/sites --local -n 100000").count(":8080: read: connection reset")
 
     def expect_events(self, reads=2):
         """The first read empties the pipe, so the second one needs a new event."""

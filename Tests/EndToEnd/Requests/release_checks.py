@@ -21,7 +21,6 @@ def expect_explained_failure(domain, file):
     output = done.stdout + done.stderr
     is_explained = domain.old.name in output and "upgrade" in output
     expect(done.returncode != 0 and is_explained, f"mesh apply doesn't advise an upgrade of the host: {done}")
-    return output
 
 
 def release_refuses_new(domain):
@@ -32,27 +31,25 @@ def release_refuses_new(domain):
         attempt(f"{domain.other.prefix} mesh rm shop/new")
 
 
-def release_hands_over(domain):
-    """A workload that gains rules leaves the old host."""
-    plain = {"serves": [8080], "accepts": ["client"], "publish": ["8004:8080"]}
-    hosts = [domain.old.name, domain.home.name]
-    with domain.workload("moving", hosts=hosts[:1], **plain):
-        domain.apply(config("moving", hosts=hosts, **plain))
-        expect(runs_on_old(domain, "moving"), "the workload has left the old host too early")
-        domain.apply(config("moving", hosts=hosts, accepts=restricted("client", OUTSIDE), publish=plain["publish"]))
+def release_refuses_change(domain):
+    """A workload gains rules only after it has left the old host."""
+    keys = {"publish": ["8004:8080"], "hosts": [domain.old.name]}
+    plain, rules = {"serves": [8080], "accepts": ["client"]}, {"accepts": restricted("client", OUTSIDE)}
+    with domain.workload("moving", **keys, **plain):
+        expect_explained_failure(domain, config("moving", **keys, **rules))
+        output = domain.apply(config("moving", **keys, **plain))
+        expect("nothing changed" in output, f"the refused file has changed the order: {output}")
+        expect(runs_on_old(domain, "moving"), "the refused file has stopped the workload")
+        keys["hosts"] = [domain.home.name]
+        domain.apply(config("moving", **keys, **plain))
+        until("the old host to stop the workload", lambda: not runs_on_old(domain, "moving"))
+        until("the others to know that", lambda: f" {domain.old.name} " not in domain.other.run("mesh ps"))
+        keys["hosts"].append(domain.old.name)
+        domain.apply(config("moving", **keys, **rules))
         for host in (domain.old, domain.other):
             peer(host, "moving").expect_enforced()
             published(host, 8004).expect_enforced()
-        until("the old host to stop the workload", lambda: not runs_on_old(domain, "moving"))
+        expect(not runs_on_old(domain, "moving"), "the old host runs the workload again")
 
 
-def release_refuses_change(domain):
-    """Without another eligible host, `mesh apply` fails. It either changes nothing, or the old host stops serving."""
-    way, hosts = peer(domain.other, "pinned"), [domain.old.name]
-    with domain.workload("pinned", hosts=hosts, serves=[8080], accepts=["client"]):
-        way.wait()
-        if "nothing was changed" not in expect_explained_failure(domain, config("pinned", hosts=hosts)).lower():
-            until("the old host to stop serving", lambda: way.status("DELETE /private -m 5") != 200)
-
-
-ALL = [release_calls, release_refuses_new, release_hands_over, release_refuses_change]
+ALL = [release_calls, release_refuses_new, release_refuses_change]
