@@ -1,0 +1,40 @@
+"""The jobs of `--brief` and of `--long`. Each job gets its own hosts."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from cases import DATAPATHS
+from routes import DIRECT
+from servers import SERVERS
+
+SUBJECTS = ("streams", "timeouts", *SERVERS)
+ROUTES = tuple(f"{path}-{datapath}" for path in ("same", "publish", "hosts") for datapath in DATAPATHS)
+
+
+@dataclass(frozen=True)
+class Job:
+    subject: str
+    routes: Sequence[str]
+    is_user: bool = False
+    is_long: bool = False
+    checks: Sequence[str] = ()
+    count: int = 10_000
+    seed: int = 1
+
+    def arguments(self, route: str, check: str) -> str:
+        """The arguments of `run` that repeat one check."""
+        choice = f"--count {self.count} --seed {self.seed}" if self.subject in SERVERS else f"--checks {check}"
+        return f"{self.subject} --routes {route} {choice}" + " --user" * self.is_user + " --long" * self.is_long
+
+
+BRIEF = [
+    Job("nginx", ["same-slirp"], count=1000),
+    Job("flask", ["publish-veth"], count=1000),
+    *(Job("streams", [route]) for route in ("publish-slirp", "same-veth", DIRECT)),
+]
+LONG = [
+    Job("timeouts", ["same-veth"]),
+    *(Job(server, ["same-veth", "publish-slirp"]) for server in SERVERS),
+    Job("streams", [DIRECT], is_long=True),
+    *(Job("streams", [route], is_user, is_long=True) for is_user in (False, True) for route in ROUTES),
+]
