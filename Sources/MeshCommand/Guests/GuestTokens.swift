@@ -99,6 +99,10 @@ struct GuestTokens {
         return output
     }
 
+    private func knownIDs() throws(CommandError) -> Set<[UInt8]> {
+        Set(register.tokens.map(\.id) + (try NodeQuery.guests(paths)).guests.map(\.tokenID))
+    }
+
     /// Accepts only IDs that are known here, because a mistyped ID would be reported as cancelled.
     private func resolve(_ text: String) throws(CommandError) -> [UInt8] {
         if let token = try? JoinToken(typed: text) {
@@ -106,10 +110,16 @@ struct GuestTokens {
                 throw CommandError(
                     "this token is for hosts", fix: "cancel all such tokens with mesh invite --cancel")
             }
-            return token.secret.tokenID
+            let id: [UInt8] = token.secret.tokenID
+            // The trust bundle may have changed since the token was created.
+            if try TrustFiles(paths).map({ token.names($0.bundle) }) != true, try !knownIDs().contains(id) {
+                throw CommandError(
+                    "guest token \(Self.shortID(id)) doesn't match this domain",
+                    fix: "cancel it on the host that created it")
+            }
+            return id
         }
-        let known: Set<[UInt8]> = Set(
-            register.tokens.map(\.id) + (try NodeQuery.guests(paths)).guests.map(\.tokenID))
+        let known: Set<[UInt8]> = try knownIDs()
         let found: Set<[UInt8]> = known.filter { text.count >= 4 && $0.hex.hasPrefix(text.lowercased()) }
         guard found.count == 1, let id = found.first else {
             // A longer text may be a mistyped token, which must not reach a log.

@@ -77,6 +77,16 @@ struct GuestTests {
         try JSON(parsing: try await host.does(["hosts", "--guests", "--json"])).list
     }
 
+    @Test("another domain's token is not reported as cancelled")
+    func foreignToken() async throws {
+        try await LocalNetwork.with("a", "b", as: .ordinary) { hosts in
+            let token = try await hosts[0].invite("--guests", "--may-run", "web")
+            _ = try await hosts[1].invite("--guests", "--may-run", "web")
+            let refused = try await hosts[1].mesh("invite", "--cancel", token)
+            #expect(!refused.isSuccess && refused.error.contains("this domain"), "\(refused)")
+        }
+    }
+
     @Test(
         "a guest calls and is called; cancelling its token cuts both, and a new token lets it return",
         arguments: Effort.cases(Starter.ordinary, long: .root))
