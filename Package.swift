@@ -155,7 +155,8 @@ let productTargets: [Target] = [
         "Sidecar",
         [
             "CLinuxShims", "CLua", "CSlirp", "Identity", "Primitives", "ReplicatedState", "SidecarLogic",
-            "SidecarProtocol", "StateFiles", "SystemIO", "Transport", "Workloads", logging, nioCore, nioPosix,
+            "SidecarProtocol", "StateFiles", "SystemIO", "Transport", "Workloads", logging, nioCore, nioHTTP,
+            nioPosix,
         ], busy),
     shell("StateFiles", ["ReplicatedState"], small),
     shell(
@@ -359,7 +360,8 @@ let testTargets: [Target] = [
     tests(
         "Process/SidecarTests",
         [
-            "CLinuxShims", "Identity", "Primitives", "ReplicatedState", "Sidecar", "SidecarLogic",
+            "CLinuxShims", "Identity", "Primitives", "ReplicatedState", "SeededInput", "Sidecar",
+            "SidecarLogic",
             "SidecarProtocol", "Simulator", "StateFiles", "SystemIO", "Transport", "Workloads",
             "mesh-sidecar", nioCore, nioEmbedded, nioPosix,
         ]),

@@ -55,6 +55,10 @@ package enum Launcher {
         for warning in configuration.egressWarnings {
             StandardStreams.printError("warning: \(warning.error)")
         }
+        // The compiler has already warned about the file's own entries.
+        for warning in configuration.httpDoubts() where arguments.overrides.changesAccess {
+            StandardStreams.printError("warning: \(warning.error)")
+        }
         // The cgroup is set up before the sidecar starts. Its limits don't apply to the sidecar.
         let limited = arguments.action == .launch ? LimitedGroup.make(configuration) : nil
         defer { limited?.remove() }

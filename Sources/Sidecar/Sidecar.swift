@@ -23,6 +23,7 @@ package enum Sidecar {
         }
         if arguments.first == ScriptLaunch.subcommand { exit(ScriptProcess.run()) }
         if arguments.first == StateLaunch.subcommand { exit(StateProcess.run()) }
+        if arguments.first == HTTPLaunch.subcommand { HTTPProcess.run() }
         introduce()
         mesh_tune_allocator()
         mesh_set_dumpable(0)

@@ -19,6 +19,8 @@ package struct ConfigurationOverrides: Equatable, Sendable {
     /// which may stand behind them or in the file.
     private var texts: [Text] = []
 
+    var changesAccess: Bool { texts.contains { $0.key == "accepts" || $0.key == "publish" } }
+
     package init() {}
 
     /// Takes the value of a key's flag, and refuses what it can't be.

@@ -4,7 +4,7 @@ import Glibc
 import Workloads
 
 struct SidecarChildren {
-    enum Kind { case stack, scripts, state }
+    enum Kind { case stack, scripts, state, http }
 
     /// The children that haven't been reaped.
     private var processes: [(id: pid_t, kind: Kind)] = []

@@ -255,6 +255,7 @@ struct SidecarSupervision {
             children.end(.stack)
             if mesh_set_tap_offloads(tap, 0) == 0 { variables = ["\(MESH_TAP_OFFLOADS_VARIABLE)=1"] }
         case .scripts: arguments = [ScriptLaunch.subcommand]
+        case .http: arguments = [HTTPLaunch.subcommand]
         case .state:
             arguments = [StateLaunch.subcommand]
             Packet.send(StateLaunch.receipt, to: descriptors[0])

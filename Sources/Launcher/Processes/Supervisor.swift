@@ -278,6 +278,7 @@ final class Supervisor {
         case .endScripts: sidecar.children.end(.scripts)
         case .startState: sidecar.start(.state, descriptors, launcher: launcher)
         case .endState: sidecar.children.end(.state)
+        case .startHTTP: sidecar.start(.http, descriptors, launcher: launcher)
         case .refused(let what): refusals.tell(what)
         case .speaks(let version): sidecar.setProtocolLevel(version)
         case .keep(let name): sidecar.retain(name, descriptors)

@@ -10,7 +10,8 @@ extension Explain {
     ///   - instances: all that run here.
     ///   - elsewhere: the callee's instances on other hosts.
     static func outside(
-        _ clients: WorkloadName, to callee: WorkloadName, _ port: ServicePort, _ instances: [Instance],
+        _ clients: WorkloadName, to callee: WorkloadName, _ port: ServicePort, request: ExplainedRequest?,
+        _ instances: [Instance],
         _ policy: CompiledPolicy?, _ paths: MeshPaths, elsewhere: () throws -> [ExplainedEnd]
     ) rethrows -> Explanation {
         let ends = Explain.ends(instances, policy)
@@ -24,7 +25,7 @@ extension Explain {
         let sites: [Site] =
             port.protocol == .tcp ? StoredOrders.spec(of: callee, in: paths)?.placement.sites ?? [] : []
         var theirs: ExplainedEnd? = ends.known.first { $0.end.configuration.workload == callee }
-        if theirs == nil, !sites.isEmpty { theirs = try elsewhere().first }
+        if theirs == nil, !sites.isEmpty || request != nil { theirs = try elsewhere().first }
         for own in ends.known where own.end.configuration.workload == .sites {
             for site in sites where site.port == port.port && !site.isClosed {
                 guard
@@ -34,6 +35,16 @@ extension Explain {
                     site, entry: index, of: own, to: callee, knownAs: theirs, port,
                     at: Explain.now)
             }
+        }
+        explanation.request = request
+        let openers: [WorkloadName] = ends.known.filter { own in
+            explanation.findings.contains { $0.instance == own.instance }
+        }.map(\.end.configuration.workload)
+        if let theirs {
+            explanation.addRequestRules(
+                of: [theirs], for: openers.map { $0 == callee ? clients : $0 }, at: port)
+        } else if request != nil, explanation.unknown.isEmpty {
+            explanation.add(silent: ["\(callee)"])
         }
         if explanation.findings.isEmpty {
             explanation.add(notes: ["no port of this host forwards to \(callee):\(port)"])

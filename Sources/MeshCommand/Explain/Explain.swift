@@ -40,6 +40,11 @@ struct Explain: Command {
             valueName: "to:port"))
     var to: String
 
+    @Option(
+        help: ArgumentHelp(
+            "Also check an HTTP request against the callee's rules: 'GET /items/7'.", valueName: "request"))
+    var request: String?
+
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
@@ -52,7 +57,9 @@ struct Explain: Command {
         if callers.isEmpty { own.known = try others.callers(from) }
         let caller = try Explain.name(
             from, callers.map(\.workload) + own.known.map { "\($0.end.configuration.workload)" })
-        let destination = try Destination(parsing: to, namespace: caller.namespace)
+        let destination = try Destination(
+            parsing: to, namespace: caller == .outsideClients ? "default" : caller.namespace)
+        let request: ExplainedRequest? = try parsedRequest(to: destination)
         var explanation: Explanation
         switch destination {
         case .channel(let channel, let subscriber):
@@ -64,9 +71,9 @@ struct Explain: Command {
                 explanation.add(
                     notes: EgressNotes.missing(configuration, only: host).map(\.error.description))
             }
-        case .workload(let callee, let port) where caller == PolicySubject.outside?.workload:
+        case .workload(let callee, let port) where caller == .outsideClients:
             explanation = try Explain.outside(
-                caller, to: callee, port, all, policy, options.directories.paths
+                caller, to: callee, port, request: request, all, policy, options.directories.paths
             ) {
                 try others.running(callee.description)
             }
@@ -76,6 +83,8 @@ struct Explain: Command {
             own.known = own.known.map { $0.standing(beside: theirs.known.first) }
             explanation = Explanation(
                 from: caller, own.known, to: callee, theirs.known, port: port, at: Explain.now)
+            explanation.request = request
+            explanation.addRequestRules(of: theirs.known, for: [caller], at: port)
             if !theirs.known.isEmpty { explanation.add(silent: theirs.silent) }
             if own.known.isEmpty || theirs.known.isEmpty, let policy {
                 explanation.add(policy, from: caller, to: callee, port)
@@ -85,6 +94,15 @@ struct Explain: Command {
         return CommandOutput(
             text: options.json ? "\(explanation.json)\n" : explanation.text, exitCode: explanation.exitCode,
             warning: others.warning)
+    }
+
+    private func parsedRequest(to destination: Destination) throws(CommandError) -> ExplainedRequest? {
+        guard let request else { return nil }
+        guard case .workload(_, let port) = destination, port.protocol == .tcp else {
+            throw CommandError(
+                "--request applies to a workload's TCP port, not to \(to)", fix: "remove --request")
+        }
+        return try ExplainedRequest(parsing: request)
     }
 
     /// The workload that `text` means: of the instances that it names, or as it is spelled.

@@ -17,7 +17,7 @@ struct Explanation {
     enum Verdict: String { case allowed, denied, unknown }
 
     struct Finding {
-        /// `caller` or `callee`; of channels `publisher` or `subscriber`.
+        /// `caller`, `callee` or `request check`; of channels `publisher` or `subscriber`.
         let side: String
         let workload: String
         let instance: String
@@ -30,6 +30,7 @@ struct Explanation {
     /// Ends of which nothing is known, and why.
     private(set) var unknown: [String] = []
     private var notes: [String] = []
+    var request: ExplainedRequest?
 
     /// Explains a flow inside the mesh. An end without instances isn't running, or can't be asked from here.
     init(
@@ -137,6 +138,41 @@ struct Explanation {
         }
     }
 
+    /// Adds the callee's decision on `request`. Without a request, notes the rules that restrict the caller.
+    ///
+    /// - Parameter peers: the names under which the caller reaches the callee.
+    mutating func addRequestRules(of callees: [ExplainedEnd], for peers: [WorkloadName], at port: ServicePort)
+    {
+        for callee in callees
+        where !findings.contains(where: { $0.instance == callee.instance && !$0.decision.isAllowed }) {
+            let configuration: WorkloadConfiguration = callee.end.configuration
+            for peer in peers {
+                let served: ServicePort =
+                    (peer == .outsideClients && port.protocol == .tcp
+                        ? configuration.httpPort(leadingTo: port.port) : nil) ?? port
+                let grant = RequestGrant(for: peer, at: served, of: configuration)
+                if let request {
+                    let decision: Decision =
+                        configuration.isHTTP(served)
+                        ? request.decision(by: grant) : .allow("default: the port is not declared as http")
+                    guard
+                        !findings.contains(where: {
+                            $0.instance == callee.instance && $0.decision == decision
+                        })
+                    else { continue }
+                    findings.append(
+                        Finding(
+                            side: "request check", workload: "\(configuration.workload)",
+                            instance: callee.instance, decision: decision))
+                } else if configuration.isHTTP(served), let rules = grant.rules {
+                    let note: String =
+                        "only these requests are allowed: " + rules.map(\.description).joined(separator: ", ")
+                    if !notes.contains(note) { notes.append(note) }
+                }
+            }
+        }
+    }
+
     mutating func add(notes: [String]) { self.notes += notes }
 
     /// Adds running instances that didn't answer.
@@ -181,7 +217,7 @@ struct Explanation {
 
     private var deed: String {
         switch destination {
-        case .workload(let name, let port): "call \(name) at \(port)"
+        case .workload(let name, let port): "\(request.map { "send \($0) to" } ?? "call") \(name) at \(port)"
         case .outside(let host, let port): "call \(host) outside the mesh, at \(port)"
         case .channel(let channel, let name): "publish \(channel) to \(name?.description ?? "anybody")"
         }
@@ -249,6 +285,7 @@ struct Explanation {
             "verdict": .text(verdict.rawValue), "ends": .list(ends),
             "unknown": .list(unknown.map(JSON.text)), "notes": .list(notes.map(JSON.text)),
         ])
+        if let request { return json.adding(["request": .text("\(request)")]) }
         guard case .channel(let name, _) = destination else { return json }
         return json.adding(["channel": .text(name)])
     }

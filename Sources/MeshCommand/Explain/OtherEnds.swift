@@ -41,7 +41,7 @@ struct OtherEnds {
 
     private mutating func reports(about name: String) throws -> [JSON] {
         var view = try DomainView(options.value, paths, about: name) {
-            name == PolicySubject.outside?.workload.description
+            name == WorkloadName.outsideClients.description
         }
         defer { warning = view.warning }
         return try view.gather(HostQuery(kind: .ends, name: name)).map(

@@ -161,7 +161,7 @@ struct PolicyChanges {
             if flow.areChannels { question.channel = .any }
             return question
         }
-        guard let outside = PolicySubject.outside else { return nil }
+        let outside: PolicySubject = .outside
         var question = PolicyQuestion(from: outside, to: to, port: port)
         if let portRelay = try? WorkloadName(argument: instance.workload), portRelay != to.workload {
             question.beside = [PolicyQuestion(from: outside, to: PolicySubject(portRelay), port: port)]

@@ -15,7 +15,8 @@ struct Top: Command {
             Refreshes until interrupted; without a terminal, prints one table after another. Rates cover the \
             time since the last refresh, or with --once, since each sidecar started. CPU% and MEMORY show \
             the program's usage / limit; the two SIDECAR columns show the same for its sidecar. In a domain, \
-            all hosts are shown.
+            all hosts are shown. A second table shows the requests to http ports in the same period, by caller and \
+            rule. ERRORS counts 5xx and missing responses, and REFUSED the requests that mesh rejected.
 
             Exit codes: 0 success, with --once or --json; 1 the instances cannot be read, a host did not \
             respond, or standard output is closed; otherwise runs until terminated by a signal.
@@ -85,16 +86,13 @@ struct Top: Command {
 
     func answer() throws -> CommandOutput {
         var view = try view()
-        var own = TopWatch(paths: view.paths, workload: subject.workload)
-        var reports: [(host: String?, report: JSON)] = view.includesOwn ? [(nil, try own.report())] : []
-        reports += try view.gatherOthers(HostQuery(kind: .top, name: subject.workload)).map {
-            ($0.host, $0.report)
-        }
+        let reports: [(host: String?, report: JSON)] = try TopWatch.reports(of: subject.workload, in: &view)
         let list = JSON.list(
             reports.flatMap { host, report in report["instances"].list.map { $0.from(host) } })
         let json = JSON.object([
             "instances": list, "machine": reports.first?.report["machine"] ?? .null,
             "machines": .list(reports.map { $0.report["machine"] }),
+            "requests": .list(RequestsReport.rows(in: reports)),
         ])
         return view.completing(
             CommandOutput(text: options.json ? "\(json)\n" : text(reports, own: view.own)))
@@ -127,6 +125,7 @@ struct Top: Command {
         return machines + troubles
             + "\(rows.count) instances, \(open) flows open, \(WallTime.rfc3339(seconds: WallTime.currentSeconds()))\n"
             + table.text + fold.note(on: rows.count - shown.count)
+            + RequestsReport.text(RequestsReport.rows(in: reports), ownHost: hasHosts ? own : nil)
     }
 
     /// Lines as the terminal has them; each clears what an earlier drawing left behind it.

@@ -119,7 +119,7 @@ extension ProgramTarget {
 
 extension DomainHosts.Host {
     var reportsReads: Bool {
-        hostStatus.details.generation >= HostStatus.Details.currentGeneration
+        hostStatus.details.generation >= HostStatus.Details.projectsGeneration
     }
 
     fileprivate var runningSlots: [Slot] {

@@ -31,6 +31,7 @@ extension WorkloadSpec {
         // Placement belongs to the order, not to the config.
         configuration.placement = PlacementSettings()
         spec.compiled = configuration.encoded()
+        spec.hasHTTPPorts = !configuration.httpPorts.isEmpty
         spec.configuration = Array(YAMLText.file(configuration).utf8) + (former?.saltLine ?? [])
         spec.statedLaunchVersion = former?.launchVersion ?? restartHash(original)
         return spec
@@ -48,6 +49,7 @@ extension WorkloadSpec {
         launch.environment = environment
         launch.preparation = preparation
         launch.files = files
+        launch.environment += configuration.httpProgramPorts.sorted().map { "\($0)/http" }
         launch.environment += projectDirectories.map(\.digest)
         launch.environment += isProcessOne ? [MeshPaths.processOneName] : []
         if let first = statement(ofInstance: 0, on: "host") {

@@ -43,7 +43,10 @@ extension HostStatus {
 
         /// Such a host counts majorities among the invited hosts, reports whether a program reads its input, and knows the
         /// groups of projects.
-        package static let currentGeneration: UInt64 = 1
+        package static let projectsGeneration: UInt64 = 1
+        /// Such a host also runs workloads with HTTP ports.
+        package static let httpGeneration: UInt64 = 2
+        package static let currentGeneration: UInt64 = httpGeneration
 
         package init() {}
 

@@ -40,7 +40,7 @@ package struct ProjectGroups {
     /// The largest sets of services with the same home that can be joined without losing a host for their copies.
     package func joinable(_ specs: [WorkloadSpec]) -> [(key: String, members: [WorkloadSpec])] {
         guard specs.contains(where: \.placement.data.isProtected),
-            hosts.allSatisfy({ $0.hostStatus.details.generation >= HostStatus.Details.currentGeneration })
+            hosts.allSatisfy({ $0.hostStatus.details.generation >= HostStatus.Details.projectsGeneration })
         else { return [] }
         let members: [VolumeGroup.Member] = specs.sorted { $0.workload < $1.workload }.map {
             VolumeGroup.Member(spec: $0, isStopped: false, turn: 0)

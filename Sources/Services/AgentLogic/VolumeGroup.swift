@@ -84,7 +84,7 @@ package struct VolumeGroup {
     package func isUnderstood(by host: HostStatus) -> Bool {
         host.details.copiesVolumes
             && (host.details.lineages != nil || !mounts.contains(where: \.isRedirected))
-            && (host.details.generation >= HostStatus.Details.currentGeneration || !hasSeveralParts)
+            && (host.details.generation >= HostStatus.Details.projectsGeneration || !hasSeveralParts)
     }
 
     /// Why that host couldn't start a member, in its own words; nil where it knows of no reason.

@@ -212,7 +212,7 @@ extension [ViewedHost] {
     package func deciding(on names: [WorkloadName]) -> [ViewedHost] {
         let invited: [ViewedHost] = filter { names.allSatisfy($0.mayRun) }
         let hasEarlierOperator: Bool = contains { host in
-            host.hostStatus.details.generation < HostStatus.Details.currentGeneration
+            host.hostStatus.details.generation < HostStatus.Details.projectsGeneration
                 && names.contains(where: host.hostStatus.details.mayOperate)
         }
         return hasEarlierOperator || invited.count(where: \.isAlive) * 2 == invited.count ? self : invited

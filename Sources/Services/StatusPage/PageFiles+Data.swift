@@ -5,7 +5,7 @@ extension PageFiles {
         'use strict';
         // By route: the last answer's JSON values and complaints, and when the next question is due.
         const sources = new Map();
-        const pauses = {ps: 2, logs: 2, hosts: 4, status: 10, why: 10, check: 10, history: 10, edges: 15};
+        const pauses = {ps: 2, logs: 2, hosts: 4, status: 10, requests: 5, why: 10, check: 10, history: 10, edges: 15};
         const session = {host: '', skew: 0, trouble: ''};
 
         const chosen = () => /^#[a-z0-9-]+\/[a-z0-9-]+$/.test(location.hash) ? location.hash.slice(1) : '';
@@ -16,7 +16,7 @@ extension PageFiles {
 
         function routes() {
           const name = chosen();
-          return ['ps', 'hosts', ...(name ? [`logs?name=${name}`, `history?name=${name}`] : ['check', 'history']), 'edges', 'why', 'status'];
+          return ['ps', 'hosts', ...(name ? [`logs?name=${name}`, `history?name=${name}`] : ['check', 'history']), 'edges', 'why', 'status', 'requests'];
         }
 
         async function load(route, source) {
@@ -31,6 +31,7 @@ extension PageFiles {
               const facts = JSON.parse(first);
               Object.assign(session, {host: facts.host, skew: facts.now * 1000 + 500 - Date.now(), trouble: ''});
               source.errors = facts.errors.trim();
+              source.previous = source.values;
               source.values = lines.flatMap(line => { try { return [JSON.parse(line)]; } catch { return []; } });
             }
           } catch {
@@ -133,8 +134,20 @@ extension PageFiles {
 
         function knownRefusals() {
           return (values('why')[0]?.refusals ?? [])
-            .map(refusal => ({...refusal, caller: nameOf(refusal.from) || refusal.workload, callee: nameOf(refusal.to)}))
-            .filter(refusal => !isOwn(refusal.caller) || refusal.caller === 'mesh/gateway');
+            .map(refusal => ({...refusal, callee: nameOf(refusal.to),
+              caller: nameOf(refusal.from) || (refusal.direction === 'inbound' ? 'outside/clients' : refusal.workload)}))
+            .filter(refusal => !isOwn(refusal.caller) || refusal.caller === 'mesh/gateway' || refusal.request);
+        }
+
+        // Counts and latencies cover each sidecar's lifetime. The rate covers the time since the previous answer, if there is one.
+        function knownRequests() {
+          const key = row => [row.instance, row.caller, row.port, row.rule].join(' ');
+          const previous = new Map((sources.get('requests')?.previous?.[0]?.requests ?? []).map(row => [key(row), row]));
+          return (values('requests')[0]?.requests ?? []).map(row => {
+            const old = previous.get(key(row));
+            const base = old?.span_ms < row.span_ms && old.requests <= row.requests ? old : {requests: 0, span_ms: 0};
+            return {...row, rate: (row.requests - base.requests) * 1000 / (row.span_ms - base.span_ms)};
+          });
         }
 
         const knownEvents = route => (values(route)[0]?.history ?? []).toReversed();

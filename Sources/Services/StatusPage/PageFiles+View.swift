@@ -178,6 +178,21 @@ extension PageFiles {
           ]));
         }
 
+        function requestSection(rows, command) {
+          const latency = microseconds => microseconds === null ? '' : `${(microseconds / 1000).toFixed(1)} ms`;
+          return rows.length > 0 && section('HTTP requests', command, element('div.card', table('requests', rows, 8, [
+            ['Caller and callee', 'name', row => [link(row.caller), ' → ', link(row.workload), `:${row.port}`]],
+            ['Rule', 'long', row => row.rule],
+            ['Host', 'short', row => row.host ?? session.host, 'on'],
+            ['Per second', 'short.number', row => row.rate.toFixed(1), 'per second'],
+            ['Requests', 'short.number', row => row.requests, 'requests'],
+            ['Errors', 'short.number.bad.tinted', row => row.errors || '', 'errors'],
+            ['Refused', 'short.number.bad.tinted', row => row.refused || '', 'refused'],
+            ['Median', 'short.number', row => latency(row.p50_us), 'median'],
+            ['99 %', 'short.number', row => latency(row.p99_us), '99 %'],
+          ])));
+        }
+
         const findingTones = {ok: 'ok', note: 'warn', bad: 'bad'};
         const worstFirst = rows => ['bad', 'note', 'ok'].flatMap(state => rows.filter(row => row.state === state));
         const advised = row => [row.text, row.fix && element('p.fix', row.fix)];
@@ -277,6 +292,7 @@ extension PageFiles {
             section('Services', 'mesh ps', serviceTable(shown)),
             lossSections(check),
             callSection(knownCalls().filter(call => fits(call.from, call.to)), services, 'mesh edges'),
+            requestSection(knownRequests().filter(row => fits(row.caller, row.workload, row.rule)), 'mesh top'),
             refusalSection(knownRefusals().filter(refusal => fits(refusal.caller, refusal.tried, refusal.rule)), 'mesh why'),
             historySection('history', 'mesh history'),
           ];
@@ -292,6 +308,7 @@ extension PageFiles {
             logSection(name),
             historySection(`history?name=${name}`, `mesh history ${name}`),
             callSection(knownCalls().filter(call => [call.from, call.to].includes(name)), services, `mesh edges ${name}`),
+            requestSection(knownRequests().filter(row => [row.caller, row.workload].includes(name)), `mesh top ${name}`),
             refusalSection(knownRefusals().filter(refusal => [refusal.caller, refusal.callee].includes(name)), `mesh why ${name}`),
           ];
         }

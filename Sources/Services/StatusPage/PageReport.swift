@@ -1,4 +1,4 @@
-// The only reports that the page can ask for. Each is the JSON of the command of that name.
+// The only reports that the page can ask for. Each is the JSON of the command of that name; `requests` is part of `mesh top`.
 
 import HostClient
 import HostSupport
@@ -8,7 +8,7 @@ import Volumes
 import Workloads
 
 enum PageReport {
-    case ps, status, hosts, edges, why, check
+    case ps, status, hosts, edges, why, check, requests
     case history(WorkloadName?)
     case logs(WorkloadName)
 
@@ -30,6 +30,7 @@ enum PageReport {
         case ("edges", nil): self = .edges
         case ("why", nil): self = .why
         case ("check", nil): self = .check
+        case ("requests", nil): self = .requests
         case ("history", _): self = .history(workload)
         case ("logs", let workload?): self = .logs(workload)
         default: return nil
@@ -56,6 +57,7 @@ enum PageReport {
         case .hosts: answer.text = "\(try HostsReport(paths).json)\n"
         case .edges: answer = try EdgesReport.answer(about: nil, hosts: all, as: .json, paths)
         case .why: answer = try WhyReport(about: nil, hosts: all, paths).answer(last: 100, isJSON: true)
+        case .requests: answer = try RequestsReport.answer(hosts: all, paths)
         case .check:
             let findings: [Finding] = VolumeChecks.protections(paths)
             let facts = JSON.object([

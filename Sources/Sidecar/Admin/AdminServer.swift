@@ -46,17 +46,21 @@ final class AdminServer {
         case .ready:
             answer(readiness())
         case .metrics:
-            answer(
-                AdminResponse(
-                    status: 200, contentType: MetricsText.contentType,
-                    body: Array(MetricsHandler(driver: driver).render().utf8)))
+            afterHTTPSync { [self] in
+                answer(
+                    AdminResponse(
+                        status: 200, contentType: MetricsText.contentType,
+                        body: Array(MetricsHandler(driver: driver).render().utf8)))
+            }
         case .flows: answer(flowsResponse())
         case .configuration: answer(configurationResponse())
         case .status: answer(StatusHandler(driver: driver).response())
         case .identity: answer(IdentityHandler(driver: driver).response())
         case .certificates: answer(IdentityHandler(driver: driver).certificatesResponse())
         case .describeReplacement: replacement.describe(answer)
-        case .reload: answer(reload(request.body))
+        case .reload:
+            let response: AdminResponse = reload(request.body)
+            afterHTTPSync { answer(response) }
         case .renew: answer(IdentityHandler(driver: driver).renew())
         case .shutdown: answer(shutDown())
         case .ping: pings.ping(request.body, answer)
@@ -66,6 +70,11 @@ final class AdminServer {
         case .replace: answer(replacement.replace(request.body))
         case .cut: answer(cutCalls(request.body))
         }
+    }
+
+    /// Waits until the HTTP process has applied the current rules and reported its counts.
+    private func afterHTTPSync(_ body: @escaping () -> Void) {
+        if let http = driver.http { http.sync { _ in body() } } else { body() }
     }
 
     private func readiness() -> AdminResponse {
@@ -136,6 +145,7 @@ final class AdminServer {
         let changed = old.liveKeysChanged(in: new)
         if !changed.isEmpty {
             driver.feed(.configuration(new))
+            driver.http?.updateGrants()
             driver.channels.adapt()
             driver.tap.warnIfEgressOverlapsMesh()
             if new.records == .required { driver.recorder.writer.begin() }
@@ -191,12 +201,19 @@ extension WorkloadConfiguration {
             writer.object {
                 $0.member("port", port.port)
                 $0.member("protocol", port.protocol.description)
+                if isHTTP(port) {
+                    $0.member("http", true)
+                    $0.member("to", programPort(of: port).port)
+                }
             }
         }
         json.member("accepts", array: accepts) { writer, accept in
             writer.object {
                 $0.member("from", accept.from.description)
                 $0.member("ports", array: accept.ports) { $0.value($1) }
+                if !accept.requests.isEmpty {
+                    $0.member("requests", strings: accept.requests.map(\.description))
+                }
             }
         }
         json.member(

@@ -17,6 +17,7 @@ struct MetricsHandler {
         Self.writeTransport(totals, to: &text)
         Self.writeIstio(totals, to: &text)
         writeMesh(to: &text)
+        writeHTTP(to: &text)
         writeRecords(to: &text)
         writeProcess(to: &text)
         return text.text
@@ -187,13 +188,28 @@ struct MetricsHandler {
         text.single(
             "mesh_state_restarts_total", .counter, "Exits of the state process since this sidecar started.",
             state.restarts)
+        Self.writeUsage(of: state.processID, prefix: "mesh_state", title: "the state's process", to: &text)
+    }
+
+    private func writeHTTP(to text: inout MetricsText) {
+        guard let http = driver.http else { return }
+        http.metrics.write(to: &text)
+        text.single(
+            "mesh_http_restarts_total", .counter, "Exits of the HTTP process since this sidecar started.",
+            http.restarts)
+        Self.writeUsage(of: http.processID, prefix: "mesh_http", title: "the HTTP process", to: &text)
+    }
+
+    private static func writeUsage(
+        of process: pid_t?, prefix: String, title: String, to text: inout MetricsText
+    ) {
         var clock = clockid_t()
-        guard let process = state.processID, let resident = Self.residentBytes(of: String(process)),
+        guard let process, let resident = Self.residentBytes(of: String(process)),
             clock_getcpuclockid(process, &clock) == 0
         else { return }
         text.single(
-            "mesh_state_resident_memory_bytes", .gauge, "Resident memory of the state's process.", resident)
-        text.family("mesh_state_cpu_seconds_total", .counter, "CPU time used by the state's process.") {
+            prefix + "_resident_memory_bytes", .gauge, "Resident memory of \(title).", resident)
+        text.family(prefix + "_cpu_seconds_total", .counter, "CPU time used by \(title).") {
             $0.sample([], seconds: Self.seconds(of: clock))
         }
     }

@@ -23,6 +23,11 @@ struct StatusHandler {
             json.member("policy") { writePolicy(status.policy, to: &$0) }
             json.member("decision_epoch", driver.core.decisionEpoch.number)
             json.member("serves", strings: driver.core.serves.map(\.description))
+            if driver.http != nil {
+                json.member(
+                    "http",
+                    strings: driver.core.serves.filter(driver.core.configuration.isHTTP).map(\.description))
+            }
             json.member("peers", array: status.peers) { writer, peer in
                 writer.object { self.write(peer, to: &$0) }
             }

@@ -99,14 +99,24 @@ final class Drainer {
     }
 
     private func measure() {
-        guard let stack = driver.tap.stack else { return decide(DrainBacklog()) }
-        stack.settle(atMost: .seconds(1)) { [self] backlog in
-            // An unresponsive stack may still hold data.
-            decide(backlog ?? DrainBacklog(connections: 1, bytes: 1))
+        guard let http = driver.http else { return measureStack(adding: DrainBacklog()) }
+        // An unresponsive process may still hold data. Its connections are counted with their flows.
+        http.sync(measuresBacklog: true) { [self] in
+            measureStack(adding: DrainBacklog(connections: 0, bytes: $0 ?? 1))
         }
     }
 
-    private func decide(_ stackBacklog: DrainBacklog) {
+    private func measureStack(adding httpBacklog: DrainBacklog) {
+        guard let stack = driver.tap.stack else { return decide(httpBacklog) }
+        stack.settle(atMost: .seconds(1)) { [self] backlog in
+            // An unresponsive stack may still hold data.
+            var total: DrainBacklog = backlog ?? DrainBacklog(connections: 1, bytes: 1)
+            total += httpBacklog
+            decide(total)
+        }
+    }
+
+    private func decide(_ childBacklog: DrainBacklog) {
         guard driver.stage != .stopping else { return }
         let now = MonotonicTime.current()
         if drain?.leadsUntil == nil {
@@ -114,7 +124,7 @@ final class Drainer {
             drain?.leadsUntil = now + Self.leaderTimeout
             driver.replica.leave()
         }
-        var backlog: DrainBacklog = stackBacklog
+        var backlog: DrainBacklog = childBacklog
         backlog += flowBacklog()
         backlog += driver.ports.portProxy?.finishDelivered() ?? DrainBacklog()
         backlog += linkBacklog(countsConnections: backlog.connections == 0)

@@ -58,6 +58,8 @@ final class Driver {
     var socketEvents: SocketEvents!
     /// Nil without `lan: discover`.
     private var discovery: DiscoveryRelay?
+    /// Nil if `serves` has no HTTP port.
+    private(set) var http: HTTPService?
     let launcher: LauncherLink
     let recorder: FlowRecorder
     let cuts = CutTracker()
@@ -218,6 +220,8 @@ final class Driver {
         } catch {
             return fail("\(error)")
         }
+        if !core.configuration.httpPorts.isEmpty { http = HTTPService(self) }
+        http?.start()
         files.restorePolicy()
         sessions.reportEndpoints()
         node.client.start()
@@ -260,6 +264,7 @@ final class Driver {
     private func attachNetwork(_ network: SidecarNetwork, tap device: Int32?) {
         self.network = network
         tap.attach(device)
+        http?.attach(network)
         do {
             for case let range? in [range, core.ranges.alias] where network.datapath == .veth {
                 try dns.server.open(dials.meshListeners, at: range.nameService)
@@ -280,7 +285,7 @@ final class Driver {
     /// peers are possible, and the state, if any, has loaded.
     func becomeReadyIfPossible() {
         guard stage == .starting, network != nil || isGateway, identity.credentials != nil,
-            !replica.isLoading,
+            !replica.isLoading, http == nil || http?.processID != nil,
             !calleeWait.waitIfNeeded()
         else { return }
         stage = .ready

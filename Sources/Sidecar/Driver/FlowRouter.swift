@@ -145,6 +145,7 @@ final class FlowRouter: FlowOwner {
         if port.protocol == .udp {
             return driver.datagrams.deliver(id, opening.link, opening.stream, routes, permit)
         }
+        let isHTTP: Bool = driver.http != nil && driver.core.configuration.isHTTP(port)
         let connector = WorkloadConnector(
             routes: routes, loop: driver.loop, sockets: driver.sockets,
             retryDeadline: portsSeenUp.contains(port) ? .now() : driver.program.startupDeadline
@@ -152,7 +153,10 @@ final class FlowRouter: FlowOwner {
             switch outcome {
             case .connected(let socket):
                 portsSeenUp.insert(port)
-                adopt(socket, id)
+                guard let http = driver.http, isHTTP else { return adopt(socket, id) }
+                if let inspected = http.intercept(socket, of: id) { return adopt(inspected, id) }
+                deliveries[id] = nil
+                driver.feed(.deliveryFailed(id, .limit))
             case .failed(let reason):
                 deliveries[id] = nil
                 driver.feed(.deliveryFailed(id, reason))
@@ -233,6 +237,7 @@ final class FlowRouter: FlowOwner {
     func cut(_ id: FlowHandle, _ reason: CloseReason) {
         offers[id] = nil
         deliveries.removeValue(forKey: id)?.connector.cancel()
+        if !reason.allowsDelivery { driver.http?.abort(.flow(id.number)) }
         remove(id)?.cut(reason)
         driver.channels.cut(id)
         driver.datagrams.removeAssociation(id)

@@ -100,9 +100,15 @@ final class PortPublisher {
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
         let loop = driver.loop
         let logger = driver.logger
+        let http: PortProxyHTTP? = driver.http.map { service in
+            PortProxyHTTP(targets: driver.core.configuration.httpProgramPorts, pairs: service.pairs) {
+                event in
+                loop.execute { bound.value.driver.http?.handle(event) }
+            }
+        }
         let portProxy = try PortProxy(
             sockets: driver.sockets, isVeth: isVeth,
-            servesSites: driver.core.configuration.workload == .sites,
+            servesSites: driver.core.configuration.workload == .sites, http: http,
             substitutes: substitutes,
             descriptorsMaximum: driver.counters.descriptorsMaximum,
             log: { logger.warning("\($0)") },

@@ -16,6 +16,7 @@ final class OwnPorts {
         let socket: Int32
         /// Connections that were let go, and haven't been accepted.
         var expected = 0
+        var isForProgramOnly: Bool = false
         var timeout: Scheduled<Void>?
         var accept: () -> Void = {}
 
@@ -38,10 +39,12 @@ final class OwnPorts {
     func listens(at endpoint: Endpoint) -> Bool { listeners[endpoint] != nil }
 
     /// The kernel accepts one more connection to `endpoint` when this returns.
-    func expect(at endpoint: Endpoint, leadingTo port: UInt16) throws(SystemError) {
+    func expect(at endpoint: Endpoint, leadingTo port: UInt16, isHTTP: Bool) throws(SystemError) {
         let listener: Listener
         if let open = listeners[endpoint] { listener = open } else { listener = try open(endpoint, port) }
         listener.expected += 1
+        // Other connections were inspected only if they are for the HTTP port itself, so this listener must not redirect them there.
+        listener.isForProgramOnly = listener.isForProgramOnly || isHTTP && port != endpoint.port
         listener.timeout?.cancel()
         listener.timeout = events.eventLoop.assumeIsolated().scheduleTask(in: OwnPorts.timeout) {
             [unowned self] in
@@ -70,7 +73,12 @@ final class OwnPorts {
         guard let listener = listeners[endpoint] else { return }
         while let (connection, source) = Socket.accept(from: listener.socket) {
             Socket.resetOnClose(connection)
-            if source?.address == endpoint.address { listener.expected -= 1 }
+            if source?.address == endpoint.address {
+                listener.expected -= 1
+            } else if listener.isForProgramOnly {
+                close(connection)
+                continue
+            }
             lead(connection, from: source ?? endpoint, to: port, own: endpoint)
         }
         guard listener.expected <= 0 || errno != EAGAIN else { return }

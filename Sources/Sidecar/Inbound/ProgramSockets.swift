@@ -56,6 +56,7 @@ final class ProgramSockets {
         guard count >= 0 else { throw SystemError("sock_diag") }
         return found[..<Int(count)].filter {
             !driver.dns.server.loopbackEndpoints.contains($0.endpoint)
+                && $0.endpoint != driver.http?.pairs?.endpoint
                 && !($0.protocol == FlowProtocol.tcp.rawValue && ownPorts.listens(at: $0.endpoint))
         }
     }
@@ -136,7 +137,11 @@ final class ProgramSockets {
         guard driver.stage == .ready, driver.core.serves.contains(port) || isPublished,
             isListening(for: port) == true
         else { return }
-        do { try ownPorts.expect(at: dialled, leadingTo: driver.core.place(of: port).port) } catch {
+        do {
+            try ownPorts.expect(
+                at: dialled, leadingTo: driver.core.place(of: port).port,
+                isHTTP: driver.core.configuration.isHTTP(port))
+        } catch {
             driver.logger.warning(
                 "cannot listen on \(dialled) to connect the program to its own port: \(error)")
         }

@@ -79,7 +79,7 @@ extension PortProxy {
         return connection
     }
 
-    private func keep(_ connection: UnsafeMutablePointer<PortProxyConnection>, as socket: Int32) {
+    func keep(_ connection: UnsafeMutablePointer<PortProxyConnection>, as socket: Int32) {
         byDescriptor[Int(socket)] = connection
         highestDescriptor = max(highestDescriptor, Int(socket))
     }
@@ -208,6 +208,10 @@ extension PortProxy {
             listeners[index].route = connection.pointee.route
         } else {
             listeners[index].standInRoute = connection.pointee.route
+        }
+        guard interceptHTTP(connection) else {
+            note(.refused(.limit), connection, rule: "too many HTTP connections")
+            return drop(connection, isReset: true)
         }
         connection.pointee.stage = .open
         header(of: connection).withUnsafeBytes { connection.pointee.toWorkload.append($0) }

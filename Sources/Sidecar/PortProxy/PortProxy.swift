@@ -60,6 +60,10 @@ final class PortProxy: @unchecked Sendable {
     let isVeth: Bool
     /// Whether the program is the server of sites, which listens for datagrams at `PortProxyAddress` and on its loopback.
     let servesSites: Bool
+    /// Nil if the workload has no HTTP port.
+    let http: PortProxyHTTP?
+    /// The numbers of the connections that `resetRevoked` ends.
+    var revoked: Set<UInt64> = []
     var rules = PortProxyRules()
     private var seenEpoch: UInt64 = 0
     var listeners: [Listener] = []
@@ -94,7 +98,7 @@ final class PortProxy: @unchecked Sendable {
     static let readsUntilEmpty: UInt32 = SocketEvents.ended | SocketEvents.urgent
 
     init(
-        sockets: NamespaceThread, isVeth: Bool, servesSites: Bool = false,
+        sockets: NamespaceThread, isVeth: Bool, servesSites: Bool = false, http: PortProxyHTTP? = nil,
         substitutes: SharedSubstituteAddresses,
         descriptorsMaximum: Int,
         log: @escaping @Sendable (String) -> Void,
@@ -107,6 +111,7 @@ final class PortProxy: @unchecked Sendable {
         self.sockets = sockets
         self.isVeth = isVeth
         self.servesSites = servesSites
+        self.http = http
         self.substitutes = substitutes
         tell = report
         self.log = log
@@ -226,6 +231,7 @@ final class PortProxy: @unchecked Sendable {
         var work: [() -> Void] = []
         lock.withLock { swap(&work, &inbox) }
         for item in work { item() }
+        if !revoked.isEmpty { resetRevoked() }
     }
 
     func handle(_ readiness: mesh_readiness) {
@@ -282,7 +288,9 @@ final class PortProxy: @unchecked Sendable {
         for index in listeners.indices { listen(index, listeners[index].entry != nil) }
         forEachConnection { connection in
             let decision = decision(of: connection)
-            if !decision.isAllowed { end(connection, decision.reason, isReset: true) }
+            guard !decision.isAllowed else { return }
+            http?.report(.cut(connection.pointee.number))
+            end(connection, decision.reason, isReset: true)
         }
         datagrams.decideAgain()
     }

@@ -31,6 +31,7 @@ extension FlowRecord {
         if let attempt {
             json.member("tried", attempt.name)
             json.member("count", attempt.count)
+            if let request = attempt.request { json.member("request", request) }
         }
         if let remedy { json.member("fix", remedy.description) }
     }

@@ -166,7 +166,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     }
 
     private func takeRequests() {
-        do throws(StateChannel.Malformed) {
+        do throws(ChildChannel.Malformed) {
             while let request = try nextRequest() {
                 take(request)
                 carryOut()
@@ -174,7 +174,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         } catch { fail("malformed message from the sidecar") }
     }
 
-    private func nextRequest() throws(StateChannel.Malformed) -> StateRequest? {
+    private func nextRequest() throws(ChildChannel.Malformed) -> StateRequest? {
         if let request = scripts.takePostponed() { return request }
         guard let frame = try reporter.channel.next() else { return nil }
         return try StateRequest(frame)

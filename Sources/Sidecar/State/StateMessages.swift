@@ -80,7 +80,7 @@ enum StateProcessReport: Equatable {
 }
 
 extension StateRequest {
-    var frame: StateChannel.Frame {
+    var frame: ChildChannel.Frame {
         switch self {
         case .begin(let settings): .init(1, settings.fields)
         case .listen: .init(2)
@@ -96,7 +96,7 @@ extension StateRequest {
         }
     }
 
-    init(_ frame: StateChannel.Frame) throws(StateChannel.Malformed) {
+    init(_ frame: ChildChannel.Frame) throws(ChildChannel.Malformed) {
         let fields = frame.fields
         self =
             switch (frame.kind, fields.count) {
@@ -111,13 +111,13 @@ extension StateRequest {
             case (9, 0): .role
             case (10, 0): .leave
             case (11, 0): .close
-            default: throw StateChannel.Malformed()
+            default: throw ChildChannel.Malformed()
             }
     }
 }
 
 extension StateProcessReport {
-    var frame: StateChannel.Frame {
+    var frame: ChildChannel.Frame {
         switch self {
         case .began(let version, let process, let failures):
             .init(1, [version, process, failures].map { field(String($0)) })
@@ -145,7 +145,7 @@ extension StateProcessReport {
         }
     }
 
-    init(_ frame: StateChannel.Frame) throws(StateChannel.Malformed) {
+    init(_ frame: ChildChannel.Frame) throws(ChildChannel.Malformed) {
         let fields = frame.fields
         self =
             switch (frame.kind, fields.count) {
@@ -170,7 +170,7 @@ extension StateProcessReport {
             case (11, 0): .startScripts
             case (12, 0): .endScripts
             case (13, 0): .working
-            default: throw StateChannel.Malformed()
+            default: throw ChildChannel.Malformed()
             }
     }
 }
@@ -185,7 +185,7 @@ extension StateSettings {
         return words.map(field) + [replica, group.bytes, otherGroup.bytes]
     }
 
-    fileprivate init(_ fields: [[UInt8]]) throws(StateChannel.Malformed) {
+    fileprivate init(_ fields: [[UInt8]]) throws(ChildChannel.Malformed) {
         let words: [String] = fields.map(line)
         var configuration = WorkloadConfiguration.State()
         configuration.fsync = try valid(WorkloadConfiguration.State.Fsync(rawValue: words[3]))
@@ -212,12 +212,12 @@ private func line(_ field: [UInt8]) -> String {
         decoding: field.prefix(Limits.stateTextMaximum).map { $0 < 32 || $0 == 127 ? 32 : $0 }, as: UTF8.self)
 }
 
-private func number(_ field: [UInt8]) throws(StateChannel.Malformed) -> UInt64 {
+private func number(_ field: [UInt8]) throws(ChildChannel.Malformed) -> UInt64 {
     try valid(UInt64(line(field)))
 }
 
-private func valid<Value>(_ value: Value?) throws(StateChannel.Malformed) -> Value {
-    guard let value else { throw StateChannel.Malformed() }
+private func valid<Value>(_ value: Value?) throws(ChildChannel.Malformed) -> Value {
+    guard let value else { throw ChildChannel.Malformed() }
     return value
 }
 

@@ -28,7 +28,7 @@ enum StateProcess {
         mesh_tune_allocator()
         let descriptors = Sidecar.raiseDescriptorLimit()
         Sidecar.growDescriptorTable()
-        let reporter = StateReporter(StateChannel(descriptor: StateLaunch.channelDescriptor))
+        let reporter = StateReporter(ChildChannel(descriptor: StateLaunch.channelDescriptor))
         var step: UnsafePointer<CChar>?
         let root = mesh_sandbox_in_directory(UInt32(descriptors), StateLaunch.directoryDescriptor, &step)
         guard root >= 0 else {
@@ -82,9 +82,9 @@ enum StateProcess {
         watch(reporter, pulse)
     }
 
-    private static func awaitSettings(on channel: StateChannel) -> StateSettings? {
+    private static func awaitSettings(on channel: ChildChannel) -> StateSettings? {
         while channel.wait(for: POLLIN), channel.fill() != .end {
-            do throws(StateChannel.Malformed) {
+            do throws(ChildChannel.Malformed) {
                 guard let frame = try channel.next() else { continue }
                 if case .begin(let settings) = try StateRequest(frame) { return settings }
             } catch {}

@@ -9,10 +9,10 @@ import Transport
 ///
 /// `@unchecked Sendable`: the channel's sending half is touched under `lock` only, and the other by the state's thread.
 final class StateReporter: ScriptStarter, @unchecked Sendable {
-    let channel: StateChannel
+    let channel: ChildChannel
     private let lock = ThreadLock()
 
-    init(_ channel: StateChannel) { self.channel = channel }
+    init(_ channel: ChildChannel) { self.channel = channel }
 
     /// Leaves with the next `flush` at the latest.
     func add(_ report: StateProcessReport) {

@@ -43,7 +43,7 @@ final class StateService: SocketHandler, TurnHandler {
     private let tellLauncher: (SidecarMessage, [Int32]) -> Void
     private let handler: (Event) -> Void
     /// Nil between two processes.
-    private var channel: StateChannel?
+    private var channel: ChildChannel?
     private var listener: Int32?
     /// Connections that came between two processes.
     private var waiting: [(socket: Int32, address: String)] = []
@@ -82,8 +82,8 @@ final class StateService: SocketHandler, TurnHandler {
         guard let ends = Socket.pair(isBlocking: true) else {
             return ended("\(SystemError("socketpair"))")
         }
-        let channel = StateChannel(descriptor: ends.0)
-        let theirs = StateChannel(descriptor: ends.1)
+        let channel = ChildChannel(descriptor: ends.0)
+        let theirs = ChildChannel(descriptor: ends.1)
         guard sockets.watchAll(SocketEvents.input, of: ends.0, for: self) else {
             return ended("\(SystemError("epoll_ctl"))")
         }
@@ -131,7 +131,7 @@ final class StateService: SocketHandler, TurnHandler {
         guard let channel else { return }
         if events & SocketEvents.output != 0 { flush() }
         guard channel.fill() != .end else { return channelEnded() }
-        do throws(StateChannel.Malformed) {
+        do throws(ChildChannel.Malformed) {
             while let frame = try channel.next() { if failure == nil { try take(StateProcessReport(frame)) } }
         } catch {
             failure = failure ?? "malformed message from the state process"
@@ -141,10 +141,10 @@ final class StateService: SocketHandler, TurnHandler {
         }
     }
 
-    private func take(_ report: StateProcessReport) throws(StateChannel.Malformed) {
+    private func take(_ report: StateProcessReport) throws(ChildChannel.Malformed) {
         switch report {
         case .began(let version, let process, let failures):
-            guard processID == nil else { throw StateChannel.Malformed() }
+            guard processID == nil else { throw ChildChannel.Malformed() }
             guard version == StateProcessReport.version else {
                 return handler(
                     .lost("the installed mesh-sidecar is a different release from the running sidecar"))
@@ -155,7 +155,7 @@ final class StateService: SocketHandler, TurnHandler {
         case .failed(let why): failure = why
         case .role(let role): questions.popFirst()?(role)
         case .startScripts:
-            guard let socket = channel?.takeDescriptor() else { throw StateChannel.Malformed() }
+            guard let socket = channel?.takeDescriptor() else { throw ChildChannel.Malformed() }
             tellLauncher(.startScripts, [socket, STDERR_FILENO])
             Glibc.close(socket)
         case .endScripts: tellLauncher(.endScripts, [])
@@ -250,7 +250,7 @@ final class StateService: SocketHandler, TurnHandler {
 
     /// - Parameter socket: a connection that was accepted elsewhere. It is given away.
     func adopt(_ socket: Int32, from address: String) {
-        if waiting.count + (channel?.leaving.count ?? 0) >= Limits.stateChannelDescriptorsMaximum / 2 {
+        if waiting.count + (channel?.leaving.count ?? 0) >= Limits.childChannelDescriptorsMaximum / 2 {
             Glibc.close(socket)
         } else if channel == nil || settings == nil {
             waiting.append((socket, address))

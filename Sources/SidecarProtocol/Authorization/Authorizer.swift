@@ -191,7 +191,7 @@ extension Authorizer {
             return .deny("not in serves")
         }
         for (accept, name) in rules.accepts
-        where accept.from.matches(caller) && (accept.ports.isEmpty || accept.ports.contains(port.port)) {
+        where configuration.admits(caller, to: port, by: accept) {
             return .allow(name)
         }
         return caller == configuration.workload ? .allow("its own identity") : .deny("no rule in accepts")

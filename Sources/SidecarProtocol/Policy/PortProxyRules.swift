@@ -99,7 +99,8 @@ extension PolicyQuestion {
     /// too.
     package static func flow(from: PolicySubject, to: PolicySubject, _ port: ServicePort) -> PolicyQuestion {
         var question = PolicyQuestion(from: from, to: to, port: port)
-        guard from.workload.isOfMesh, let outside = PolicySubject.outside else { return question }
+        guard from.workload.isOfMesh else { return question }
+        let outside: PolicySubject = .outside
         if from.workload == .sites {
             // A rule that lets outside clients at a workload's published ports has never opened its sites.
             var clients = PolicyQuestion(from: outside, to: to, port: port)
@@ -120,9 +121,8 @@ extension PolicyQuestion {
         _ publication: Publication, of configuration: WorkloadConfiguration, _ own: PolicySubject
     ) -> PolicyQuestion? {
         // The clients of these ports are the workload's own program or user.
-        guard let outside = PolicySubject.outside, !publication.isForwarded, !configuration.isBeside else {
-            return nil
-        }
+        guard !publication.isForwarded, !configuration.isBeside else { return nil }
+        let outside: PolicySubject = .outside
         let port = ServicePort(publication.target, publication.port.protocol)
         let entry = PolicyQuestion(from: outside, to: own, port: port)
         guard let way = configuration.way(of: publication) else { return entry }
@@ -153,7 +153,5 @@ extension Authorizer {
 
 extension PolicySubject {
     /// Everybody outside the mesh, as the rules of a policy name them.
-    package static let outside = (try? WorkloadName(namespace: "outside", name: "clients")).map {
-        PolicySubject($0)
-    }
+    package static let outside: PolicySubject = PolicySubject(.outsideClients)
 }

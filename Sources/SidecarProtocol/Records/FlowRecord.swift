@@ -16,7 +16,10 @@ package struct FlowRecord: Hashable, Sendable {
         package var name: String
         /// Times, this one included.
         package var count: UInt64
-        package init(_ name: String, count: UInt64 = 1) {
+        /// The method and path, if an HTTP request was refused.
+        package var request: String?
+        package init(_ name: String, count: UInt64 = 1, request: String? = nil) {
+            self.request = request
             self.name = name
             self.count = count
         }

@@ -77,6 +77,21 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
+    fileprivate init(
+        _ refusal: RequestRefusal, of request: String, from peer: WorkloadName, to callee: WorkloadName
+    ) {
+        let caller: String = Remedy.spell(
+            peer.isOutsideClient(of: callee) ? .outsideClients : peer, from: callee)
+        description =
+            switch refusal {
+            case .ambiguousPath: "send the path without . or .. segments, #, %00 or invalid escapes"
+            // The path is the client's text, and must not turn into a suggested wildcard.
+            case .noRule where request.contains(where: "*\\$".contains):
+                "add a rule for this path to the requests of \(caller) in the accepts of \(callee.name)"
+            case .noRule: "add {from: \(caller), requests: [\"\(request)\"]} to the accepts of \(callee.name)"
+            }
+    }
+
     /// - Parameter lines: each flag without its dashes, and its value.
     private static func add(_ lines: [(flag: String, value: String)], to callee: WorkloadName) -> String {
         let flags = lines.map { "--\($0.flag) \($0.value)" }.joined(separator: " ")
@@ -99,7 +114,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
                     ? "" : "; if serves isn't set, the program wasn't listening on that port")
         }
         let isAccepted = callee.accepts.contains {
-            $0.from.matches(source) && ($0.ports.isEmpty || $0.ports.contains(port.port))
+            callee.admits(source, to: port, by: $0)
         }
         let isFound =
             callee.serves.contains(.any) || callee.isInRange(port)
@@ -181,6 +196,11 @@ extension FlowRecord {
     package var remedy: Remedy? {
         guard event == .denied || event == .refused || event == .repeated else { return nil }
         func workload(_ end: End) -> WorkloadName? { (try? SPIFFEIdentity(parsing: end.identity))?.workload }
+        if let request = attempt?.request, let refusal = RequestRefusal(rawValue: rule),
+            let callee = workload(destination)
+        {
+            return Remedy(refusal, of: request, from: workload(source) ?? .outsideClients, to: callee)
+        }
         return Remedy(
             Remedy.Refusal(
                 rule: rule, direction: direction, source: workload(source),

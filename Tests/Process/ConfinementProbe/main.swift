@@ -16,6 +16,7 @@ func enter() -> [SystemError] {
     case "node": Confinement.enterAsNode()
     case "issuer": Confinement.enterAsIssuer()
     case "state": Confinement.enterAsState()
+    case "http": Confinement.enterAsHTTP()
     case "scripts": Confinement.enterAsScripts()
     case "rendezvous": Confinement.enterAsRendezvous()
     case "parser": Confinement.enterAsParser()

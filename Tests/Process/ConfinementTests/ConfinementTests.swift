@@ -93,6 +93,16 @@ struct ConfinementTests {
         #expect(names(results, "open").isEmpty)
     }
 
+    @Test("the HTTP process can open no file and no socket", .enabled(if: geteuid() == 0, "needs root"))
+    func http() throws {
+        let results = try attempts(as: "http")
+        #expect(names(results, "allowed") == ["memory", "thread"])
+        #expect(names(results, "denied") == Self.refused.union(["tcp", "unix", "ping", "spawn", "read"]))
+        #expect(
+            names(results, "killed").isSuperset(of: Self.deadly.union(["execve", "execveat", "seccomp"])))
+        #expect(names(results, "open").isEmpty)
+    }
+
     @Test(
         "the node may use the network, and execute what stays under its list",
         .enabled(if: geteuid() == 0, "needs root"))

@@ -19,7 +19,8 @@ struct DocumentTests {
         ("sidecar", Confinement.sidecarCalls), ("node", Confinement.nodeCalls),
         ("issuer", Confinement.issuerCalls), ("scripts", Confinement.scriptsCalls),
         ("rendezvous", Confinement.rendezvousCalls), ("state", Confinement.stateCalls),
-        ("parser", Confinement.parserCalls), ("volume-files", Confinement.volumeFilesCalls),
+        ("http", Confinement.httpCalls), ("parser", Confinement.parserCalls),
+        ("volume-files", Confinement.volumeFilesCalls),
     ]
 
     @Test("is the one of the documentation")

@@ -20,6 +20,12 @@ extension Samples {
         try add(
             "spec-with-ignored-settings",
             [with(given.specs()[0]) { $0.ignoredSettings = [ConfigurationError("what", fix: "fix")] }])
+        var inspected = WorkloadConfiguration(workload: given.web)
+        inspected.serves = [ServicePort(80, .tcp)]
+        inspected.httpPorts = Set(inspected.serves)
+        inspected.accepts = [try .init(parsing: "client=GET /items/*", namespace: "shop", trustDomain: nil)]
+        try add("config-with-request-rules", [inspected])
+        try add("spec-with-http-ports", [with(given.specs()[0]) { $0.hasHTTPPorts = true }])
         try add("placement-settings", given.placementSettings(), item: \.item, read: PlacementSettings.init)
         try add(
             "launch-flags", bareAndFull(LaunchFlags()) { $0.givesCommand = true },
@@ -78,7 +84,7 @@ extension Samples {
             .ready, .failed("f"), .needsNode, .startStack, .endStack, .startScripts, .endScripts, .startState,
             .endState, .refused("r"), .speaks(1), .keep("k"), .release("k"), .goOn(2),
             .verdict(3, passes: true), .left, .openPort(ports[0]), .keepPorts(ports), .clientRefused,
-            .handsOver, .unknown, .draining(bytes: 5), .undelivered("u"),
+            .handsOver, .unknown, .draining(bytes: 5), .undelivered("u"), .startHTTP,
         ]
         try add("sidecar-message", toLauncher)
         try add(

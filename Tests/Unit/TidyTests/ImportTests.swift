@@ -42,7 +42,7 @@ struct ImportTests {
         (
             "Sources/Sidecar/",
             nio.union(protocols).union([
-                "ReplicatedState", "SidecarLogic", "StateFiles", "Transport", "CSlirp", "CLua",
+                "ReplicatedState", "SidecarLogic", "StateFiles", "Transport", "CSlirp", "CLua", "CNIOLLHTTP",
             ])
         ),
         ("Sources/Discovery/Node/", nio.union(protocols).union(["NodeLogic", "Rendezvous", "Transport"])),

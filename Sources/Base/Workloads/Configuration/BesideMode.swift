@@ -44,6 +44,13 @@ package enum BesideMode {
                     "remove \(refused.count == 1 ? "this setting" : "these settings"), or start the program with mesh-launch -- COMMAND"
             )
         }
+        if let port = configuration.httpPorts.min() {
+            throw ConfigurationError(
+                "--beside cannot serve port \(port.port) as http, because it cannot confine the process that parses requests",
+                fix:
+                    "serve the port as tcp without request rules, or start the program with mesh-launch -- COMMAND"
+            )
+        }
         guard configuration.isNamed else {
             throw ConfigurationError("--beside requires a workload name", fix: "add --name NAME")
         }

@@ -17,7 +17,8 @@ extension WorkloadConfiguration {
     package func contradictions() -> [Contradiction] {
         var found: [Contradiction] = []
         found += repeated("serves", serves.map(\.description))
-        found += repeated("accepts", accepts.map(\.from.description))
+        found += repeated(
+            "accepts", accepts.map { $0.requests.isEmpty ? "\($0.from)" : $0.spellingWithRequests })
         found += repeated(
             "calls", calls.map { call in call.target.description + (call.port.map { ":\($0)" } ?? "") })
         found += repeated("egress", egress.map(\.spelling))
@@ -26,6 +27,7 @@ extension WorkloadConfiguration {
         found += repeated("listen", listen)
         found += repeated("advertise", advertise)
         found += foreignPorts()
+        found += httpContradictions()
         found += publishedTwice()
         found += publishedUncalled()
         found += programsWithout()
@@ -70,6 +72,7 @@ extension WorkloadConfiguration {
                         fix: "write public for everything but private addresses")))
         }
         found += publishedPorts()
+        found += httpDoubts()
         if consistency == .strong, placement.count == .number(2) {
             found.append(
                 Contradiction(
@@ -275,6 +278,7 @@ extension WorkloadConfiguration {
         let begins = !keepsState && !hasState && other.hasState && consistency == other.consistency
         return keysChanged(.fixed, in: other) + (begins ? ["the first of publishes and subscribes"] : [])
             + (namesOfAddresses == other.namesOfAddresses ? [] : ["names"])
+            + (httpProgramPorts == other.httpProgramPorts ? [] : ["the http ports of serves"])
     }
 
     /// The names that map to addresses. They go into the program's /etc/hosts.

@@ -101,7 +101,10 @@ package enum ConfigurationGrammar {
 
     package static func flowProtocol(_ text: String) throws(ConfigurationError) -> FlowProtocol {
         guard let flowProtocol = FlowProtocol(named: text.lowercased()) else {
-            throw ConfigurationError("unknown protocol \"\(text)\"", fix: "use tcp or udp")
+            let isWeb: Bool = ["http", "https", "http2", "h2", "h2c", "grpc"].contains(text.lowercased())
+            throw ConfigurationError(
+                "unknown protocol \"\(text)\"",
+                fix: "use tcp or udp" + (isWeb ? "; serves also takes http, for HTTP/1.1 without TLS" : ""))
         }
         return flowProtocol
     }

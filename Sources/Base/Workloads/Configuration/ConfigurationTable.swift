@@ -99,7 +99,7 @@ extension ConfigurationKey {
     private static let flows: [ConfigurationKey] = [
         .list(
             "serves", \.serves, form: .ports, .live,
-            Flag("--serve", "PORT[/udp]", "a port the program listens on; 80:8080 maps 80 to 8080"),
+            Flag("--serve", "PORT[/udp|/http]", "a port the program listens on; 80:8080 maps 80 to 8080"),
             example: "8080",
             """
             The ports that the program listens on. `8080` is short for `8080/tcp` or \
@@ -107,7 +107,9 @@ extension ConfigurationKey {
             callers in `accepts`, except ports bound only to 127.0.0.1; UDP ports must be listed. `any` also \
             exposes UDP ports, and a host program's ports on 127.0.0.1. With `80:8080` (or \
             `{port: 80, to: 8080}`), callers connect to 80 and the program listens on 8080. A range, \
-            `50000-50100/udp`, exposes the ports in it that the program has open.
+            `50000-50100/udp`, exposes the ports in it that the program has open. On `8080/http`, or \
+            `{port: 8080, protocol: http}`, mesh [authorizes and measures each request](../guides/http.md); \
+            changing which ports are `http` requires a restart.
             """, none: "auto", value: { .text($0.description) },
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "any" ? .any : try ServicePort(parsing: text)
@@ -120,19 +122,27 @@ extension ConfigurationKey {
             """
             The workloads that may call this workload, on all ports in `serves` or on the listed ports: \
             `client`, `client:8080,8081` or `{from: client, ports: [8080]}`. `*` matches all workloads in \
-            the same namespace, `shop/*` all in `shop`, and `*/*` all workloads. Other callers are refused.
+            the same namespace, `shop/*` all in `shop`, and `*/*` all workloads. Other callers are refused. \
+            `{from: client, requests: ["GET /items/*", "POST /orders"]}`, or \
+            `client=GET /items/*, POST /orders`, allows only these requests, on `http` ports.
             """,
             value: { accept in
                 let from = ("from", ConfigurationValue.text(accept.from.description))
                 let ports = ConfigurationValue.list(accept.ports.map { .text("\($0)") })
-                return .fields(accept.ports.isEmpty ? [from] : [from, ("ports", ports)])
+                var fields: [(String, ConfigurationValue)] =
+                    accept.ports.isEmpty ? [from] : [from, ("ports", ports)]
+                if !accept.requests.isEmpty {
+                    fields.append(("requests", .list(accept.requests.map { .text("\($0)") })))
+                }
+                return .fields(fields)
             },
             // A flag replaces the file's entry for the same caller.
             replaces: { $0.from == $1.from },
             read: { (text, names) throws(ConfigurationError) in
                 try WorkloadConfiguration.Accept(
                     parsing: text, namespace: names.namespace, trustDomain: names.trustDomain)
-            }),
+            }
+        ).withRequests(),
         .list(
             "calls", \.calls, .live,
             Flag(

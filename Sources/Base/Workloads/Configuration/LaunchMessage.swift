@@ -84,6 +84,8 @@ package enum SidecarMessage: Hashable, Sendable {
     case startState
     /// End the state's process, whatever it is doing.
     case endState
+    /// Start the process that inspects HTTP requests, replacing a running one. Its channel and its log are attached.
+    case startHTTP
     /// The workload was refused something that a line of its configuration would allow: for the person at
     /// the terminal, where there is one.
     case refused(String)
@@ -184,6 +186,12 @@ package enum StackLaunch {
 /// How the process that runs scripts is started: `mesh-sidecar scripts`.
 package enum ScriptLaunch {
     package static let subcommand = "scripts"
+    package static let channelDescriptor: Int32 = 3
+}
+
+/// How the process that inspects HTTP requests is started: `mesh-sidecar http`.
+package enum HTTPLaunch {
+    package static let subcommand: String = "http"
     package static let channelDescriptor: Int32 = 3
 }
 
@@ -301,6 +309,7 @@ extension SidecarMessage {
             case .handsOver: [.unsigned(130)]
             case .startState: [.unsigned(140)]
             case .endState: [.unsigned(141)]
+            case .startHTTP: [.unsigned(160)]
             case .draining(let bytes): [.unsigned(150), .unsigned(bytes)]
             case .undelivered(let text): [.unsigned(151), .text(text)]
             case .unknown: [.unsigned(0)]
@@ -332,6 +341,7 @@ extension SidecarMessage {
         case 130: self = .handsOver
         case 140: self = .startState
         case 141: self = .endState
+        case 160: self = .startHTTP
         case 150: self = .draining(bytes: try fields.unsigned(0))
         case 151: self = .undelivered(try fields.text(0))
         default: self = .unknown

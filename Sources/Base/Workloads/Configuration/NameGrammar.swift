@@ -25,16 +25,17 @@ extension WorkloadConfiguration.Call {
 }
 
 extension WorkloadConfiguration.Accept {
-    /// `client` or `client:8080,8081`.
+    /// `client` or `client:8080,8081`, optionally followed by `=GET /items/*, POST /orders`.
     package init(parsing text: String, namespace: String, trustDomain: String?) throws(ConfigurationError) {
-        let (name, list) = ConfigurationGrammar.nameAndPorts(text)
+        let parts: [Substring] = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+        let (name, list) = ConfigurationGrammar.nameAndPorts(String(parts[0]))
         var ports: [UInt16] = []
         for port in list?.split(separator: ",", omittingEmptySubsequences: false) ?? [] {
             ports.append(try ConfigurationGrammar.port(String(port)))
         }
         self.init(
             from: try ConfigurationGrammar.pattern(name, namespace: namespace, trustDomain: trustDomain),
-            ports: ports)
+            ports: ports, requests: parts.count == 2 ? try RequestRule.list(inline: parts[1]) : [])
     }
 }
 

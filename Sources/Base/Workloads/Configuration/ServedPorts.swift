@@ -24,7 +24,8 @@ extension WorkloadConfiguration {
         guard port != .any else { return .text("any") }
         if let last = network.lastPorts[port] { return .text("\(port.port)-\(last)/\(port.protocol)") }
         let target = targets[port].map { [("to", ConfigurationValue.text("\($0)"))] } ?? []
-        return .fields([("port", .text("\(port.port)"))] + target + [("protocol", .text("\(port.protocol)"))])
+        return .fields(
+            [("port", .text("\(port.port)"))] + target + [("protocol", .text(protocolName(of: port)))])
     }
 
     /// Whether its own name leads to other instances, as for `mesh run`. A server's own name leads to itself.
@@ -50,7 +51,20 @@ extension ConfigurationKey {
         let plain = self
         return ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
-            read: { (text, names, configuration) throws(ConfigurationError) in
+            read: { (spelling, names, configuration) throws(ConfigurationError) in
+                let isHTTP: Bool = spelling.lowercased().hasSuffix("/http")
+                let text: String = isHTTP ? String(spelling.dropLast("/http".count)) + "/tcp" : spelling
+                if isHTTP {
+                    guard !text.contains("-") else {
+                        throw ConfigurationError(
+                            "a port range cannot be declared as http: \(spelling)", fix: "list each HTTP port"
+                        )
+                    }
+                    configuration.httpPorts.insert(
+                        ServicePort(
+                            try ConfigurationGrammar.port(String(text.prefix { $0 != ":" && $0 != "/" })),
+                            .tcp))
+                }
                 guard let colon = text.firstIndex(of: ":") else {
                     let number = text.prefix { $0 != "/" }
                     guard number.split(separator: "-").count == 2 else {
@@ -71,12 +85,13 @@ extension ConfigurationKey {
             },
             value: { configuration in .list(configuration.serves.map(configuration.spelledPort)) },
             differs: {
-                plain.differs($0, $1) || $0.targets != $1.targets
+                plain.differs($0, $1) || $0.targets != $1.targets || $0.httpPorts != $1.httpPorts
                     || $0.network.lastPorts != $1.network.lastPorts
             },
             copy: {
                 plain.copy($0, &$1)
                 $1.targets = $0.targets
+                $1.httpPorts = $0.httpPorts
                 $1.network.lastPorts = $0.network.lastPorts
             },
             extend: {
@@ -85,6 +100,8 @@ extension ConfigurationKey {
                     $1.targets[port] = $0.targets[port]
                     $1.network.lastPorts[port] = $0.network.lastPorts[port]
                 }
+                // A flag without a protocol must not turn off the inspection of a program that trusts Mesh-Caller.
+                $1.httpPorts.formUnion($0.httpPorts)
                 plain.extend($0, &$1)
             })
     }

@@ -67,9 +67,12 @@ package struct WorkloadConfiguration: Hashable, Sendable {
         package var from: IdentityPattern
         /// Empty: all of `serves`.
         package var ports: [UInt16]
-        package init(from: IdentityPattern, ports: [UInt16]) {
+        /// The requests that the caller may send to HTTP ports; empty for any traffic.
+        package var requests: [RequestRule]
+        package init(from: IdentityPattern, ports: [UInt16], requests: [RequestRule] = []) {
             self.from = from
             self.ports = ports
+            self.requests = requests
         }
     }
 
@@ -96,6 +99,8 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var serves: [ServicePort]
     /// Where the program listens for ports of `serves`, if not there.
     package var targets: [ServicePort: UInt16] = [:]
+    /// The ports of `serves` that are declared as `http`.
+    package var httpPorts: Set<ServicePort> = []
     package var accepts: [Accept]
     package var calls: [Call]
     package var egress: [Egress]
@@ -257,12 +262,8 @@ extension WorkloadConfiguration {
         fields[Key.version] = .text(version)
         fields[Key.command] = .texts(command)
         fields[Key.user] = .text(user.spelling)
-        fields[Key.serves] = .array(
-            serves.map { .array([.unsigned(UInt64($0.port)), .unsigned(UInt64($0.protocol.rawValue))]) })
-        fields[Key.accepts] = .array(
-            accepts.map {
-                .array([.text($0.from.description), .array($0.ports.map { .unsigned(UInt64($0)) })])
-            })
+        fields[Key.serves] = .array(serves.map(row))
+        fields[Key.accepts] = .array(accepts.map(\.row))
         fields[Key.calls] = .array(
             calls.map {
                 .array([
@@ -326,18 +327,9 @@ extension WorkloadConfiguration {
         version = try fields.text(Key.version, "version")
         command = try fields.texts(Key.command, "command")
         user = User(spelling: try fields.text(Key.user, "user"))
-        for item in try fields.array(Key.serves, "serves") {
-            let row = try CBORFields(array: item, of: "serves", count: 2)
-            let served = try ServicePort(row.integer(0), row.choice(1))
-            try row.require(served.port > 0 || served.protocol == .tcp)
-            serves.append(served)
-        }
+        for item in try fields.array(Key.serves, "serves") { try addServedPort(row: item) }
         for item in try fields.array(Key.accepts, "accepts") where withPeers {
-            let row = try CBORFields(array: item, of: "accepts", count: 2)
-            let pattern = try row.text(0) {
-                try IdentityPattern(parsing: $0, namespace: "", trustDomain: nil)
-            }
-            accepts.append(Accept(from: pattern, ports: try row.list(1) { $0.asPort }))
+            accepts.append(try Accept(row: item))
         }
         for item in try fields.array(Key.calls, "calls") where withPeers {
             let row = try CBORFields(array: item, of: "calls", count: 2)

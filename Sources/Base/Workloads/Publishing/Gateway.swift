@@ -22,7 +22,9 @@ extension WorkloadConfiguration {
     }
 
     /// The index of the line of `accepts` that names the hosts' gateways.
-    var gatewayRule: Int? { accepts.firstIndex { $0.from == WorkloadName.gateway.pattern } }
+    var gatewayRule: Int? {
+        accepts.firstIndex { $0.from == WorkloadName.gateway.pattern && $0.requests.isEmpty }
+    }
 
     /// The ports that gateways may call besides those that are found. So a program that listens on 127.0.0.1 alone is
     /// reached by its published port, as it is without a gateway.

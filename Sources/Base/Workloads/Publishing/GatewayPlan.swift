@@ -83,14 +83,16 @@ extension WorkloadConfiguration {
             case let more = targets.filter({ !serves.contains($0) && !isInRange($0) }),
             !more.isEmpty
         {
-            for index in accepts.indices where accepts[index].ports.isEmpty {
+            for index in accepts.indices where accepts[index].ports.isEmpty && accepts[index].requests.isEmpty
+            {
                 accepts[index].ports = servedNumbers.sorted()
             }
             serves += more
         }
-        let former = accepts.first { $0.from == opener.pattern }?.ports ?? []
+        let index: Int? = accepts.firstIndex { $0.from == opener.pattern && $0.requests.isEmpty }
+        let former: [UInt16] = index.map { accepts[$0].ports } ?? []
         let rule = Accept(from: opener.pattern, ports: Set(former + targets.map(\.port)).sorted())
-        if let index = accepts.firstIndex(where: { $0.from == opener.pattern }) {
+        if let index {
             accepts[index] = rule
         } else {
             accepts.append(rule)

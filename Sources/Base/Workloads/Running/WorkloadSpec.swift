@@ -50,6 +50,9 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var programs: [String] = []
     /// Files, directories and devices that its host has to have. Earlier releases take a CDI name for a file, and so refuse it.
     package var paths: [String] = []
+    package var hasHTTPPorts: Bool = false
+    /// `hasHTTPPorts` is encoded as this impossible path, so that hosts of earlier releases decline the workload and say why.
+    package static let httpPortsPath: String = "/dev/null/support for http ports (needs mesh upgrade)"
     /// Volumes that are one small file, and travel with the spec.
     package var files: [CarriedFile] = []
     /// The config in its canonical form, which spares the host that runs it a process; empty where it is to be made there.
@@ -152,7 +155,8 @@ extension WorkloadSpec {
         fields.known[Key.hasInit] = hasInit.map { .bool($0) }
         fields.known[Key.addressing] = addressing?.item
         if !labels.isEmpty { fields.known[Key.labels] = .texts(labels) }
-        if !paths.isEmpty { fields.known[Key.paths] = .texts(paths) }
+        let required: [String] = paths + (hasHTTPPorts ? [Self.httpPortsPath] : [])
+        if !required.isEmpty { fields.known[Key.paths] = .texts(required) }
         if !files.isEmpty { fields.known[Key.files] = .array(files.map(\.item)) }
         if schedule != Schedule() { fields.known[Key.schedule] = schedule.item }
         fields.known[Key.readiness] = readiness.map(\.item)
@@ -215,6 +219,8 @@ extension WorkloadSpec {
             if fields.has(Key.hasInit) { hasInit = fields.isTrue(Key.hasInit) }
             if fields.has(Key.labels) { labels = try fields.texts(Key.labels, "labels") }
             if fields.has(Key.paths) { paths = try fields.texts(Key.paths, "paths") }
+            hasHTTPPorts = paths.contains(Self.httpPortsPath)
+            paths.removeAll { $0 == Self.httpPortsPath }
             files = try fields.optionalArray(Key.files, "files").map(CarriedFile.init)
             published = try fields.optionalArray(Key.published, "published").map(Publication.init)
             for index in try fields.optionalArray(Key.ownHostPorts, "published").compactMap(\.asUnsigned)

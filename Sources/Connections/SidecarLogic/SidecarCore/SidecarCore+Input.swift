@@ -92,6 +92,9 @@ extension SidecarCore {
         case portsSeen(LinkID)
         /// Outside clients have connected, been refused or disconnected.
         case cameToPortProxy([PortProxyReport])
+        indirect case requestRefused(RefusedRequest, on: FlowHandle?)
+        /// A request has lost its rule while its response was being sent.
+        case requestRevoked(FlowHandle)
         /// A client connected, or sent its first datagram, to a published port that leads to a callee.
         indirect case clientCame(FlowHandle, Endpoint, by: Publication)
         /// The program is about to be stopped and replaced by another instance.

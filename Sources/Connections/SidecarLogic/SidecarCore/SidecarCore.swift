@@ -283,6 +283,8 @@ package struct SidecarCore {
         case .stateEnded: stateEnded()
         case .replicate(let message, let replica): replicate(message, to: replica)
         case .cameToPortProxy(let reports): handlePortProxyReports(reports)
+        case .requestRefused(let refused, let flow): recordRefusal(refused, on: flow)
+        case .requestRevoked(let flow): cut(flow, .policy, notifyPeer: true)
         case .clientCame(let flow, let client, let line): handleOutsideClient(flow, client, by: line)
         case .leaving: beginLeaving()
         case .programExited: startDraining()

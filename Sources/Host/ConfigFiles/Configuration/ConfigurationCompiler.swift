@@ -237,8 +237,9 @@ package struct ConfigurationCompiler {
                     try key.read(range, names, &configuration)
                 }
             }
-            let (port, target) = try servicePort(pairs, line: item.line)
+            let (port, target, isHTTP) = try servicePort(pairs, line: item.line)
             configuration.serves.append(port)
+            if isHTTP { configuration.httpPorts.insert(port) }
             if let target, target != port.port { configuration.targets[port] = target }
         case (.callers, .mapping(let pairs)) where !item.isNameAndPort:
             configuration.accepts.append(try accept(pairs, line: item.line, names))

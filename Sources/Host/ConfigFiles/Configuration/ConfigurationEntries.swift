@@ -7,7 +7,7 @@ extension ConfigurationCompiler {
     /// `{port: 8080, protocol: tcp}`, whose port may itself say `8080/tcp`; with `to`, the program's own port.
     static func servicePort(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
-    ) throws(ConfigurationProblem) -> (port: ServicePort, target: UInt16?) {
+    ) throws(ConfigurationProblem) -> (port: ServicePort, target: UInt16?, isHTTP: Bool) {
         var values = try uniqueKeys(pairs, known: ["port", "to", "protocol"], what: "an entry of serves")
         var target: UInt16?
         if let led = values.removeValue(forKey: "to") {
@@ -21,17 +21,18 @@ extension ConfigurationCompiler {
         }
         let text = try text(port, "port")
         let parsed = try port.checked { () throws(ConfigurationError) in try ServicePort(parsing: text) }
-        guard let named = values.removeValue(forKey: "protocol") else { return (parsed, target) }
+        guard let named = values.removeValue(forKey: "protocol") else { return (parsed, target, false) }
         let name = try self.text(named, "protocol")
+        let isHTTP: Bool = name.lowercased() == "http"
         let flowProtocol = try named.checked { () throws(ConfigurationError) in
-            try ConfigurationGrammar.flowProtocol(name)
+            isHTTP ? .tcp : try ConfigurationGrammar.flowProtocol(name)
         }
         guard !text.contains("/") || parsed.protocol == flowProtocol else {
             throw ConfigurationProblem(
-                line: line, "an entry of serves has both \(text) and protocol \(flowProtocol)",
+                line: line, "an entry of serves has both \(text) and protocol \(name)",
                 fix: "keep one of them, or write two entries")
         }
-        return (ServicePort(parsed.port, flowProtocol), target)
+        return (ServicePort(parsed.port, flowProtocol), target, isHTTP)
     }
 
     /// `{port: 50000-50100, protocol: udp}`, as a text; nil for one port.
@@ -105,11 +106,11 @@ extension ConfigurationCompiler {
         return Site.text(of: fields)
     }
 
-    /// `{from: client, ports: [8080]}`
+    /// `{from: client, ports: [8080], requests: ["GET /items/*"]}`
     static func accept(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int, _ names: ConfigurationNames
     ) throws(ConfigurationProblem) -> WorkloadConfiguration.Accept {
-        var values = try uniqueKeys(pairs, known: ["from", "ports"], what: "an entry of accepts")
+        var values = try uniqueKeys(pairs, known: ["from", "ports", "requests"], what: "an entry of accepts")
         guard let from = values.removeValue(forKey: "from") else {
             throw ConfigurationProblem(
                 line: line, "an entry of accepts has no caller",
@@ -122,7 +123,24 @@ extension ConfigurationCompiler {
                 try ConfigurationGrammar.pattern(
                     text, namespace: names.namespace, trustDomain: names.trustDomain)
             },
-            ports: ports)
+            ports: ports, requests: try values["requests"].map(requests) ?? [])
+    }
+
+    /// A list of request rules, or one alone.
+    private static func requests(_ value: YAMLValue) throws(ConfigurationProblem) -> [RequestRule] {
+        let items: [YAMLValue] = if case .list(let list) = value.content { list } else { [value] }
+        var texts: [String] = []
+        for item in items {
+            guard let rule = item.text, !item.isNull else {
+                throw ConfigurationProblem(
+                    line: item.line, "requests contains \(item.spelling)",
+                    fix: "write each rule as a string, such as \"GET /items/*\"")
+            }
+            // Each rule is checked by itself first, so that an error names its line.
+            _ = try item.checked { () throws(ConfigurationError) in try RequestRule(parsing: rule) }
+            texts.append(rule)
+        }
+        return try value.checked { () throws(ConfigurationError) in try RequestRule.list(texts) }
     }
 
     /// A list of ports, or one alone.

@@ -10,14 +10,19 @@ extension HostAnswer {
     /// The text after the host's name: `runs shop/web`, `may not have it: it is drained`.
     package var wording: String { verdictWording + (pressure.map { "; \($0.wording)" } ?? "") }
 
+    private var refusalWording: String? {
+        refusal?.reason.hasPrefix(WorkloadSpec.httpPortsPath) == true
+            ? "its release doesn't support http ports (see mesh upgrade)" : refusal?.reason
+    }
+
     private var verdictWording: String {
         switch verdict {
         case .silent: "is not responding"
         case .runs(let slots), .starts(let slots):
             (isStarting ? "starts " : "runs ")
                 + ([slots.map(\.description).joined(separator: ", ")] + waits.map(\.wording)
-                + [refusal?.reason].compactMap { $0 }).joined(separator: "; ")
-        case .refuses: "cannot run it: \(refusal?.reason ?? "")"
+                + [refusalWording].compactMap { $0 }).joined(separator: "; ")
+        case .refuses: "cannot run it: \(refusalWording ?? "")"
         case .follows(let other, true): "could run it once it has stopped on \(other)"
         case .follows(let other, false):
             "waits for \(other), where it may still run (mesh hosts drain \(other) --off)"

@@ -107,6 +107,11 @@ extension ComposePlan {
                 "\(owner.service) can't change the network, so traffic of \(guest.service) would not pass through its tunnel",
                 fix: "run the VPN on the host, or remove NET_ADMIN and /dev/net/tun if there is no tunnel")
         }
+        guard guest.configuration.httpPorts.isEmpty else {
+            throw ConfigurationError(
+                "\(guest.service) declares http ports, but its network belongs to \(owner.service)",
+                fix: "move serves and accepts to the x-mesh of \(owner.service)")
+        }
         var joined = owner
         if joined.members.isEmpty {
             joined.members = [owner]

@@ -76,6 +76,11 @@ package struct ComposeService {
             for contradiction in configuration.contradictions() {
                 tell(.refused(contradiction.error.what, fix: contradiction.error.fix))
             }
+            location = (
+                value["x-mesh"]?.line ?? entry.line, "services.\(entry.key).x-mesh",
+                (value["x-mesh"] ?? value).source.path
+            )
+            for doubt in configuration.httpDoubts() { tell(.otherwise("\(doubt.error)")) }
         }
         offerState()
     }
@@ -308,6 +313,7 @@ package struct ComposeService {
 
     private static func texts(_ value: ComposeValue, of key: ConfigurationKey) throws(FileNote) -> [String] {
         if key.form == .sites { return try siteTexts(value) }
+        if key.form == .ports || key.form == .callers { return try entryTexts(value, of: key) }
         guard key.isList else { return [try value.string(key.name)] }
         guard key.form == .pairs, value.text == nil else {
             return try value.strings(key.name, joint: key.joint)

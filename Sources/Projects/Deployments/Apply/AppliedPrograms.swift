@@ -113,7 +113,7 @@ package struct AppliedPrograms {
         workload.spec.environment = program.environment
         workload.spec.stopTimeout = program.timeout
         workload.spec.preparation = program.preparation
-        workload.notes = program.notes
+        workload.notes = program.notes + configuration.httpDoubts().map { FileNote(1, $0.error) }
         return workload
     }
 
@@ -128,7 +128,11 @@ package struct AppliedPrograms {
                 setting.line, "unknown mesh key \(setting.key)",
                 fix: "see docs/reference/config.md for valid keys")
         }
-        for value in key.isList ? setting.value.split(separator: " ").map(String.init) : [setting.value] {
+        // Request rules contain spaces, so such an entry takes its whole line.
+        let hasRules: Bool = key.form == .callers && setting.value.contains("=")
+        for value in key.isList && !hasRules
+            ? setting.value.split(separator: " ").map(String.init) : [setting.value]
+        {
             do throws(ConfigurationError) {
                 try key.read(value, names, &configuration)
             } catch { throw FileNote(setting.line, "\(setting.key): \(error.what)", fix: error.fix) }

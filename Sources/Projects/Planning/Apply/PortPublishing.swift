@@ -80,7 +80,7 @@ struct PortPublishing {
             return .direct
         }
         // A gateway knows the name alone, and a rule may allow clients by the instance's version or executable.
-        return PolicySubject.outside.map { allows($0.workload, name, lines) } == false ? .direct : .gateway
+        return allows(.outsideClients, name, lines) ? .gateway : .direct
     }
 
     /// Whether the policy in force allows these two names a flow at each port.

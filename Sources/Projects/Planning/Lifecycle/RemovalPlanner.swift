@@ -104,7 +104,7 @@ struct RemovalPlanner {
         if !host.isAlive {
             return ("is unreachable", "bring it back, or remove it: mesh hosts remove \(name)")
         }
-        if host.hostStatus.details.generation < HostStatus.Details.currentGeneration {
+        if host.hostStatus.details.generation < HostStatus.Details.projectsGeneration {
             return ("runs an earlier release", "see mesh upgrade")
         }
         return names.allSatisfy(facts.mayOperate)

@@ -98,13 +98,26 @@ final class PlanDraft {
     /// A host of an earlier release would ignore the timeout, and might kill a program that the user wants to wait for.
     func refuseStopTimeout(of names: [WorkloadName]) throws(PlanRefusal) {
         for status in facts.domain?.view.hosts.filter(\.isAlive).map(\.hostStatus) ?? []
-        where status.details.generation < HostStatus.Details.currentGeneration {
+        where status.details.generation < HostStatus.Details.projectsGeneration {
             guard let slot = status.assignments.keys.filter({ names.contains($0.workload) }).min() else {
                 continue
             }
             throw .invalid(
                 "\(slot) runs on \(status.host), whose earlier release can't kill it or change its stop timeout; nothing was changed",
                 fix: "stop it without --timeout, or see mesh upgrade")
+        }
+    }
+
+    /// A runner of an earlier release can't read a config with HTTP ports, and would keep its instance running without the new rules.
+    func refuseUnenforcedRules(of spec: WorkloadSpec, in scope: OrderScope) throws(PlanRefusal) {
+        guard spec.hasHTTPPorts else { return }
+        for status in facts[scope]?.view.hosts.map(\.hostStatus) ?? []
+        where status.details.generation < HostStatus.Details.httpGeneration
+            && status.assignments.keys.contains(where: { $0.workload == spec.workload })
+        {
+            throw .invalid(
+                "\(spec.workload) runs on \(scope == .host ? "this host" : status.host), whose earlier release can't enforce the rules of http ports; nothing was changed",
+                fix: "run mesh upgrade, or first stop the workload or move it to another host")
         }
     }
 

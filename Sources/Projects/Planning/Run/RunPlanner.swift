@@ -190,7 +190,7 @@ struct RunPlanner {
             workload.spec.mounts[index].origin = known.origin
         }
         workload = TravellingFiles(draft).added(to: workload, in: .domain)
-        let isCurrent: Bool = host.details.generation >= HostStatus.Details.currentGeneration
+        let isCurrent: Bool = host.details.generation >= HostStatus.Details.projectsGeneration
         if let applied {
             guard let before = draft.configuration(of: applied) else { return nil }
             workload.keepSpelling(of: applied, before)

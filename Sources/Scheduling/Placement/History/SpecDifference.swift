@@ -24,6 +24,7 @@ package struct SpecDifference: Hashable, Sendable {
         fixed = keys.filter(\.needsStart).map(\.name)
         // Hosts of earlier releases read `names` at the start alone.
         if old.ownNames(of: before) != spec.ownNames(of: after) { fixed.append("names") }
+        if before.httpProgramPorts != after.httpProgramPorts { fixed.append("its http ports") }
         if old.directory != spec.directory { fixed.append("its directory") }
         if old.writtenEnvironment != spec.writtenEnvironment { fixed.append("its variables") }
         if old.filesGeneration != spec.filesGeneration { fixed.append("a new container") }

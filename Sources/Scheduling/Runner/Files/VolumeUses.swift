@@ -55,7 +55,6 @@ struct VolumeUses {
         let aside = all.filter { $0.contains("@") }.suffix(Limits.statusVolumesAsideMaximum)
         facts.volumes = Set(all.filter { !$0.contains("@") } + aside)
         facts.details.copiesVolumes = true
-        facts.details.generation = HostStatus.Details.currentGeneration
         if facts.details.machine == 0 { facts.details.machine = machine(paths) }
         facts.details.volumeRecords = FileBytes.names(in: paths.volumeRecordsDirectory).filter {
             !$0.contains(".")

@@ -162,6 +162,7 @@ final class Placing {
         if isChanged || due.map({ $0 <= now }) == true {
             isOutdated = false
             decidedOn = launches.all
+            facts.details.generation = HostStatus.Details.currentGeneration
             orders = placer.decide(
                 launches.all, store == nil ? facts : domainFacts(supervisor, uses, at: now), at: now)
             decidesAt = store?.decidesAt(after: now)

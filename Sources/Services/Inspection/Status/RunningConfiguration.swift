@@ -20,14 +20,20 @@ extension WorkloadConfiguration {
             guard let port = WorkloadConfiguration.port(entry["port"]),
                 let flowProtocol = entry["protocol"].text.flatMap(FlowProtocol.init(named:))
             else { return nil }
-            serves.append(ServicePort(port, flowProtocol))
+            let served = ServicePort(port, flowProtocol)
+            serves.append(served)
+            if entry["http"].bool == true { httpPorts.insert(served) }
+            if let target = WorkloadConfiguration.port(entry["to"]), target != port {
+                targets[served] = target
+            }
         }
         for entry in json["accepts"].list {
             let ports = entry["ports"].list.map(WorkloadConfiguration.port)
             guard let text = entry["from"].text, !ports.contains(nil),
+                let requests = try? entry["requests"].list.map({ try RequestRule(parsing: $0.text ?? "") }),
                 let from = try? IdentityPattern(parsing: text, namespace: namespace, trustDomain: nil)
             else { return nil }
-            accepts.append(Accept(from: from, ports: ports.compactMap { $0 }))
+            accepts.append(Accept(from: from, ports: ports.compactMap { $0 }, requests: requests))
         }
         for entry in json["calls"].list {
             guard let text = entry.text,

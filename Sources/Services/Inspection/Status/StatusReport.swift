@@ -39,7 +39,9 @@ package enum StatusReport {
             ] + (hasPrograms ? [">MEMORY", ">RESTARTS", "HEALTH"] : []))
         for (instance, program) in zip(instances, programs) {
             let report = instance.report
-            let serves = report["serves"].list.compactMap(\.text).joined(separator: ",")
+            let serves = report["serves"].list.compactMap(\.text).map { port -> String in
+                report["http"].list.contains(.text(port)) ? "\(port.prefix { $0 != "/" })/http" : port
+            }.joined(separator: ",")
             table.add(
                 [
                     instance.workload, report["version"].text ?? "-", instance.label, instance.state,

@@ -22,6 +22,7 @@ struct TopSample {
     var program = ProgramFigures(.null)
     let recordsLost: Int
     let isPressed: Bool
+    let requests: [RequestSeries.Key: RequestSeries]
     /// Milliseconds of a clock that never steps.
     let takenAt: Int
 
@@ -56,12 +57,12 @@ struct TopSample {
         received = sums["tcp_read_bytes_total"] ?? 0
         denied = TopSample.count(sums["mesh_denied_total"])
         cut = TopSample.count(sums["mesh_flows_cut_total"])
-        processor = (sums["process_cpu_seconds_total"] ?? 0) + (sums["mesh_state_cpu_seconds_total"] ?? 0)
-        memory =
-            TopSample.count(sums["process_resident_memory_bytes"])
-            + TopSample.count(sums["mesh_state_resident_memory_bytes"])
+        let processes: [String] = ["process", "mesh_state", "mesh_http"]
+        processor = processes.reduce(0) { $0 + (sums[$1 + "_cpu_seconds_total"] ?? 0) }
+        memory = processes.reduce(0) { $0 + TopSample.count(sums[$1 + "_resident_memory_bytes"]) }
         recordsLost = TopSample.count(sums["mesh_records_lost"])
         isPressed = (sums["mesh_records_pressed"] ?? 0) > 0
+        requests = RequestSeries.all(in: metrics)
         takenAt = time
     }
 
@@ -83,8 +84,8 @@ struct TopSample {
         return sums
     }
 
-    /// Since an earlier sample of the same sidecar process; without one, since that began.
-    func rates(since before: TopSample?) -> Rates {
+    /// The time since an earlier sample of the same sidecar process; without one, since that process started.
+    func interval(since before: TopSample?) -> (old: TopSample?, seconds: Double) {
         let isSame =
             before?.instance.report["sidecar_pid"] == instance.report["sidecar_pid"]
             && before?.processor ?? .infinity <= processor
@@ -92,6 +93,11 @@ struct TopSample {
         let seconds =
             old.map { Double(max(1, takenAt - $0.takenAt)) / 1000 }
             ?? Double(max(1, instance.report["uptime_seconds"].integer ?? 1))
+        return (old, seconds)
+    }
+
+    func rates(since before: TopSample?) -> Rates {
+        let (old, seconds): (TopSample?, Double) = interval(since: before)
         return Rates(
             opened: (opened - (old?.opened ?? 0)) / seconds, sent: (sent - (old?.sent ?? 0)) / seconds,
             received: (received - (old?.received ?? 0)) / seconds,

@@ -1,8 +1,10 @@
-// A host's rows of `mesh top`, each with its rates since the previous sample.
-
+import AgentLogic
 import HostClient
 import HostSupport
+import Placement
 import Workloads
+
+// A host's rows of `mesh top`, each with its rates since the previous sample.
 
 package struct TopWatch {
     package static let titles = [
@@ -27,12 +29,23 @@ package struct TopWatch {
         let rows = samples.map { sample in
             JSON.object(zip(TopWatch.titles, cells(sample)).map { JSON.Member(key: $0, value: .text($1)) })
         }
+        let requests: [JSON] = samples.flatMap { RequestsReport.rows(of: $0, since: before[$0.instance.id]) }
         before = Dictionary(samples.map { ($0.instance.id, $0) }) { $1 }
         let host = HostFigures(reports.paths)
         return .object([
             "machine": host.json, "troubles": .text(host.troubleLines), "rows": .list(rows),
-            "instances": .list(samples.map { $0.json(since: nil) }),
+            "instances": .list(samples.map { $0.json(since: nil) }), "requests": .list(requests),
         ])
+    }
+
+    /// Collects a report from each host of the view; the host is nil for this one.
+    package static func reports(of workload: String?, in view: inout DomainView) throws -> [(
+        host: String?, report: JSON
+    )] {
+        var own = TopWatch(paths: view.paths, workload: workload)
+        let reports: [(host: String?, report: JSON)] = view.includesOwn ? [(nil, try own.report())] : []
+        return reports
+            + (try view.gatherOthers(HostQuery(kind: .top, name: workload)).map { ($0.host, $0.report) })
     }
 
     private func cells(_ sample: TopSample) -> [String] {
@@ -48,7 +61,7 @@ package struct TopWatch {
         ]
     }
 
-    private static func decimal(_ value: Double) -> String {
+    static func decimal(_ value: Double) -> String {
         let tenths = Int((max(0, min(value, 1e12)) * 10).rounded())
         return "\(tenths / 10).\(tenths % 10)"
     }

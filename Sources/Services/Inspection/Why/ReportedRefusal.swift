@@ -74,7 +74,8 @@ package struct ReportedRefusal {
     package func text(at now: Int) -> String {
         let age = WallTime.seconds(rfc3339: time).map { Amount.duration(seconds: max(0, now - $0)) + " ago" }
         let often = count > 1 ? " (\(count) times)" : ""
-        let caller = name("src").map(\.description) ?? workload
+        let caller =
+            name("src").map(\.description) ?? (isOutbound ? workload : "\(WorkloadName.outsideClients)")
         let by = (isOutbound ? "" : ", by \(workload)") + (host.map { ", on \($0)" } ?? "")
         let lines =
             [
@@ -90,7 +91,7 @@ package struct ReportedRefusal {
             "from": record.json["src"]["identity"], "to": record.json["dst"]["identity"],
             "tried": .text(tried), "rule": .text(rule), "fix": fix.map(JSON.text) ?? .null,
             "count": .number(count),
-        ]).from(host)
+        ]).adding(record.json["request"] == .null ? [:] : ["request": record.json["request"]]).from(host)
     }
 }
 

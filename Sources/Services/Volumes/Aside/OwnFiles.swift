@@ -67,7 +67,7 @@ package struct OwnFiles: Equatable {
         let others: [String] = ((try? domain?.all()) ?? []).filter(\.isAlive).map(\.hostStatus).filter {
             status in
             status.host != own && chosen ?? status.host == status.host
-                && status.details.generation >= HostStatus.Details.currentGeneration
+                && status.details.generation >= HostStatus.Details.projectsGeneration
                 && status.assignments.keys.contains {
                     containers.contains($0.workload) || status.details.imagesOf.contains($0.workload)
                 }

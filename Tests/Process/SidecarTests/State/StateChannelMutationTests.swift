@@ -9,15 +9,15 @@ import Workloads
 
 @Suite("The channel between sidecar and state")
 struct StateChannelMutationTests {
-    private static func pair() -> (StateChannel, StateChannel) {
+    private static func pair() -> (ChildChannel, ChildChannel) {
         var ends: [Int32] = [-1, -1]
         precondition(socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0)
-        return (StateChannel(descriptor: ends[0]), StateChannel(descriptor: ends[1]))
+        return (ChildChannel(descriptor: ends[0]), ChildChannel(descriptor: ends[1]))
     }
 
     /// Moves everything that `from` has to send.
-    private func frames(from: StateChannel, to: StateChannel) throws -> [StateChannel.Frame] {
-        var frames: [StateChannel.Frame] = []
+    private func frames(from: ChildChannel, to: ChildChannel) throws -> [ChildChannel.Frame] {
+        var frames: [ChildChannel.Frame] = []
         while true {
             let isDone = from.flush()
             guard to.fill() != .nothing || !isDone else { return frames }
@@ -83,10 +83,10 @@ struct StateChannelMutationTests {
     @Test("a frame of the largest size is taken, and one byte more is refused")
     func limit() throws {
         let (one, other) = Self.pair()
-        one.add(.init(1, [[UInt8](repeating: 0, count: Limits.stateChannelFrameMaximum - 5)]))
+        one.add(.init(1, [[UInt8](repeating: 0, count: Limits.childChannelFrameMaximum - 5)]))
         #expect(try frames(from: one, to: other).count == 1)
-        one.add(.init(1, [[UInt8](repeating: 0, count: Limits.stateChannelFrameMaximum - 4)]))
-        #expect(throws: StateChannel.Malformed.self) { try frames(from: one, to: other) }
+        one.add(.init(1, [[UInt8](repeating: 0, count: Limits.childChannelFrameMaximum - 4)]))
+        #expect(throws: ChildChannel.Malformed.self) { try frames(from: one, to: other) }
     }
 
     @Test("no damage to the state's reports ends the sidecar")

@@ -1,4 +1,4 @@
-// Either end of the stream socket between the sidecar and the state's process.
+// Either end of the stream socket between the sidecar and its state or HTTP process.
 //
 // Theory of operation
 //
@@ -13,7 +13,7 @@ import SidecarProtocol
 import SystemIO
 
 /// A thread may send while another receives.
-final class StateChannel {
+final class ChildChannel {
     struct Frame: Equatable {
         var kind: UInt8
         var fields: [[UInt8]]
@@ -63,6 +63,12 @@ final class StateChannel {
             add(length: field.count)
             field.withUnsafeBytes { output.append($0) }
         }
+    }
+
+    /// Attaches several descriptors, which the receiver takes in this order.
+    func add(_ frame: Frame, descriptors: [Int32]) {
+        leaving += descriptors
+        add(frame)
     }
 
     private func add(length: Int) { withUnsafeBytes(of: UInt32(length).littleEndian) { output.append($0) } }
@@ -115,10 +121,10 @@ final class StateChannel {
     }
 
     func next() throws(Malformed) -> Frame? {
-        guard arrived.count <= Limits.stateChannelDescriptorsMaximum else { throw Malformed() }
+        guard arrived.count <= Limits.childChannelDescriptorsMaximum else { throw Malformed() }
         while input.count - start >= 4 {
             let count = length(at: start)
-            guard count <= Limits.stateChannelFrameMaximum else { throw Malformed() }
+            guard count <= Limits.childChannelFrameMaximum else { throw Malformed() }
             let end = start + 4 + count
             guard end <= input.count else { break }
             defer { start = end }
@@ -149,8 +155,8 @@ final class StateChannel {
 }
 
 extension Limits {
-    /// Bytes of one frame between sidecar and state. A channel's message is the largest.
-    static let stateChannelFrameMaximum = channelMessageBytesMaximum + (64 << 10)
-    /// Connections on their way to the state's process, at either end.
-    static let stateChannelDescriptorsMaximum = 4096
+    /// Bytes of one frame on the channel. A published message is the largest.
+    static let childChannelFrameMaximum = channelMessageBytesMaximum + (64 << 10)
+    /// Descriptors on their way to the child, at either end.
+    static let childChannelDescriptorsMaximum = 4096
 }

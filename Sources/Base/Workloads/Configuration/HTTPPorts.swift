@@ -1,0 +1,196 @@
+// The ports that `serves` declares as `http`, and the entries of `accepts` that apply to them.
+
+import Identity
+import Primitives
+
+extension WorkloadName {
+    /// The name of all clients outside the mesh.
+    package static let outsideClients: WorkloadName = try! WorkloadName(namespace: "outside", name: "clients")
+
+    /// Whether this caller stands for outside clients of `callee`.
+    package func isOutsideClient(of callee: WorkloadName) -> Bool {
+        self == .outsideClients
+            || isOfMesh && (self == .gateway || self == .sites || self == callee.portRelay)
+    }
+}
+
+extension WorkloadConfiguration {
+    /// The program's ports whose requests are inspected. They are fixed while it runs.
+    package var httpProgramPorts: Set<UInt16> { Set(httpPorts.map { programPort(of: $0).port }) }
+
+    /// The program's port decides, so that a second served port that leads there can't bypass the rules.
+    package func isHTTP(_ port: ServicePort) -> Bool {
+        httpPorts.contains { programPort(of: $0) == programPort(of: port) }
+    }
+
+    /// The declared HTTP port that leads to this port of the program.
+    package func httpPort(leadingTo target: UInt16) -> ServicePort? {
+        httpPorts.filter { programPort(of: $0).port == target }.min()
+    }
+
+    /// The protocol as `serves` spells it.
+    func protocolName(of port: ServicePort) -> String {
+        httpPorts.contains(port) ? "http" : "\(port.protocol)"
+    }
+
+    /// Whether an entry lets the caller connect. Request rules open no port on which they can't be enforced.
+    package func admits(_ caller: WorkloadName, to port: ServicePort, by accept: Accept) -> Bool {
+        accept.from.matches(caller) && (accept.ports.isEmpty || accept.ports.contains(port.port))
+            && (accept.requests.isEmpty || isHTTP(port))
+    }
+
+    /// The requests that a caller may send to an HTTP port; nil for any request.
+    package func requestRules(for caller: WorkloadName, at port: ServicePort) -> [RequestRule]? {
+        guard caller != workload else { return nil }
+        guard caller.isOutsideClient(of: workload) else {
+            let entries: [Accept] = accepts.filter { admits(caller, to: port, by: $0) }
+            return entries.contains { $0.requests.isEmpty } ? nil : entries.flatMap(\.requests)
+        }
+        // `mesh apply` adds unrestricted entries for the gateway and the sites, which must not override these rules.
+        let rules: [RequestRule] = entries(covering: port).filter {
+            $0.from.matches(.outsideClients) || $0.from.matches(caller)
+        }.flatMap(\.requests)
+        return rules.isEmpty ? nil : rules
+    }
+
+    /// The entries for any served port that leads to the same port of the program.
+    private func entries(covering port: ServicePort) -> [Accept] {
+        accepts.filter {
+            $0.ports.isEmpty
+                || $0.ports.contains { programPort(of: ServicePort($0, .tcp)) == programPort(of: port) }
+        }
+    }
+
+    // MARK: Checks
+
+    /// The HTTP port that a published port or a site reaches. Its target names the program's port, or through a gateway a served port.
+    private func httpPort(reachedBy target: UInt16) -> ServicePort? {
+        httpPort(leadingTo: target) ?? httpPort(leadingTo: programPort(of: ServicePort(target, .tcp)).port)
+    }
+
+    func httpContradictions() -> [Contradiction] {
+        var found: [Contradiction] = []
+        for (index, accept) in accepts.enumerated() where !accept.requests.isEmpty {
+            let plain: UInt16? = accept.ports.first { !isHTTP(ServicePort($0, .tcp)) }
+            guard httpPorts.isEmpty || plain != nil else { continue }
+            let port: UInt16 = plain ?? servesNamed.first?.port ?? 8080
+            let error = ConfigurationError(
+                "accepts has request rules for \(accept.from), but "
+                    + (plain == nil ? "no port is" : "port \(port) is not")
+                    + " declared as http",
+                fix: "write serves: [{port: \(port), protocol: http}], or --serve \(port)/http")
+            found.append(Contradiction(key: "accepts", index: index, error: error))
+        }
+        for (index, line) in publish.enumerated()
+        where line.header != .none && line.callee == nil && httpPort(reachedBy: line.target) != nil {
+            let error = ConfigurationError(
+                "publish sends the PROXY protocol to port \(line.target), which is declared as http",
+                fix: "remove proxy, or declare the port as tcp")
+            found.append(Contradiction(key: "publish", index: index, error: error))
+        }
+        return found
+    }
+
+    /// Warns about rules that restrict less than they appear to.
+    package func httpDoubts() -> [Contradiction] {
+        guard !httpPorts.isEmpty else { return [] }
+        var found: [Contradiction] = []
+        for (index, accept) in accepts.enumerated() where !accept.requests.isEmpty {
+            guard case .exactly(let namespace) = accept.from.namespace,
+                case .exactly(let name) = accept.from.name,
+                let caller = try? WorkloadName(namespace: namespace, name: name),
+                httpPorts.contains(where: {
+                    admits(caller, to: $0, by: accept) && requestRules(for: caller, at: $0) == nil
+                })
+            else { continue }
+            let error = ConfigurationError(
+                "the request rules for \(caller) have no effect",
+                fix: caller == workload
+                    ? "remove them: a workload's own instances may send any request"
+                    : "narrow the other entry of accepts that allows this caller any request")
+            found.append(Contradiction(key: "accepts", index: index, error: error))
+        }
+        let published: [UInt16] = publish.filter { $0.callee == nil && $0.port.protocol == .tcp }.map(
+            \.target)
+        let sites: [ServicePort] = placement.sites.flatMap { site in
+            httpPorts.filter { site.port == nil || site.port.flatMap(httpPort(reachedBy:)) == $0 }
+        }
+        for port in Set(published.compactMap(httpPort(reachedBy:)) + sites).sorted() {
+            let entries: [Accept] = entries(covering: port)
+            guard let index = accepts.firstIndex(where: { !$0.requests.isEmpty && entries.contains($0) }),
+                !entries.contains(where: { $0.from.matches(.outsideClients) })
+            else { continue }
+            let error = ConfigurationError(
+                "port \(port.port) has request rules, but outside clients may send it any request",
+                fix:
+                    "add {from: outside/clients, requests: [\"GET /*\"]} to accepts, or outside/clients alone to confirm this"
+            )
+            found.append(Contradiction(key: "accepts", index: index, error: error))
+        }
+        return found
+    }
+}
+
+extension ConfigurationKey {
+    /// The same key, whose flag may be repeated for one caller to add request rules.
+    func withRequests() -> ConfigurationKey {
+        ConfigurationKey(
+            name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
+            read: read, value: value, differs: differs, copy: copy,
+            extend: { additions, configuration in
+                extend(additions, &configuration)
+                let restricted: [IdentityPattern] = additions.accepts.filter { !$0.requests.isEmpty }.map(
+                    \.from)
+                for entry in additions.accepts
+                where restricted.contains(entry.from) && !configuration.accepts.contains(entry) {
+                    configuration.accepts.append(entry)
+                }
+            })
+    }
+}
+
+// MARK: - Canonical form
+
+// Earlier releases skip unknown keys, but check the length of these rows. They therefore refuse a config with HTTP ports,
+// instead of running it without its rules.
+
+extension WorkloadConfiguration {
+    func row(of port: ServicePort) -> CBOR {
+        .array(
+            [.unsigned(UInt64(port.port)), .unsigned(UInt64(port.protocol.rawValue))]
+                + (httpPorts.contains(port) ? [.text("http")] : []))
+    }
+
+    mutating func addServedPort(row item: CBOR) throws(CBORError) {
+        let row = try CBORFields(array: item, of: "serves")
+        let served = try ServicePort(row.integer(0), row.choice(1))
+        try row.require(served.port > 0 || served.protocol == .tcp)
+        serves.append(served)
+        guard row.count > 2 else { return }
+        try row.require(
+            row.count == 3 && row[2] == .text("http") && served.protocol == .tcp && served != .any)
+        httpPorts.insert(served)
+    }
+}
+
+extension WorkloadConfiguration.Accept {
+    var row: CBOR {
+        .array(
+            [.text(from.description), .array(ports.map { .unsigned(UInt64($0)) })]
+                + (requests.isEmpty ? [] : [.texts(requests.map(\.description))]))
+    }
+
+    init(row item: CBOR) throws(CBORError) {
+        let row = try CBORFields(array: item, of: "accepts")
+        from = try row.text(0) { try IdentityPattern(parsing: $0, namespace: "", trustDomain: nil) }
+        ports = try row.list(1) { $0.asPort }
+        requests = row.has(2) ? try row.texts(2) { try RequestRule(parsing: $0) } : []
+        try row.require(row.count == (requests.isEmpty ? 2 : 3))
+    }
+
+    /// An entry with rules, in the form of a flag.
+    var spellingWithRequests: String {
+        "\(from)" + (ports.isEmpty ? "" : ":" + ports.map(String.init).joined(separator: ",")) + "="
+            + requests.map(\.description).joined(separator: ", ")
+    }
+}

@@ -1,0 +1,109 @@
+/// The path of an HTTP request, in the two readings that a rule has to match.
+///
+/// Servers disagree on escapes, backslashes, `;parameters` and repeated slashes, and mesh forwards paths unchanged. One reading
+/// therefore interprets none of these, and the other interprets all.
+package struct RequestPath: Hashable, Sendable {
+    /// The path as sent, with one spelling for each escape. Only bytes that a URL can't contain are decoded.
+    let raw: [UInt8]
+    /// The path decoded once, with `\` as `/`, without parameters, and with slashes merged.
+    let normalized: [UInt8]
+
+    private static let slash: UInt8 = UInt8(ascii: "/")
+    private static let dot: UInt8 = UInt8(ascii: ".")
+    private static let percent: UInt8 = UInt8(ascii: "%")
+
+    /// Returns nil if a server could resolve the target to a path that neither reading shows.
+    package init?(target: [UInt8]) {
+        guard let path = Self.path(in: target) else { return nil }
+        var raw: [UInt8] = []
+        var decoded: [UInt8] = []
+        raw.reserveCapacity(path.count)
+        decoded.reserveCapacity(path.count)
+        var bytes: ArraySlice<UInt8>.Iterator = path.makeIterator()
+        while let byte = bytes.next() {
+            guard byte > 0x20, byte != 0x7F, byte != UInt8(ascii: "#") else { return nil }
+            guard byte == Self.percent else {
+                raw.append(byte)
+                decoded.append(byte)
+                continue
+            }
+            guard let high = bytes.next().flatMap(Self.digit), let low = bytes.next().flatMap(Self.digit),
+                high | low != 0
+            else { return nil }
+            let value: UInt8 = high << 4 | low
+            decoded.append(value)
+            if Self.requiresEscape(value) { raw.append(value) } else { raw += Self.escape(value) }
+        }
+        guard let normalized = Self.normalize(decoded) else { return nil }
+        self.raw = raw
+        self.normalized = normalized
+    }
+
+    /// The target's path as printable ASCII. The query and the authority are omitted, because they may contain credentials.
+    package static func printable(_ target: [UInt8]) -> String {
+        guard let path = path(in: target) else { return "*" }
+        let shown: ArraySlice<UInt8> = path.prefix(200)
+        let text: [UInt8] = shown.flatMap {
+            $0 < 0x20 || $0 == 0x7F || requiresEscape($0) ? escape($0) : [$0]
+        }
+        return String(decoding: text, as: UTF8.self) + (shown.count < path.count ? "..." : "")
+    }
+
+    /// Removes the query, and the scheme and host of an absolute URL.
+    private static func path(in target: [UInt8]) -> ArraySlice<UInt8>? {
+        let path: ArraySlice<UInt8> = target.prefix { $0 != UInt8(ascii: "?") }
+        if path.first == slash { return path }
+        guard let scheme = ["http://", "https://"].first(where: { path.starts(with: $0.utf8) }) else {
+            return nil
+        }
+        let host: ArraySlice<UInt8> = path.dropFirst(scheme.utf8.count).prefix { $0 != slash }
+        let isPlain: Bool = host.allSatisfy {
+            (0x61...0x7A).contains($0 | 0x20) || "0123456789.-_:[]".utf8.contains($0)
+        }
+        return isPlain && host.contains { $0 != dot } && host.endIndex < path.endIndex
+            ? path[host.endIndex...] : nil
+    }
+
+    /// Returns nil for a path with a dot segment.
+    private static func normalize(_ decoded: [UInt8]) -> [UInt8]? {
+        var path: [UInt8] = []
+        path.reserveCapacity(decoded.count)
+        var segmentStart: Int = 0
+        var isInParameters: Bool = false
+        for byte in decoded {
+            if byte == slash || byte == UInt8(ascii: "\\") {
+                guard !isDotSegment(path[segmentStart...]) else { return nil }
+                if path.last != slash { path.append(slash) }
+                segmentStart = path.count
+                isInParameters = false
+            } else if byte == UInt8(ascii: ";") {
+                isInParameters = true
+            } else if !isInParameters {
+                path.append(byte)
+            }
+        }
+        return isDotSegment(path[segmentStart...]) ? nil : path
+    }
+
+    /// Whitespace is ignored, because some servers trim it. Python also treats the Latin-1 bytes 0x85 and 0xA0 as whitespace.
+    private static func isDotSegment(_ segment: ArraySlice<UInt8>) -> Bool {
+        segment.allSatisfy { $0 == dot || $0 <= 0x20 || $0 == 0x85 || $0 == 0xA0 }
+            && (1...2).contains(segment.count { $0 == dot })
+    }
+
+    private static func requiresEscape(_ byte: UInt8) -> Bool {
+        byte >= 0x80 || " \"<>[]^`{|}".utf8.contains(byte)
+    }
+
+    private static func escape(_ byte: UInt8) -> [UInt8] {
+        [percent] + [byte >> 4, byte & 15].map { $0 < 10 ? 0x30 + $0 : 0x37 + $0 }
+    }
+
+    private static func digit(_ byte: UInt8) -> UInt8? {
+        switch byte {
+        case 0x30...0x39: byte - 0x30
+        case 0x41...0x46, 0x61...0x66: (byte | 0x20) - 0x57
+        default: nil
+        }
+    }
+}

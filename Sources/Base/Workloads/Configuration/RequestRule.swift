@@ -1,0 +1,95 @@
+import Primitives
+
+/// A method and a path that a caller may request: `POST /orders`, or `GET /items/*`.
+package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
+    package let description: String
+    /// Nil for any method.
+    private let method: String?
+    private let path: RequestPath
+    private let isPrefix: Bool
+
+    /// The methods that SwiftNIO's parser accepts, except CONNECT.
+    package static let methods: [String] = [
+        "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE", "QUERY", "COPY", "LOCK", "MKCOL",
+        "MOVE",
+        "PROPFIND", "PROPPATCH", "SEARCH", "UNLOCK", "BIND", "REBIND", "UNBIND", "ACL", "REPORT",
+        "MKACTIVITY", "CHECKOUT",
+        "MERGE", "M-SEARCH", "NOTIFY", "SUBSCRIBE", "UNSUBSCRIBE", "PURGE", "MKCALENDAR", "LINK", "UNLINK",
+        "SOURCE",
+    ]
+
+    package init(parsing text: String) throws(ConfigurationError) {
+        func error(_ problem: String, fix: String) -> ConfigurationError {
+            ConfigurationError("the request rule \"\(text.prefix(80))\" \(problem)", fix: fix)
+        }
+        guard text.utf8.count <= Limits.requestRuleBytesMaximum else {
+            throw error("has \(text.utf8.count) bytes", fix: "use at most \(Limits.requestRuleBytesMaximum)")
+        }
+        let words: [Substring] = text.split(whereSeparator: \.isWhitespace)
+        guard words.count == 2, words[1].utf8.first == UInt8(ascii: "/") else {
+            throw error(
+                "is not one method and one path",
+                fix: "write \"GET /items/*\", with * for any method and %20 for a space in the path")
+        }
+        let name: String = words[0].uppercased()
+        guard name == "*" || Self.methods.contains(name) else {
+            throw error(
+                "has an unsupported method", fix: "use one method such as GET or POST, or * for any method")
+        }
+        isPrefix = words[1].hasSuffix("/*")
+        let target: [UInt8] = words[1].utf8.dropLast(isPrefix ? 1 : 0).map { $0 }
+        guard !target.contains(where: "*{}".utf8.contains) else {
+            throw error("has an unsupported wildcard", fix: "write an exact path, or end the path with /*")
+        }
+        guard !target.contains(UInt8(ascii: "?")) else {
+            throw error("has a query", fix: "remove it, because rules match only the path")
+        }
+        guard let path = RequestPath(target: target) else {
+            throw error(
+                "can never match",
+                fix: "remove . and .. segments, #, control characters and invalid % escapes")
+        }
+        self.path = path
+        method = name == "*" ? nil : name
+        description = "\(name) \(words[1])"
+    }
+
+    package func allows(_ method: String, _ request: RequestPath) -> Bool {
+        guard self.method ?? method == method else { return false }
+        guard isPrefix else { return request == path }
+        return request.raw.starts(with: path.raw) && request.normalized.starts(with: path.normalized)
+    }
+
+    /// Parses the `requests` of an entry of `accepts`. An empty list is refused, because an entry without rules allows everything.
+    package static func list(_ texts: [String]) throws(ConfigurationError) -> [RequestRule] {
+        guard !texts.isEmpty else {
+            throw ConfigurationError(
+                "requests is empty",
+                fix: "list rules such as \"GET /items/*\", or remove the entry to refuse this caller")
+        }
+        guard texts.count <= Limits.requestRulesMaximum else {
+            throw ConfigurationError(
+                "requests has \(texts.count) rules", fix: "keep at most \(Limits.requestRulesMaximum)")
+        }
+        return try texts.map(RequestRule.init(parsing:))
+    }
+
+    /// Parses the form of a flag: `GET /items/*, POST /orders`. A path may contain commas, so only a comma that ends a word separates.
+    static func list(inline text: Substring) throws(ConfigurationError) -> [RequestRule] {
+        let words: [Substring] = text.split(whereSeparator: \.isWhitespace)
+        var texts: [String] = []
+        var start: Int = 0
+        for (index, word) in words.enumerated() where word.hasSuffix(",") || index == words.count - 1 {
+            texts.append(
+                String(words[start...index].joined(separator: " ").dropLast(index < words.count - 1 ? 1 : 0)))
+            start = index + 1
+        }
+        return try list(texts)
+    }
+}
+
+extension Limits {
+    /// The rules in one entry of `accepts`.
+    package static let requestRulesMaximum: Int = 256
+    package static let requestRuleBytesMaximum: Int = 1_024
+}

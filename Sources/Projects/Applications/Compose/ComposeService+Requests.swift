@@ -1,0 +1,59 @@
+// The mappings in `x-mesh`'s `serves` and `accepts`, translated to the form of their flags.
+
+import Workloads
+
+extension ComposeService {
+    static func entryTexts(_ value: ComposeValue, of key: ConfigurationKey) throws(FileNote) -> [String] {
+        let known: [String] =
+            key.form == .ports ? ["port", "to", "protocol"] : ["from", "ports", "requests"]
+        func isEntry(_ item: ComposeValue) -> Bool { item.entries.contains { known.contains($0.key) } }
+        guard value.items.contains(where: isEntry) else {
+            return try value.strings(key.name, joint: key.joint)
+        }
+        var texts: [String] = []
+        for item in value.items {
+            guard isEntry(item) else {
+                texts.append(try item.string(key.name))
+                continue
+            }
+            var fields: [String: ComposeValue] = [:]
+            for entry in item.entries {
+                guard known.contains(entry.key) else {
+                    throw entry.value.note(
+                        "an entry of \(key.name) has no key \(entry.key)",
+                        fix: "use \(known.joined(separator: ", "))")
+                }
+                // An empty value must not pass for an omitted key, which allows more.
+                guard !entry.value.items.isEmpty else {
+                    throw entry.value.note("\(entry.key) is empty", fix: "add a value, or remove the entry")
+                }
+                fields[entry.key] = entry.value
+            }
+            guard let first = try fields[known[0]]?.string(known[0]) else {
+                throw item.note("an entry of \(key.name) has no \(known[0])", fix: "add \(known[0]): to it")
+            }
+            texts.append(first + (try key.form == .ports ? portSuffix(fields) : callerSuffix(fields)))
+        }
+        return texts
+    }
+
+    private static func portSuffix(_ fields: [String: ComposeValue]) throws(FileNote) -> String {
+        var text: String = ""
+        if let target = try fields["to"]?.string("to") { text += ":" + target }
+        if let name = try fields["protocol"]?.string("protocol") { text += "/" + name }
+        return text
+    }
+
+    private static func callerSuffix(_ fields: [String: ComposeValue]) throws(FileNote) -> String {
+        var text: String = ""
+        if let ports = try fields["ports"]?.strings("ports") { text += ":" + ports.joined(separator: ",") }
+        var rules: [String] = []
+        for item in fields["requests"]?.items ?? [] {
+            let rule: String = try item.string("requests")
+            rules.append(
+                try item.checked { () throws(ConfigurationError) in try RequestRule(parsing: rule).description
+                })
+        }
+        return rules.isEmpty ? text : text + "=" + rules.joined(separator: ", ")
+    }
+}

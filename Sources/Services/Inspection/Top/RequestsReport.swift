@@ -1,0 +1,66 @@
+// The HTTP requests in `mesh top` and on the status page: one row for each instance, caller, port and rule.
+
+import HostClient
+import HostSupport
+import Workloads
+
+package enum RequestsReport {
+    /// The rows of an instance since an earlier sample; without one, since its sidecar started.
+    static func rows(of sample: TopSample, since before: TopSample?) -> [JSON] {
+        let (old, seconds): (TopSample?, Double) = sample.interval(since: before)
+        func number(_ value: Double?) -> JSON {
+            value.flatMap { Int(exactly: $0.rounded()) }.map(JSON.number) ?? .null
+        }
+        return sample.requests.sorted {
+            ($0.key.caller, $0.key.port, $0.key.rule) < ($1.key.caller, $1.key.port, $1.key.rule)
+        }
+        .map { key, total in
+            let series: RequestSeries = total.subtracting(old?.requests[key])
+            return .object([
+                "workload": .text(sample.instance.workload), "instance": .text(sample.instance.id),
+                "caller": .text(key.caller), "port": .number(key.port), "rule": .text(key.rule),
+                "span_ms": number(seconds * 1_000), "requests": number(series.requests),
+                "errors": number(series.errors),
+                "refused": number(series.refused), "p50_us": number(series.latency(0.5).map { $0 * 1e6 }),
+                "p99_us": number(series.latency(0.99).map { $0 * 1e6 }),
+            ])
+        }
+    }
+
+    /// - Parameter reports: of `TopWatch`; the host is nil for this one.
+    package static func rows(in reports: [(host: String?, report: JSON)]) -> [JSON] {
+        reports.flatMap { host, report in report["requests"].list.map { $0.from(host) } }
+    }
+
+    /// Empty if no HTTP port has had a request. Without `ownHost` there is no HOST column.
+    package static func text(_ rows: [JSON], ownHost: String?) -> String {
+        guard !rows.isEmpty else { return "" }
+        var table = Table(
+            [
+                "HTTP PORT", "INSTANCE", "CALLER", "RULE", ">REQUESTS/S", ">ERRORS", ">REFUSED", ">P50",
+                ">P99",
+            ] + (ownHost == nil ? [] : ["HOST"]))
+        for row in rows {
+            let rate: Double =
+                Double(row["requests"].integer ?? 0) * 1_000 / Double(max(1, row["span_ms"].integer ?? 0))
+            let names: [String] = [
+                "\(row["workload"].text ?? "-"):\(row["port"].integer ?? 0)",
+                String((row["instance"].text ?? "-").prefix(8)),
+                row["caller"].text ?? "-", row["rule"].text ?? "-",
+            ]
+            let counts: [String] = ["errors", "refused"].map { "\(row[$0].integer ?? 0)" }
+            let latencies: [String] = ["p50_us", "p99_us"].map { key in
+                row[key].integer.map { TopWatch.decimal(Double($0) / 1_000) + " ms" } ?? "-"
+            }
+            let host: [String] = ownHost.map { [row["host"].text ?? $0] } ?? []
+            table.add(names + [TopWatch.decimal(rate)] + counts + latencies + host)
+        }
+        return "\n" + table.text
+    }
+
+    package static func answer(hosts: HostSelection, _ paths: MeshPaths) throws -> CommandOutput {
+        var view = try DomainView(hosts, paths, about: nil) { true }
+        let rows: [JSON] = rows(in: try TopWatch.reports(of: nil, in: &view))
+        return view.completing(CommandOutput(text: "\(JSON.object(["requests": .list(rows)]))\n"))
+    }
+}

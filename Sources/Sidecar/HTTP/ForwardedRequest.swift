@@ -1,0 +1,155 @@
+// Checks a parsed request, and encodes it again for the program. The framing comes from what was parsed, so that the program
+// and mesh agree on where each request ends.
+
+import NIOCore
+import Workloads
+
+struct ForwardedRequest {
+    let method: String
+    let isChunked: Bool
+    let hasBody: Bool
+    private(set) var expectsContinue: Bool = false
+    private(set) var isWebSocket: Bool = false
+    private(set) var keepsAlive: Bool = false
+    /// The lowercased options of `Connection`.
+    private var options: Set<String> = []
+
+    /// Some servers ignore the body of these requests, and would read it as the next request.
+    private static let bodilessMethods: [String] = ["GET", "HEAD", "DELETE", "OPTIONS", "TRACE"]
+
+    /// Returns nil for a request that servers could read in different ways.
+    init?(_ reader: HTTPReader) {
+        method = reader.method
+        isChunked = reader.isChunked
+        hasBody = isChunked || reader.contentLength > 0
+        guard reader.isHTTP1, RequestRule.methods.contains(method), reader.contentLength <= Int64.max,
+            reader.target.allSatisfy({ $0 > 0x20 && $0 != 0x7F })
+        else { return nil }
+        var (hosts, framings): (Int, Int) = (0, 0)
+        for field in reader.fields {
+            switch reader.role(of: field) {
+            case .host: hosts += 1
+            case .contentLength: framings += 1
+            case .transferEncoding:
+                framings += 1
+                guard isChunked, reader.isHTTP11, reader.tokens(of: field) == ["chunked"] else { return nil }
+            case .connection: options.formUnion(reader.tokens(of: field))
+            case .upgrade: isWebSocket = isWebSocket || reader.tokens(of: field).contains("websocket")
+            case .expect: expectsContinue = true
+            case .invalid: return nil
+            case .removed, .other: break
+            }
+        }
+        guard hosts <= 1, framings <= 1 else { return nil }
+        isWebSocket = isWebSocket && options.contains("upgrade") && !hasBody
+        keepsAlive =
+            !options.contains("close") && (reader.isHTTP11 || options.contains("keep-alive"))
+            && !(hasBody && Self.bodilessMethods.contains(method))
+    }
+
+    func writeHead(_ reader: HTTPReader, caller: String, to output: inout ByteBuffer) {
+        output.writeString(method)
+        output.writeStaticString(" ")
+        output.writeBytes(reader.target)
+        output.writeStaticString(reader.isHTTP11 ? " HTTP/1.1\r\n" : " HTTP/1.0\r\n")
+        // A server that stops reading headers after some number of them still sees the caller and the framing.
+        for field in reader.fields {
+            switch reader.role(of: field) {
+            case .host: reader.write(field, to: &output)
+            case .contentLength: output.writeString("Content-Length: \(reader.contentLength)\r\n")
+            case .transferEncoding: output.writeStaticString("Transfer-Encoding: chunked\r\n")
+            default: break
+            }
+        }
+        output.writeStaticString("Mesh-Caller: ")
+        output.writeString(caller)
+        output.writeStaticString("\r\n")
+        writeConnection(to: &output)
+        let hopByHop: Set<String> = options.filter { !["close", "keep-alive", "upgrade", "te"].contains($0) }
+        for field in reader.fields {
+            let role: FieldRole = reader.role(of: field)
+            guard role == .other || role == .expect,
+                hopByHop.isEmpty || !hopByHop.contains(reader.name(of: field))
+            else { continue }
+            reader.write(field, to: &output)
+        }
+        output.writeStaticString("\r\n")
+    }
+
+    /// The caller's connection has exactly one connection to the program, so its options apply to both.
+    private func writeConnection(to output: inout ByteBuffer) {
+        if isWebSocket {
+            output.writeStaticString("Connection: Upgrade\r\nUpgrade: websocket\r\n")
+        } else if !keepsAlive {
+            output.writeStaticString("Connection: close\r\n")
+        } else if options.contains("keep-alive") {
+            output.writeStaticString("Connection: keep-alive\r\n")
+        }
+    }
+
+    func writeBody(_ reader: HTTPReader, to output: inout ByteBuffer) {
+        let count: Int = reader.body.reduce(0) { $0 + $1.count }
+        guard count > 0 else { return }
+        if isChunked { output.writeString(String(count, radix: 16) + "\r\n") }
+        for part in reader.body { output.writeBytes(part) }
+        if isChunked { output.writeStaticString("\r\n") }
+    }
+
+    func writeEnd(_ reader: HTTPReader, to output: inout ByteBuffer) {
+        guard isChunked else { return }
+        output.writeStaticString("0\r\n")
+        for field in reader.fields where reader.role(of: field) == .other { reader.write(field, to: &output) }
+        output.writeStaticString("\r\n")
+    }
+}
+
+private enum FieldRole {
+    case host, contentLength, transferEncoding, connection, upgrade, expect, removed, invalid, other
+
+    private static let names: [(name: StaticString, role: FieldRole)] = [
+        ("host", .host), ("content-length", .contentLength), ("transfer-encoding", .transferEncoding),
+        ("connection", .connection), ("upgrade", .upgrade), ("expect", .expect), ("mesh-caller", .removed),
+        ("keep-alive", .removed), ("proxy-connection", .removed), ("http2-settings", .removed),
+    ]
+
+    /// CGI-style servers turn punctuation into `_`, so `Mesh_Caller` and `Content.Length` would pass for the real headers.
+    init(_ name: UnsafeBufferPointer<UInt8>) {
+        self = name.last ?? 0 <= 0x20 ? .invalid : .other
+        for known in Self.names where self == .other && known.name.utf8CodeUnitCount == name.count {
+            var isExact: Bool = true
+            let matches: Bool = name.indices.allSatisfy { index in
+                let (byte, expected): (UInt8, UInt8) = (name[index], known.name.utf8Start[index])
+                guard expected == UInt8(ascii: "-") else { return byte | 0x20 == expected }
+                isExact = isExact && byte == expected
+                return !(0x61...0x7A).contains(byte | 0x20) && !(0x30...0x39).contains(byte)
+            }
+            if matches { self = isExact ? known.role : .removed }
+        }
+    }
+}
+
+extension HTTPReader {
+    fileprivate func role(of field: Field) -> FieldRole {
+        fieldBytes.withUnsafeBufferPointer { FieldRole(UnsafeBufferPointer(rebasing: $0[field.name])) }
+    }
+
+    fileprivate func name(of field: Field) -> String { Self.lowercased(fieldBytes[field.name]) }
+
+    /// The lowercased items of a comma-separated value.
+    fileprivate func tokens(of field: Field) -> [String] {
+        fieldBytes[field.value].split { $0 == UInt8(ascii: ",") || $0 <= 0x20 }.map(Self.lowercased)
+    }
+
+    private static func lowercased(_ bytes: ArraySlice<UInt8>) -> String {
+        String(decoding: bytes.map { (0x41...0x5A).contains($0) ? $0 | 0x20 : $0 }, as: UTF8.self)
+    }
+
+    fileprivate func write(_ field: Field, to output: inout ByteBuffer) {
+        fieldBytes.withUnsafeBytes { bytes in
+            output.writeBytes(UnsafeRawBufferPointer(rebasing: bytes[field.name]))
+            output.writeStaticString(": ")
+            output.writeBytes(UnsafeRawBufferPointer(rebasing: bytes[field.value]))
+            output.writeStaticString("\r\n")
+        }
+    }
+}

@@ -1,0 +1,280 @@
+// The HTTP/1 state of one connection between a caller and the program. It performs no I/O.
+//
+// Theory of operation
+//
+//       caller ──▶ parse ──▶ rules ──▶ encode again ──▶ toProgram
+//     toCaller ◀── the same bytes ◀── parse, to find each response's end ◀── program
+//
+//   One request is in progress at a time. Bytes that follow it wait in `backlog` until its response is complete, so each request
+//   is decided by the rules of the moment at which the program gets it, and mesh's own responses keep their place in the order.
+
+import NIOCore
+import Primitives
+import SidecarProtocol
+import Workloads
+
+final class HTTPExchange {
+    enum Event: Equatable {
+        /// The latency is nil unless the program has responded.
+        case counted(rule: String, RequestOutcome, latency: MonotonicTime.Duration?)
+        case refused(request: String, RequestRefusal)
+    }
+
+    /// How a side's connection ends after its output.
+    enum Ending { case finish, reset }
+
+    private enum RequestState { case head, body, discardedBody, complete, tunnel, closed }
+    private enum ResponseState { case idle, head, body, tunnel }
+
+    // The owner removes what it has sent or handled.
+    var toProgram = ByteBuffer()
+    var toCaller = ByteBuffer()
+    var events: [Event] = []
+    private(set) var callerEnding: Ending?
+    private(set) var programEnding: Ending?
+    /// When the first bytes of an incomplete request head arrived.
+    private(set) var headStartedAt: MonotonicTime?
+
+    private var grant: RequestGrant
+    private let requests = HTTPReader(.requests)
+    private let responses = HTTPReader(.responses)
+    private var requestState: RequestState = .head
+    private var responseState: ResponseState = .idle
+    private var request: ForwardedRequest?
+    private var rule: String = RequestDecision.noRule
+    private var forwardedAt = MonotonicTime(nanoseconds: 0)
+    private var isAwaitingContinue: Bool = false
+    private var keepsAlive: Bool = true
+    private var backlog = ByteBuffer()
+    /// An incomplete response head is held back, so that mesh can still respond in its place.
+    private var responseHead = ByteBuffer()
+    private var hasCallerEnded: Bool = false
+
+    init(_ grant: RequestGrant) { self.grant = grant }
+
+    /// Whether all further input is discarded.
+    var isClosed: Bool { requestState == .closed }
+
+    var wantsCallerInput: Bool {
+        // A caller that doesn't read mesh's own responses must not make them pile up.
+        let mayRespond: Bool = requestState == .head || requestState == .discardedBody
+        return toProgram.readableBytes == 0 && backlog.readableBytes < Limits.httpReadBytes
+            && !(mayRespond && toCaller.readableBytes > 0)
+    }
+
+    var wantsProgramInput: Bool { toCaller.readableBytes == 0 }
+
+    // MARK: Requests
+
+    func receiveFromCaller(_ bytes: UnsafeRawBufferPointer, at now: MonotonicTime) {
+        var input: UnsafeRawBufferPointer = bytes
+        readRequests(&input, at: now)
+        guard !input.isEmpty else { return }
+        backlog.discardReadBytes()
+        backlog.writeBytes(input)
+    }
+
+    func callerEnded() {
+        hasCallerEnded = true
+        passCallerEnd()
+    }
+
+    private func passCallerEnd() {
+        guard hasCallerEnded, backlog.readableBytes == 0 else { return }
+        programEnding = programEnding ?? .finish
+    }
+
+    /// Leaves only the bytes that must wait for the current response.
+    private func readRequests(_ input: inout UnsafeRawBufferPointer, at now: MonotonicTime) {
+        while requestState != .complete {
+            if requestState == .tunnel || requestState == .closed {
+                if requestState == .tunnel { toProgram.writeBytes(input) }
+                input = UnsafeRawBufferPointer(start: nil, count: 0)
+                return
+            }
+            let event: HTTPReader.Event = requests.read(&input)
+            if requestState == .body { request?.writeBody(requests, to: &toProgram) }
+            switch event {
+            case .needsInput:
+                if requests.isInHead, headStartedAt == nil { headStartedAt = now }
+                return
+            case .head: startRequest(at: now)
+            case .end:
+                if requestState == .body { request?.writeEnd(requests, to: &toProgram) }
+                requestState = .complete
+                if responseState == .idle { finishRequest() }
+            case .malformed: fail(.malformed)
+            case .oversized: fail(.oversized)
+            }
+        }
+    }
+
+    private func startRequest(at now: MonotonicTime) {
+        headStartedAt = nil
+        guard let request = ForwardedRequest(requests) else { return fail(.malformed) }
+        self.request = request
+        keepsAlive = request.keepsAlive
+        isAwaitingContinue = request.expectsContinue && request.hasBody
+        switch grant.decide(request.method, requests.target) {
+        case .allowed(let rule):
+            self.rule = rule
+            forwardedAt = now
+            request.writeHead(requests, caller: grant.caller, to: &toProgram)
+            (requestState, responseState) = (.body, .head)
+        case .refused(let refusal):
+            record(refusal, of: request)
+            // A client that waits for 100 Continue may or may not send its body now.
+            guard refusal == .noRule, !isAwaitingContinue else {
+                return fail(.refused(refusal, caller: grant.caller))
+            }
+            respond(.refused(refusal, caller: grant.caller))
+            requestState = .discardedBody
+        }
+    }
+
+    /// Both the request and its response are complete.
+    private func finishRequest() {
+        request = nil
+        rule = RequestDecision.noRule
+        if keepsAlive { requestState = .head } else { close() }
+    }
+
+    // MARK: Responses
+
+    func receiveFromProgram(_ bytes: UnsafeRawBufferPointer, at now: MonotonicTime) {
+        var input: UnsafeRawBufferPointer = bytes
+        while responseState == .head || responseState == .body {
+            let before: UnsafeRawBufferPointer = input
+            let event: HTTPReader.Event = responses.read(&input)
+            guard event != .malformed, event != .oversized else { return fail(.badResponse) }
+            let consumed = UnsafeRawBufferPointer(rebasing: before[..<(before.count - input.count)])
+            if responseState == .body {
+                toCaller.writeBytes(consumed)
+            } else {
+                responseHead.writeBytes(consumed)
+            }
+            if event == .needsInput { return }
+            if event == .head { startResponse(at: now) } else if responseState == .body { finishResponse() }
+        }
+        if responseState == .tunnel {
+            toCaller.writeBytes(input)
+        } else if !input.allSatisfy({ $0 == 0x0D || $0 == 0x0A }) {
+            // The program has answered something that mesh didn't see as a request, so no rule covers this response.
+            close()
+            programEnding = programEnding ?? .finish
+        }
+        readBacklog(at: now)
+    }
+
+    private func startResponse(at now: MonotonicTime) {
+        let status: Int = responses.status
+        guard responses.isHTTP1, status >= 100, status != 101 || request?.isWebSocket == true else {
+            return fail(.badResponse)
+        }
+        toCaller.writeBuffer(&responseHead)
+        if responseHead.capacity > 4_096 { responseHead = ByteBuffer() } else { responseHead.clear() }
+        if status < 200 || request?.method == "HEAD" { responses.skipBody() }
+        if status == 100 { isAwaitingContinue = false }
+        guard status >= 200 || status == 101 else { return }
+        events.append(.counted(rule: rule, RequestOutcome(status: status), latency: now - forwardedAt))
+        if status == 101 {
+            (requestState, responseState) = (.tunnel, .tunnel)
+        } else {
+            keepsAlive = keepsAlive && responses.keepsAlive
+            responseState = .body
+        }
+    }
+
+    private func finishResponse() {
+        responseState = .idle
+        if requestState == .complete {
+            finishRequest()
+        } else if isAwaitingContinue {
+            // The program has declined the body, and might read it as the next request.
+            close()
+            programEnding = programEnding ?? .finish
+        }
+    }
+
+    private func readBacklog(at now: MonotonicTime) {
+        guard backlog.readableBytes > 0 else { return }
+        var waiting: ByteBuffer = backlog
+        waiting.readWithUnsafeReadableBytes { bytes in
+            var input: UnsafeRawBufferPointer = bytes
+            readRequests(&input, at: now)
+            return bytes.count - input.count
+        }
+        backlog = waiting.readableBytes > 0 ? waiting : ByteBuffer()
+        passCallerEnd()
+    }
+
+    /// Passes the program's FIN on. mesh adds no 502, because clients retry a request whose idle connection was just closed.
+    func programEnded() {
+        abandonResponse()
+        keepsAlive = false
+        callerEnding = callerEnding ?? .finish
+        // A program that has closed only its own direction may still be reading.
+        if requestState != .body, requestState != .tunnel { close() }
+    }
+
+    /// Counts a request that will get no response.
+    func abandonResponse() {
+        if responseState == .head { events.append(.counted(rule: rule, .aborted, latency: nil)) }
+        responseState = .idle
+    }
+
+    // MARK: Refusals
+
+    /// Applies new rules, also to the request in progress.
+    func adopt(_ grant: RequestGrant) {
+        self.grant = grant
+        guard let request, requestState != .discardedBody,
+            case .refused(let refusal) = grant.decide(request.method, requests.target)
+        else { return }
+        record(refusal, of: request)
+        rule = RequestDecision.noRule
+        fail(.refused(refusal, caller: grant.caller))
+    }
+
+    func expireHead(at now: MonotonicTime) {
+        if let headStartedAt, now - headStartedAt >= Limits.requestHeadTimeout { fail(.timeout) }
+    }
+
+    private func record(_ refusal: RequestRefusal, of request: ForwardedRequest) {
+        events.append(
+            .refused(request: "\(request.method) \(RequestPath.printable(requests.target))", refusal))
+    }
+
+    private func respond(_ response: LocalResponse) {
+        response.write(to: &toCaller, hasBody: request?.method != "HEAD", keepsAlive: keepsAlive)
+        events.append(.counted(rule: rule, response.outcome, latency: nil))
+    }
+
+    /// Ends the connection. A side that has part of a message gets a reset, so that it can't take that part for the whole.
+    private func fail(_ response: LocalResponse) {
+        keepsAlive = false
+        let isForwarded: Bool = requestState != .head && requestState != .discardedBody
+        if requestState == .head || responseState == .head {
+            respond(response)
+        } else if isForwarded {
+            callerEnding = .reset
+        }
+        programEnding = isForwarded ? .reset : .finish
+        if isForwarded { toProgram = ByteBuffer() }
+        close()
+    }
+
+    private func close() {
+        (requestState, responseState) = (.closed, .idle)
+        request = nil
+        headStartedAt = nil
+        backlog = ByteBuffer()
+        callerEnding = callerEnding ?? .finish
+        passCallerEnd()
+    }
+}
+
+extension Limits {
+    /// The size of one read in the HTTP process, which also bounds a connection's buffers.
+    static let httpReadBytes: Int = 64 << 10
+}

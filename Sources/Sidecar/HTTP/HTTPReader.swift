@@ -1,0 +1,228 @@
+// Reads HTTP/1 messages with SwiftNIO's parser, llhttp.
+//
+// NIOHTTP1's `HTTPDecoder` wraps the same parser, but doesn't suit a transparent proxy: it replaces header bytes that aren't
+// UTF-8, drops reason phrases, can't pause between pipelined requests, and doesn't report where a message ends.
+
+import CNIOLLHTTP
+import Primitives
+
+final class HTTPReader {
+    enum Kind { case requests, responses }
+
+    enum Event {
+        /// All input is consumed.
+        case needsInput
+        case head
+        case end
+        case malformed
+        case oversized
+    }
+
+    /// A header or trailer, as ranges of `fieldBytes`.
+    struct Field {
+        let name: Range<Int>
+        let value: Range<Int>
+    }
+
+    // These are collected for requests only, because responses are forwarded as they arrive.
+    private(set) var target: [UInt8] = []
+    /// The headers after `.head`, and the trailers after `.end`.
+    private(set) var fields: [Field] = []
+    private(set) var fieldBytes: [UInt8] = []
+    /// The parts of the last input that belong to the body.
+    private(set) var body: [UnsafeRawBufferPointer] = []
+    /// Whether a message has started, and its head is incomplete.
+    private(set) var isInHead: Bool = false
+
+    private let kind: Kind
+    private let parser: UnsafeMutablePointer<llhttp_t> = .allocate(capacity: 1)
+    private var event: Event = .needsInput
+    private var nameEnd: Int = 0
+    private var isTargetComplete: Bool = true
+    /// The bytes that the head may still have; nil after the head.
+    private var headRoom: Int?
+
+    init(_ kind: Kind) {
+        self.kind = kind
+        restart()
+    }
+
+    deinit { parser.deallocate() }
+
+    // MARK: The current message
+
+    var method: String {
+        String(cString: c_nio_llhttp_method_name(llhttp_method_t(UInt32(parser.pointee.method))))
+    }
+    var status: Int { Int(parser.pointee.status_code) }
+    var isHTTP1: Bool { parser.pointee.http_major == 1 }
+    var isHTTP11: Bool { isHTTP1 && parser.pointee.http_minor == 1 }
+    var isChunked: Bool { UInt32(parser.pointee.flags) & F_CHUNKED.rawValue != 0 }
+    /// Valid directly after `.head`.
+    var contentLength: UInt64 { parser.pointee.content_length }
+    var keepsAlive: Bool { c_nio_llhttp_should_keep_alive(parser) != 0 }
+
+    /// Declares, after `.head`, that the response has no body regardless of its headers.
+    func skipBody() { parser.pointee.flags |= UInt16(F_SKIPBODY.rawValue) }
+
+    // MARK: Reading
+
+    /// Consumes input up to the next event. After `.head` it must be called again, even without input. A failure is final.
+    func read(_ input: inout UnsafeRawBufferPointer) -> Event {
+        switch event {
+        case .malformed, .oversized: return event
+        case .end: restart()
+        case .head:
+            removeFields()
+            c_nio_llhttp_resume(parser)
+        case .needsInput: break
+        }
+        event = .needsInput
+        if !body.isEmpty { body.removeAll(keepingCapacity: body.capacity <= 16) }
+        // llhttp rejects bytes above 127 in a target, but curl sends them and servers accept them. It gets a letter in their place.
+        while !isTargetComplete, let index = Self.firstHighByte(inLineOf: input) {
+            parse(&input, atMost: index)
+            guard event == .needsInput else { return event }
+            guard !isTargetComplete, !target.isEmpty else { break }
+            withUnsafeBytes(of: UInt8(ascii: "x")) {
+                var letter: UnsafeRawBufferPointer = $0
+                parse(&letter)
+            }
+            guard event == .needsInput else { return event }
+            target[target.count - 1] = input[0]
+            input = UnsafeRawBufferPointer(rebasing: input[1...])
+        }
+        parse(&input)
+        return event
+    }
+
+    private static func firstHighByte(inLineOf input: UnsafeRawBufferPointer) -> Int? {
+        input.drop { $0 == 0x0D || $0 == 0x0A }.firstIndex { $0 >= 0x80 || $0 == 0x0A }.flatMap {
+            input[$0] == 0x0A ? nil : $0
+        }
+    }
+
+    private func parse(_ input: inout UnsafeRawBufferPointer, atMost limit: Int = .max) {
+        // llhttp needs a valid address even for empty input.
+        let start: UnsafeRawPointer = input.baseAddress ?? UnsafeRawPointer(parser)
+        var count: Int = min(input.count, limit, headRoom ?? .max)
+        switch c_nio_llhttp_execute_swift(parser, start, count) {
+        case HPE_OK:
+            headRoom? -= count
+            if headRoom == 0 { event = .oversized }
+        case HPE_PAUSED: count = UnsafeRawPointer(c_nio_llhttp_get_error_pos(parser)) - start
+        default: if event != .oversized { event = .malformed }
+        }
+        input = UnsafeRawBufferPointer(start: start + count, count: input.count - count)
+    }
+
+    /// Each message gets a fresh parser, so that the exchange alone decides about upgrades and the connection's end.
+    private func restart() {
+        switch kind {
+        case .requests:
+            c_nio_llhttp_init(parser, HTTP_REQUEST, Self.requestSettings)
+            headRoom = Limits.requestHeadBytesMaximum
+            isTargetComplete = false
+            target.removeAll(keepingCapacity: target.capacity <= 4_096)
+            removeFields()
+        case .responses:
+            c_nio_llhttp_init(parser, HTTP_RESPONSE, Self.responseSettings)
+            headRoom = Limits.responseHeadBytesMaximum
+            // Clients tolerate these mistakes, so programs that make them must keep working.
+            c_nio_llhttp_set_lenient_headers(parser, 1)
+            c_nio_llhttp_set_lenient_chunked_length(parser, 1)
+            c_nio_llhttp_set_lenient_optional_cr_before_lf(parser, 1)
+            c_nio_llhttp_set_lenient_spaces_after_chunk_size(parser, 1)
+        }
+        parser.pointee.data = Unmanaged.passUnretained(self).toOpaque()
+    }
+
+    private func removeFields() {
+        guard !fields.isEmpty else { return }
+        fields.removeAll(keepingCapacity: true)
+        fieldBytes.removeAll(keepingCapacity: fieldBytes.capacity <= 4_096)
+    }
+
+    // MARK: Callbacks
+
+    private static func of(_ parser: UnsafeMutablePointer<llhttp_t>?) -> HTTPReader {
+        Unmanaged<HTTPReader>.fromOpaque(parser!.pointee.data).takeUnretainedValue()
+    }
+
+    private func pause(at event: Event) -> Int32 {
+        self.event = event
+        isInHead = false
+        headRoom = nil
+        return Int32(HPE_PAUSED.rawValue)
+    }
+
+    private func appendToField(_ bytes: UnsafeRawBufferPointer) -> Int32 {
+        guard fields.count < Limits.requestFieldsMaximum,
+            fieldBytes.count + bytes.count <= Limits.requestHeadBytesMaximum
+        else {
+            event = .oversized
+            return -1
+        }
+        fieldBytes.append(contentsOf: bytes)
+        return 0
+    }
+
+    private func endField() {
+        fields.append(
+            Field(name: (fields.last?.value.upperBound ?? 0)..<nameEnd, value: nameEnd..<fieldBytes.count))
+    }
+
+    // The settings are never written after their creation.
+    private nonisolated(unsafe) static let requestSettings: UnsafePointer<llhttp_settings_t> = makeSettings(
+        .requests)
+    private nonisolated(unsafe) static let responseSettings: UnsafePointer<llhttp_settings_t> = makeSettings(
+        .responses)
+
+    private static func makeSettings(_ kind: Kind) -> UnsafePointer<llhttp_settings_t> {
+        let settings: UnsafeMutablePointer<llhttp_settings_t> = .allocate(capacity: 1)
+        c_nio_llhttp_settings_init(settings)
+        settings.pointee.on_headers_complete = { HTTPReader.of($0).pause(at: .head) }
+        settings.pointee.on_message_complete = { HTTPReader.of($0).pause(at: .end) }
+        guard kind == .requests else { return UnsafePointer(settings) }
+        settings.pointee.on_message_begin = {
+            HTTPReader.of($0).isInHead = true
+            return 0
+        }
+        // llhttp also accepts the protocols RTSP and ICE.
+        settings.pointee.on_protocol = {
+            UnsafeRawBufferPointer(start: $1, count: $2).allSatisfy("HTP".utf8.contains) ? 0 : -1
+        }
+        settings.pointee.on_url = {
+            HTTPReader.of($0).target.append(contentsOf: UnsafeRawBufferPointer(start: $1, count: $2))
+            return 0
+        }
+        settings.pointee.on_url_complete = {
+            HTTPReader.of($0).isTargetComplete = true
+            return 0
+        }
+        settings.pointee.on_header_field = {
+            HTTPReader.of($0).appendToField(UnsafeRawBufferPointer(start: $1, count: $2))
+        }
+        settings.pointee.on_header_value = settings.pointee.on_header_field
+        settings.pointee.on_header_field_complete = {
+            HTTPReader.of($0).nameEnd = HTTPReader.of($0).fieldBytes.count
+            return 0
+        }
+        settings.pointee.on_header_value_complete = {
+            HTTPReader.of($0).endField()
+            return 0
+        }
+        settings.pointee.on_body = {
+            HTTPReader.of($0).body.append(UnsafeRawBufferPointer(start: $1, count: $2))
+            return 0
+        }
+        return UnsafePointer(settings)
+    }
+}
+
+extension Limits {
+    /// A request's line and headers; also its trailers.
+    static let requestHeadBytesMaximum: Int = 64 << 10
+    static let requestFieldsMaximum: Int = 256
+    static let responseHeadBytesMaximum: Int = 1 << 20
+}

@@ -1,0 +1,76 @@
+import Glibc
+import Identity
+import Primitives
+import SystemIO
+import Transport
+import Workloads
+
+/// Makes pairs of connected TCP sockets, on the loopback of one of the workload's namespaces.
+///
+/// A unix socket pair would be cheaper, but has no reset: a response that is cut short would end like a complete one.
+///
+/// `@unchecked Sendable`: the listener is used only under `lock`.
+final class LoopbackPairs: @unchecked Sendable {
+    let endpoint: Endpoint
+    private let sockets: NamespaceThread
+    private let kind: SocketKind
+    private let listener: Int32
+    private let lock = ThreadLock()
+
+    /// Small buffers limit how much of a response is beyond the reach of a rule change.
+    private static let bufferBytes: Int32 = 128 << 10
+
+    init(sockets: NamespaceThread, kind: SocketKind) throws(SystemError) {
+        self.sockets = sockets
+        self.kind = kind
+        let listener: Int32 = try sockets.take(kind)
+        self.listener = listener
+        // Accepted sockets inherit the options. On `slirp` the program is in this namespace, and must not share the port.
+        Self.prepare(listener)
+        Socket.set(.general(SO_REUSEPORT), to: 0, on: listener)
+        guard Socket.bind(listener, to: Endpoint(IPAddress(v4: 0x7F00_0050), 0)) == 0,
+            Socket.listen(listener, backlog: 128) == 0,
+            let endpoint = Socket.localEndpoint(of: listener)
+        else {
+            let error = SystemError("listen on the loopback")
+            close(listener)
+            throw error
+        }
+        self.endpoint = endpoint
+    }
+
+    private static func prepare(_ socket: Int32) {
+        Socket.resetOnClose(socket)
+        Socket.set(.sendBuffer, to: bufferBytes, on: socket)
+        Socket.set(.general(SO_RCVBUF), to: bufferBytes, on: socket)
+    }
+
+    /// Both sockets are non-blocking and reset on close. Returns nil if descriptors or ports are exhausted.
+    func make() -> (sidecar: Int32, process: Int32)? {
+        guard let socket = try? sockets.take(kind) else { return nil }
+        Self.prepare(socket)
+        guard let accepted = lock.withLock({ connect(socket) }) else {
+            close(socket)
+            return nil
+        }
+        return (socket, accepted)
+    }
+
+    private func connect(_ socket: Int32) -> Int32? {
+        guard [0, EINPROGRESS].contains(Socket.connect(socket, to: endpoint)),
+            let own = Socket.localEndpoint(of: socket)
+        else { return nil }
+        // The kernel normally completes the handshake during connect(2), but may defer it under load.
+        let deadline: MonotonicTime = .current() + .milliseconds(500)
+        repeat {
+            if let (accepted, source) = Socket.accept(from: listener) {
+                if source == own { return accepted }
+                close(accepted)
+            } else {
+                guard errno == EAGAIN else { return nil }
+                _ = Poll.wait(for: Poll.Source.input(listener), milliseconds: 100)
+            }
+        } while MonotonicTime.current() < deadline
+        return nil
+    }
+}

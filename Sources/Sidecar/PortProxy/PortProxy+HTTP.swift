@@ -1,0 +1,57 @@
+// Outside clients of an HTTP port pass through the HTTP process, like peers.
+
+import CLinuxShims
+import Identity
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+struct PortProxyHTTP: Sendable {
+    enum Event: Sendable {
+        /// The receiver owns the sockets: the process's end of a pair, and the connection to the program.
+        case connected(UInt64, client: Endpoint, target: UInt16, sockets: [Int32])
+        case cut(UInt64)
+    }
+
+    /// The program's HTTP ports.
+    let targets: Set<UInt16>
+    let pairs: LoopbackPairs?
+    let report: @Sendable (Event) -> Void
+}
+
+extension PortProxy {
+    /// Replaces the connection to an HTTP port with one to the HTTP process. Returns false if the client must be refused.
+    func interceptHTTP(_ connection: UnsafeMutablePointer<PortProxyConnection>) -> Bool {
+        guard let http else { return true }
+        // A reload may have changed the line since the dial, so the socket says which port was reached.
+        guard
+            let target = Socket.peerEndpoint(of: connection.pointee.workload)?.port
+                ?? line(of: connection)?.target
+        else { return false }
+        guard http.targets.contains(target) else { return true }
+        guard let pair = http.pairs?.make() else { return false }
+        guard Int(pair.sidecar) < descriptorsMaximum else {
+            [pair.sidecar, pair.process].forEach(Socket.abort)
+            return false
+        }
+        let program: Int32 = connection.pointee.workload
+        _ = mesh_epoll_want(epoll, program, 0, 1)
+        byDescriptor[Int(program)] = nil
+        connection.pointee.workload = pair.sidecar
+        keep(connection, as: pair.sidecar)
+        http.report(
+            .connected(
+                connection.pointee.number, client: connection.pointee.source, target: target,
+                sockets: [pair.process, program]))
+        return true
+    }
+
+    /// Resets a client whose request has lost its rule. Called on the event loop.
+    func revoke(_ number: UInt64) { post { [self] in revoked.insert(number) } }
+
+    func resetRevoked() {
+        forEachConnection { if revoked.contains($0.pointee.number) { end($0, .policy, isReset: true) } }
+        revoked = []
+    }
+}
