@@ -14,6 +14,7 @@ from pathlib import Path
 
 import endings
 import framing
+import mappings
 import refusals
 import reloads
 import resources
@@ -29,7 +30,11 @@ from runner import replaced_sidecars
 from scene import Check, Scene
 from trial import reap_until
 
-MODULES = {"streams": (framing, upgrades, refusals, reloads, resources, endings), "timeouts": (timeouts,)}
+MODULES = {
+    "streams": (framing, upgrades, refusals, reloads, resources, endings),
+    "mappings": (mappings,),
+    "timeouts": (timeouts,),
+}
 
 
 def attempt(route: str, name: str, action: Callable[[], str | None]) -> bool:

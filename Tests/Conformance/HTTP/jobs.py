@@ -7,7 +7,7 @@ from cases import DATAPATHS
 from routes import DIRECT
 from servers import SERVERS
 
-SUBJECTS = ("streams", "timeouts", *SERVERS)
+SUBJECTS = ("streams", "mappings", "timeouts", *SERVERS)
 ROUTES = tuple(f"{path}-{datapath}" for path in ("same", "publish", "hosts") for datapath in DATAPATHS)
 
 
@@ -30,10 +30,12 @@ class Job:
 BRIEF = [
     Job("nginx", ["same-slirp"], count=1000),
     Job("flask", ["publish-veth"], count=1000),
+    Job("mappings", ["publish-veth"]),
     *(Job("streams", [route]) for route in ("publish-slirp", "same-veth", DIRECT)),
 ]
 LONG = [
     Job("timeouts", ["same-veth"]),
+    Job("mappings", ["publish-veth", "publish-slirp"]),
     *(Job(server, ["same-veth", "publish-slirp"]) for server in SERVERS),
     Job("streams", [DIRECT], is_long=True),
     *(Job("streams", [route], is_user, is_long=True) for is_user in (False, True) for route in ROUTES),
