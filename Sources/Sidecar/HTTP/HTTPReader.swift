@@ -88,6 +88,8 @@ final class HTTPReader {
                 var letter: UnsafeRawBufferPointer = $0
                 parse(&letter)
             }
+            // The parser may report the end of the target only at the following byte, which then wasn't part of it.
+            if isTargetComplete { event = .malformed }
             guard event == .needsInput else { return event }
             target[target.count - 1] = input[0]
             input = UnsafeRawBufferPointer(rebasing: input[1...])

@@ -121,6 +121,13 @@ struct HTTPExchangeTests {
         #expect(exchange.statuses == ["400"] && exchange.forwarded == "" && exchange.isClosed)
     }
 
+    @Test("a high byte after the target is refused", arguments: ["GET /ok/1|é", "GET /ok/1 é"], [1, .max])
+    func highByte(_ request: String, step: Int) {
+        let exchange = HTTPExchange()
+        exchange.ask(request, step: step)
+        #expect(exchange.statuses == ["400"] && exchange.forwarded == "")
+    }
+
     @Test("a head may reach each limit, but not exceed it", arguments: [0, 1])
     func limits(excess: Int) {
         let filler = String(repeating: "a", count: Limits.requestHeadBytesMaximum - 27 + excess)
