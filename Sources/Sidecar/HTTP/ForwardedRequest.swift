@@ -13,6 +13,8 @@ struct ForwardedRequest {
     private(set) var keepsAlive: Bool = false
     /// The lowercased options of `Connection`.
     private var options: Set<String> = []
+    /// The role of each header.
+    private let roles: [FieldRole]
 
     /// Some servers ignore the body of these requests, and would read it as the next request.
     private static let bodilessMethods: [String] = ["GET", "HEAD", "DELETE", "OPTIONS", "TRACE"]
@@ -20,14 +22,15 @@ struct ForwardedRequest {
     /// Returns nil for a request that servers could read in different ways.
     init?(_ reader: HTTPReader) {
         method = reader.method
+        roles = reader.fields.map(reader.role)
         isChunked = reader.isChunked
         hasBody = isChunked || reader.contentLength > 0
         guard reader.isHTTP1, RequestRule.methods.contains(method), reader.contentLength <= Int64.max,
             reader.target.allSatisfy({ $0 > 0x20 && $0 != 0x7F })
         else { return nil }
         var (hosts, framings): (Int, Int) = (0, 0)
-        for field in reader.fields {
-            switch reader.role(of: field) {
+        for (field, role) in zip(reader.fields, roles) {
+            switch role {
             case .host: hosts += 1
             case .contentLength: framings += 1
             case .transferEncoding:
@@ -53,8 +56,8 @@ struct ForwardedRequest {
         output.writeBytes(reader.target)
         output.writeStaticString(reader.isHTTP11 ? " HTTP/1.1\r\n" : " HTTP/1.0\r\n")
         // A server that stops reading headers after some number of them still sees the caller and the framing.
-        for field in reader.fields {
-            switch reader.role(of: field) {
+        for (field, role) in zip(reader.fields, roles) {
+            switch role {
             case .host: reader.write(field, to: &output)
             case .contentLength: output.writeString("Content-Length: \(reader.contentLength)\r\n")
             case .transferEncoding: output.writeStaticString("Transfer-Encoding: chunked\r\n")
@@ -66,8 +69,7 @@ struct ForwardedRequest {
         output.writeStaticString("\r\n")
         writeConnection(to: &output)
         let hopByHop: Set<String> = options.filter { !["close", "keep-alive", "upgrade", "te"].contains($0) }
-        for field in reader.fields {
-            let role: FieldRole = reader.role(of: field)
+        for (field, role) in zip(reader.fields, roles) {
             guard role == .other || role == .expect,
                 hopByHop.isEmpty || !hopByHop.contains(reader.name(of: field))
             else { continue }

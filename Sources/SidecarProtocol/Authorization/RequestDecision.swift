@@ -1,8 +1,8 @@
+// Authorization of HTTP requests, on a connection that `Authorizer` has allowed.
+
 import Identity
 import Primitives
 import Workloads
-
-// Authorization of HTTP requests, on a connection that `Authorizer` has allowed.
 
 /// The requests that one caller may send to one HTTP port.
 package struct RequestGrant: Hashable, Sendable {

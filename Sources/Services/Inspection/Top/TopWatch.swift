@@ -1,10 +1,10 @@
+// A host's rows of `mesh top`, each with its rates since the previous sample.
+
 import AgentLogic
 import HostClient
 import HostSupport
 import Placement
 import Workloads
-
-// A host's rows of `mesh top`, each with its rates since the previous sample.
 
 package struct TopWatch {
     package static let titles = [
