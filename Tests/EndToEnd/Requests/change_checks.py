@@ -36,16 +36,16 @@ def change_commands(domain):
         way.expect_enforced()
 
 
-def sidecar_process(domain, role):
-    """The process of shop/api whose first argument is `role`."""
-    launcher = json.loads(domain.home.run("mesh status shop/api --json"))["instances"][0]["launcher_pid"]
+def sidecar_process(host, workload, role):
+    """The process of the workload whose first argument is `role`."""
+    launcher = json.loads(host.run(f"mesh status {workload} --local --json"))["instances"][0]["launcher_pid"]
     family = [str(launcher)]
     for process in family:
         arguments = Path(f"/proc/{process}/cmdline").read_text().split("\0")
         if arguments[0].endswith("mesh-sidecar") and arguments[1] == role:
             return int(process)
         family += attempt(f"pgrep -P {process}").stdout.split()
-    raise Failure(f"shop/api has no process `mesh-sidecar {role}`")
+    raise Failure(f"{workload} has no process `mesh-sidecar {role}`")
 
 
 def expect_recovery(domain, role):
@@ -57,7 +57,7 @@ def expect_recovery(domain, role):
     first = domain.ways[0]
     started = first.program_start()
     with Stream(first, "/events/stays") as stream:
-        os.kill(sidecar_process(domain, role), signal.SIGKILL)
+        os.kill(sidecar_process(domain.home, "shop/api", role), signal.SIGKILL)
         for way in reversed(domain.ways):
             until(f"a refusal for {way.name}", lambda way=way: is_refused_again(way))
             way.expect_enforced()
@@ -72,7 +72,7 @@ def change_killed_parser(domain):
 
 
 def change_killed_sidecar(domain):
-    parser = sidecar_process(domain, "http")
+    parser = sidecar_process(domain.home, "shop/api", "http")
     expect_recovery(domain, "")
     until("the former parser's end", lambda: not os.path.exists(f"/proc/{parser}"))
 

@@ -1,9 +1,11 @@
 """The hosts and workloads that the checks share. Callees run on `home`, and files are applied on `other`."""
 
 import contextlib
+import itertools
 import json
 import os
 import shutil
+import signal
 from functools import cached_property
 from pathlib import Path
 
@@ -15,12 +17,17 @@ ORIGIN = Path(__file__).resolve().with_name("origin")
 HTTP = {"port": 8080, "protocol": "http"}
 # The commit of 0.3.0, as in Scripts/build-releases.
 RELEASE = "0f5d99b9"
+SEPARATE_NUMBERS = itertools.count(10)
 
 
 def prepare(releases):
     copy_programs("image", [shutil.which("socat")])
     shutil.copy(ORIGIN, "image/bin")
     run("tar -C image -cf image.tar .")
+    # An ordinary user may be unable to read the checkout.
+    for program in ("client", "replica"):
+        shutil.copy(ORIGIN.with_name(program), ".")
+    Path("journal").touch()
     if releases and (archive := Path(releases, RELEASE, "bin.tar.xz")).exists():
         run(f"tar --one-top-level=released -xf '{archive}'")
 
@@ -41,9 +48,10 @@ def config(name, **keys):
     return write(f"configs/{name}.yaml", {"mesh": 1, "namespace": "shop", "workload": name} | defaults | keys)
 
 
-def peer(host, callee, port=8080, caller="client"):
-    launch = f"{host.prefix} mesh-launch --name shop/{caller} --join --call {callee}:{port} --"
-    return Way(f"{caller} on {host.name}", launch, f"http://{callee}.mesh:{port}", f"shop/{caller}")
+def peer(host, callee, port=8080, caller="client", datapath="auto"):
+    launch = f"{host.prefix} mesh-launch --name shop/{caller} --join --call {callee}:{port} --datapath {datapath} --"
+    name = f"{caller} on {host.name}" + ("" if datapath == "auto" else f" ({datapath})")
+    return Way(name, launch, f"http://{callee}.mesh:{port}", f"shop/{caller}")
 
 
 def published(host, port):
@@ -55,27 +63,57 @@ def site(host, name="api.test"):
     return Way(f"the site on {host.name}", "", f"https://{name}", options=options, site_host=host)
 
 
-class Domain:
-    def __init__(self):
-        self.other = Host(1)
-        self.home = self.join(Host(2))
-        self.other.run("mesh image import image.tar origin")
-        self.apply_project(RULES)
+def released_host(number):
+    """A host of 0.3.0."""
+    if not os.path.exists("released"):
+        raise Unavailable(f"MESH_RELEASES has no {RELEASE}; Scripts/build-releases builds the earlier releases")
+    host = Host(number)
+    host.prefix += f" PATH={Path.cwd()}/released:/usr/bin:/usr/sbin:/bin:/sbin"
+    return host
+
+
+def kill(host):
+    """Kills the processes in the host's network namespace, and their descendants."""
+    while family := run(f"ip netns pids {host.name}").split():
+        children = family
+        while children := attempt(f"pgrep -P {','.join(children)}").stdout.split():
+            family += children
+        for number, process in itertools.product((signal.SIGSTOP, signal.SIGKILL), set(family)):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(int(process), number)
+
+
+@contextlib.contextmanager
+def separate(count, prefix=lambda _: ""):
+    """Yields a domain that the check may damage. `prefix` returns further words for the start of a host's commands."""
+    hosts = [Host(next(SEPARATE_NUMBERS)) for _ in range(count)]
+    try:
+        for host in hosts:
+            host.prefix += f" {prefix(host)}"
+        yield EmptyDomain(hosts)
+    finally:
+        for host in hosts:
+            kill(host)
+            attempt(f"find {host.name} -name *.log -exec cp --parents -t logs {{}} +")
+
+
+class EmptyDomain:
+    def __init__(self, hosts):
+        self.hosts = hosts
+        self.other, self.home = hosts[:2]
+        # A domain's first host is listed under the hostname.
+        self.other.listed_name = os.uname().nodename
+        for host in hosts[1:]:
+            self.join(host)
 
     def join(self, host):
         token = self.other.run("mesh invite --may-run */*").split()[-1]
         host.run(f"mesh join --host {host.name} {token}")
+        host.listed_name = host.name
         return host
 
     def apply(self, file):
         return self.other.run(f"sh -c 'mesh apply {file} 2>&1'")
-
-    def apply_project(self, rules):
-        keys = {
-            "hosts": ["h2"], "serves": [HTTP], "site": "api.test",
-            "accepts": ["admin", *restricted("client", "web", OUTSIDE, rules=rules)]}
-        api = {"image": "origin", "command": ["/bin/origin"], "ports": ["8000:8080"], "x-mesh": keys}
-        self.apply(write("shop/compose.yaml", {"services": {"api": api}}))
 
     @contextlib.contextmanager
     def workload(self, name, **keys):
@@ -84,6 +122,20 @@ class Domain:
             yield self.apply(config(name, **keys))
         finally:
             attempt(f"{self.other.prefix} mesh rm shop/{name}")
+
+
+class Domain(EmptyDomain):
+    def __init__(self):
+        super().__init__([Host(1), Host(2)])
+        self.other.run("mesh image import image.tar origin")
+        self.apply_project(RULES)
+
+    def apply_project(self, rules):
+        keys = {
+            "hosts": ["h2"], "serves": [HTTP], "site": "api.test",
+            "accepts": ["admin", *restricted("client", "web", OUTSIDE, rules=rules)]}
+        api = {"image": "origin", "command": ["/bin/origin"], "ports": ["8000:8080"], "x-mesh": keys}
+        self.apply(write("shop/compose.yaml", {"services": {"api": api}}))
 
     @cached_property
     def beside(self):
@@ -105,9 +157,4 @@ class Domain:
 
     @cached_property
     def old(self):
-        """A host of 0.3.0."""
-        if not os.path.exists("released"):
-            raise Unavailable(f"MESH_RELEASES has no {RELEASE}; Scripts/build-releases builds the earlier releases")
-        host = Host(3)
-        host.prefix += f" PATH={Path.cwd()}/released:/usr/bin:/usr/sbin:/bin:/sbin"
-        return self.join(host)
+        return self.join(released_host(3))

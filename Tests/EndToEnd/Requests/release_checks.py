@@ -1,7 +1,9 @@
 """A host of 0.3.0 can call a workload with rules, and never runs it."""
 
 from callers import OUTSIDE, expect_withdrawal
+from clients import BOTH, PORTS, Figures, replicas
 from domain import config, peer, published, restricted, site
+from spread_checks import expect_one_instance
 from world import attempt, expect, succeeds, until
 
 
@@ -10,6 +12,14 @@ def release_calls(domain):
     for way in ways:
         way.expect_enforced()
     expect_withdrawal(ways, domain.apply_project)
+
+
+def release_kept_alive(domain):
+    old = domain.old
+    with domain.workload("kept", **replicas([domain.home], 3, BOTH)), Figures() as figures:
+        for protocol, (port, public) in PORTS.items():
+            for way in (peer(old, "kept", port), published(old, public)):
+                expect_one_instance(figures, way, protocol)
 
 
 def runs_on_old(domain, name):
@@ -52,4 +62,4 @@ def release_refuses_change(domain):
         expect(not runs_on_old(domain, "moving"), "the old host runs the workload again")
 
 
-ALL = [release_calls, release_refuses_new, release_refuses_change]
+ALL = [release_calls, release_kept_alive, release_refuses_new, release_refuses_change]
