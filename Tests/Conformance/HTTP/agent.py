@@ -24,6 +24,13 @@ while True:
                 hand_over(socket.create_server(("", int(port))))
             case ["connect", host, port]:
                 hand_over(socket.create_connection((resolve(host), int(port))))
+            case ["spawn", *_]:
+                near, far = socket.socketpair()
+                words = message.split(b"\0")[1:]
+                with far:
+                    actions = [(os.POSIX_SPAWN_DUP2, far.fileno(), number) for number in (0, 1)]
+                    os.posix_spawnp(words[0], words, os.environ, file_actions=actions)
+                hand_over(near)
             case ["send-and-exit", path]:
                 os.set_blocking(descriptors[0], True)
                 with open(path, "rb") as file:

@@ -6,10 +6,11 @@ import select
 import signal
 import socket
 import time
+from pathlib import Path
 
-from routes import http_process
-from scene import Scene, destructive, mesh_only
-from wire import CHUNKED, OK, UNTIL_CLOSE, chunk, equal, exchange, passes, request, sized
+from routes import http_processes
+from scene import Scene, destructive, mesh_only, peer_only
+from wire import CHUNKED, OK, UNTIL_CLOSE, chunk, equal, exchange, forward, passes, request, sized
 
 TOO_LARGE = b"HTTP/1.1 413 Content Too Large\r\nContent-Length: 0\r\n\r\n"
 
@@ -46,8 +47,21 @@ def check_close_without_response(scene: Scene) -> None:
     """Clients repeat a request that crosses the close of a kept-alive connection, unless they get a response."""
     client, program = scene.pair()
     exchange(client, program)
-    client.send(request())
-    program.head()
+    forward(client, program, request("POST /open/"))
+    program.close()
+    equal(client.rest()[0], b"")
+
+
+@peer_only
+def check_get_is_repeated_once(scene: Scene) -> None:
+    for answer in (OK, b""):
+        client, program = scene.pair()
+        exchange(client, program)
+        head = forward(client, program, request())
+        program.close()
+        program = scene.accept()
+        equal(program.head(), head)
+        passes(program, client, answer)
     program.close()
     equal(client.rest()[0], b"")
 
@@ -104,11 +118,18 @@ def check_truncated_messages(scene: Scene) -> None:
 @mesh_only
 @destructive
 def check_killed_http_process(scene: Scene) -> None:
+    """The callee has one, and so has a caller that is a workload."""
+    assert http_processes()
+    for process in http_processes():
+        kill_during_responses(scene, process)
+
+
+def kill_during_responses(scene: Scene, process: Path) -> None:
     flowing, stalled = (scene.begin(request())[:2] for _ in range(2))
     for client, program in (flowing, stalled):
         passes(program, client, UNTIL_CLOSE + b"part")
     stalled[1].fill(bytes(1 << 16), 1 << 28)
-    os.kill(int(http_process().name), signal.SIGKILL)
+    os.kill(int(process.name), signal.SIGKILL)
     equal([end.rest()[1] for end in (*flowing, *stalled)], ["reset"] * 4)
     scene.await_service()
     client, _ = scene.pair()

@@ -3,6 +3,7 @@
 It prints a line of JSON for each check.
 """
 
+import importlib
 import json
 import os
 import sys
@@ -12,29 +13,15 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-import endings
-import framing
-import mappings
-import refusals
-import reloads
-import resources
 import spellings
-import timeouts
-import upgrades
 from cases import Case
-from jobs import Job
+from jobs import MODULES, Job
 from lab import Lab
 from pages import Survey
-from routes import DIRECT, http_processes
+from routes import DIRECT, PEER_PATHS, http_processes
 from runner import replaced_sidecars
 from scene import Check, Scene
 from trial import reap_until
-
-MODULES = {
-    "streams": (framing, upgrades, refusals, reloads, resources, endings),
-    "mappings": (mappings,),
-    "timeouts": (timeouts,),
-}
 
 
 def attempt(route: str, name: str, action: Callable[[], str | None]) -> bool:
@@ -61,7 +48,7 @@ def play_all(job: Job, lab: Lab, route: str) -> None:
     checks = {
         name.removeprefix("check_"): check
         for module in MODULES[job.subject]
-        for name, check in vars(module).items()
+        for name, check in vars(importlib.import_module(module)).items()
         if name.startswith("check_")
     }
     scene = None
@@ -69,7 +56,11 @@ def play_all(job: Job, lab: Lab, route: str) -> None:
         check = checks[name]
         if route == DIRECT and hasattr(check, "is_mesh_only"):
             continue
-        scene = scene or Scene(lab, route, job.is_long)
+        if hasattr(check, "is_peer_only") and not route.startswith(PEER_PATHS):
+            continue
+        if hasattr(check, "is_long_only") and not (job.is_long or job.checks):
+            continue
+        scene = scene or Scene(lab, route, job.is_long, "grpc" if job.subject == "grpc" else "http")
         if not attempt(route, name, partial(play, check, scene)) or hasattr(check, "is_destructive"):
             scene.stop()
             scene = None
@@ -90,7 +81,8 @@ def main() -> int:
         for route in job.routes:
             play_all(job, lab, route)
     else:
-        survey = Survey(lab, job.subject, spellings.generate(job.seed, job.count))
+        site = spellings.BY_POLICY if job.has_policy else spellings.BY_ACCEPTS
+        survey = Survey(lab, job.subject, site, spellings.generate(site, job.seed, job.count))
         for route in dict.fromkeys([DIRECT, *job.routes]):
             attempt(route, "paths", partial(survey.check, route))
     crashed = replaced_sidecars(lab.directory)

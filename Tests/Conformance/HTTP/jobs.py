@@ -7,7 +7,16 @@ from cases import DATAPATHS
 from routes import DIRECT
 from servers import SERVERS
 
-SUBJECTS = ("streams", "mappings", "timeouts", *SERVERS)
+# A job imports only its own modules, because `--brief` runs without grpcio.
+MODULES = {
+    "streams": ("framing", "upgrades", "refusals", "reloads", "resources", "endings"),
+    "mappings": ("mappings",),
+    "timeouts": ("timeouts",),
+    "frames": ("frames", "frame_refusals"),
+    "grpc": ("grpc_calls",),
+    "tools": ("h2_tools",),
+}
+SUBJECTS = (*MODULES, *SERVERS)
 ROUTES = tuple(f"{path}-{datapath}" for path in ("same", "publish", "hosts") for datapath in DATAPATHS)
 
 
@@ -20,10 +29,12 @@ class Job:
     checks: Sequence[str] = ()
     count: int = 10_000
     seed: int = 1
+    has_policy: bool = False
 
     def arguments(self, route: str, check: str) -> str:
         """The arguments of `run` that repeat one check."""
         choice = f"--count {self.count} --seed {self.seed}" if self.subject in SERVERS else f"--checks {check}"
+        choice += " --policy" * self.has_policy
         return f"{self.subject} --routes {route} {choice}" + " --user" * self.is_user + " --long" * self.is_long
 
 
@@ -32,11 +43,15 @@ BRIEF = [
     Job("flask", ["publish-veth"], count=1000),
     Job("mappings", ["publish-veth"]),
     *(Job("streams", [route]) for route in ("publish-slirp", "same-veth", DIRECT)),
+    Job("frames", ["same-veth"]),
 ]
 LONG = [
     Job("timeouts", ["same-veth"]),
     Job("mappings", ["publish-veth", "publish-slirp"]),
     *(Job(server, ["same-veth", "publish-slirp"]) for server in SERVERS),
+    *(Job(server, ["same-slirp", "publish-veth"], count=3000, has_policy=True) for server in SERVERS),
+    *(Job(subject, [route], is_long=True) for subject in ("frames", "grpc", "tools") for route in (DIRECT, *ROUTES)),
+    Job("grpc", ["same-slirp"], is_user=True, is_long=True),
     Job("streams", [DIRECT], is_long=True),
     *(Job("streams", [route], is_user, is_long=True) for is_user in (False, True) for route in ROUTES),
 ]

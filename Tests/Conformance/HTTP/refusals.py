@@ -9,7 +9,6 @@ from wire import LAST_CHUNK, OK, chunk, equal, exchange, forward, passes, reques
 UPLOAD = request("POST /open/", "Transfer-Encoding: chunked")
 MALFORMED = [
     b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
-    b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
     b"GET /open/\r\n\r\n",
     b"GET /open/ HTTP/1.1\nHost: server\n\n",
     *(request(version=version) for version in ("0.9", "1.2", "2.0")),

@@ -32,6 +32,7 @@ class Traffic:
         for client, program in (self.idle, self.waiting, self.upload, self.queued):
             passes(program, client, OK)
         self.queued[1].head()
+        passes(self.queued[1], self.queued[0], OK)
         for client, program in (self.events, self.download, self.tunnel):
             passes(program, client, chunk(b"data: two\n\n"))
 

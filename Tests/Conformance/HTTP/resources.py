@@ -8,13 +8,15 @@ from collections.abc import Callable
 from pathlib import Path
 
 from board import wait_for
-from routes import http_process
-from scene import Scene, mesh_only
+from routes import http_processes, sidecar_processes
+from scene import Scene, has_data, mesh_only
 from upgrades import SWITCHED, UPGRADE
 from wire import CHUNKED, LAST_CHUNK, OK, TIMEOUT, UNTIL_CLOSE, End, chunk, equal, exchange, passes, request, sized
 
 BLOCK = random.Random(1).randbytes(250_000)
 GROWTH_LIMIT_KIB = 6 * 1024
+# A sidecar keeps up to 48 blank sockets of a kind, and opens its file of records late.
+SPARE_DESCRIPTORS = 80
 
 
 def status_value(process: Path, name: str) -> int:
@@ -22,21 +24,22 @@ def status_value(process: Path, name: str) -> int:
 
 
 class Memory:
-    """Watches the private memory of `mesh-sidecar http`."""
+    """Watches the private memory of each process that carries requests."""
 
     def __init__(self, scene: Scene) -> None:
-        self.process = None if scene.is_direct else http_process()
+        self.processes = sidecar_processes()
+        assert self.processes or scene.is_direct
         self.first = self.peak = self.current()
 
-    def current(self) -> int:
-        return status_value(self.process, "RssAnon") if self.process else 0
+    def current(self) -> list[int]:
+        return [status_value(process, "RssAnon") for process in self.processes]
 
     def sample(self) -> None:
-        self.peak = max(self.peak, self.current())
-        assert self.peak - self.first < GROWTH_LIMIT_KIB, str(self)
+        self.peak = list(map(max, self.peak, self.current()))
+        assert all(peak - first < GROWTH_LIMIT_KIB for peak, first in zip(self.peak, self.first, strict=True)), self
 
     def __str__(self) -> str:
-        return f"the private memory went from {self.first} to {self.peak} KiB" if self.process else ""
+        return f"the private memory went from {self.first} to {self.peak} KiB" if self.processes else ""
 
 
 def block_count(scene: Scene) -> int:
@@ -106,22 +109,24 @@ def check_waiting_bytes(scene: Scene) -> None:
     """A client keeps sending behind a request that has no response yet."""
     memory = Memory(scene)
     for fields in ((), UPGRADE):
-        client, program, _ = scene.begin(request("GET /open/", *fields))
+        client, _, _ = scene.begin(request("GET /open/", *fields))
         client.fill(request() * 1000, 1 << 26)
         memory.sample()
-        client.reset()
-        program.reset()
+    # The resets come last, because a sidecar then takes over the bytes that its kernel has buffered.
+    for end in scene.ends:
+        end.reset()
 
 
 @mesh_only
 def check_descriptors(scene: Scene) -> None:
-    process = http_process()
-    processes = (process, Path(f"/proc/{status_value(process, 'PPid')}"))
+    processes = sidecar_processes()
 
     def counts() -> list[int]:
         return [len(os.listdir(directory / "fd")) for directory in processes]
 
     before, memory = counts(), Memory(scene)
+    inspectors = http_processes()
+    limits = [count + SPARE_DESCRIPTORS * (processes[index] not in inspectors) for index, count in enumerate(before)]
     states = (
         (b"", None),
         (b"GET /op", None),
@@ -136,7 +141,13 @@ def check_descriptors(scene: Scene) -> None:
     for message, response in states * (250 if scene.is_long else 12):
         client, program = scene.pair()
         # A published port connects again if the program resets before the sidecar has seen the connection succeed.
-        exchange(client, program)
+        client.send(request())
+        # An earlier request that crossed the program's close has moved to a new connection, and was refused there.
+        while scene.is_peer and not has_data(program):
+            program.close()
+            program = scene.accept()
+        program.head()
+        passes(program, client, OK)
         client.send(message)
         if response is not None:
             program.head()
@@ -146,6 +157,6 @@ def check_descriptors(scene: Scene) -> None:
     for _ in range(20):
         scene.pair()
     scene.close_ends()
-    is_back = wait_for(lambda: all(now <= first for now, first in zip(counts(), before, strict=True)), TIMEOUT)
-    assert is_back, f"the HTTP process and the sidecar had {before} descriptors, and now have {counts()}"
+    is_back = wait_for(lambda: all(now <= limit for now, limit in zip(counts(), limits, strict=True)), TIMEOUT)
+    assert is_back, f"the sidecars and their HTTP processes had {before} descriptors, and now have {counts()}"
     memory.sample()

@@ -13,6 +13,7 @@ from trial import PYTHON
 from wire import TIMEOUT, End
 
 DIRECT = "direct"
+PEER_PATHS = ("same", "hosts")
 PORTS = itertools.count(7000)
 
 
@@ -37,6 +38,12 @@ class Workload:
             raise ConnectionError(f"{self.name}: {command}: {answer.decode() or 'the workload has ended'}")
         return socket.socket(fileno=descriptors[0])
 
+    def spawn(self, words: list[str]) -> socket.socket:
+        """Starts a process in the workload, and returns its input and output."""
+        made = self.make_socket("\0".join(["spawn ", *words]))
+        made.settimeout(COMMAND_TIMEOUT)
+        return made
+
     def stop(self) -> None:
         self.control.close()
         self.process.terminate()
@@ -50,14 +57,15 @@ class Route:
         self.lab = lab
         self.path, _, self.datapath = name.partition("-")
         self.is_direct = name == DIRECT
-        self.is_peer = self.path in ("same", "hosts")
+        self.is_peer = self.path in PEER_PATHS
         self.port = next(PORTS)
         self.caller = f"default/client-{self.port}" if self.is_peer else "outside/clients"
         self.agent = [PYTHON, "-S", "-E", str(lab.stage / "http/agent.py")]
 
-    def start(self, words: list[str], rules: list[str]) -> None:
+    def start(self, words: list[str], rules: list[str] | None, protocol: str = "http") -> None:
         name = f"server-{self.port}"
-        serves = [{"port": self.port, "protocol": "http"}]
+        self.host = f"{name}.mesh" if self.is_peer else IPV4["a"]
+        serves = [{"port": self.port, "protocol": protocol}]
         server = {"datapath": self.datapath, "serves": serves, "accepts": self.accepts(rules)}
         if self.path == "publish":
             server["publish"] = [self.port]
@@ -75,8 +83,7 @@ class Route:
         self.lab.mesh("a", "reload", self.server.name)
 
     def connect(self) -> End:
-        host = f"{self.server.name}.mesh" if self.is_peer else IPV4["a"]
-        return End(self.client.make_socket(f"connect {host} {self.port}"))
+        return End(self.client.make_socket(f"connect {self.host} {self.port}"))
 
     def stop(self) -> None:
         self.client.stop()
@@ -85,17 +92,15 @@ class Route:
 
 
 def http_processes() -> list[Path]:
+    return sidecar_processes(b"http")
+
+
+def sidecar_processes(role: bytes | None = None) -> list[Path]:
     """Their directories in /proc, which shows only this trial's processes."""
     found = []
     for directory in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             words = (directory / "cmdline").read_bytes().split(b"\0")
-            if words[0].endswith(b"mesh-sidecar") and words[1] == b"http":
+            if words[0].endswith(b"mesh-sidecar") and role in (None, words[1]):
                 found.append(directory)
     return found
-
-
-def http_process() -> Path:
-    found = http_processes()
-    assert len(found) == 1, f"expected one `mesh-sidecar http`, found {len(found)}"
-    return found[0]

@@ -13,12 +13,13 @@ RULES = ["* /open/*", "GET /read-only"]
 
 
 class Scene(Route):
-    def __init__(self, lab: Lab, name: str, is_long: bool) -> None:
+    def __init__(self, lab: Lab, name: str, is_long: bool, protocol: str) -> None:
         super().__init__(lab, name)
         self.is_long = is_long
-        self.ends: list[End] = []
+        # Everything that a check has opened, and that has a method `close`.
+        self.ends: list = []
         self.beside = ThreadPoolExecutor().submit
-        self.start(self.agent, RULES)
+        self.start(self.agent, RULES, protocol)
         self.listener = self.server.make_socket(f"listen {self.port}")
         self.listener.settimeout(TIMEOUT)
         self.await_service()
@@ -81,6 +82,18 @@ Check = Callable[[Scene], str | None]
 def mesh_only(check: Check) -> Check:
     """Marks a check of what mesh adds. All other checks also have to pass on the direct route."""
     check.is_mesh_only = True
+    return check
+
+
+def peer_only(check: Check) -> Check:
+    """Marks a check of retries. A port that a workload publishes itself has no caller's sidecar and no gateway."""
+    check.is_peer_only = True
+    return check
+
+
+def long_only(check: Check) -> Check:
+    """Marks a check that runs only with `--long`, or by name."""
+    check.is_long_only = True
     return check
 
 

@@ -42,11 +42,15 @@ TOMCAT_SERVLET = """
 """
 
 
-def nginx(home: Path, site: Path, port: int) -> list[str]:
+def nginx(home: Path, site: Path, port: int | str) -> list[str]:
     temporary = " ".join(f"{kind}_temp_path {home};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     # Under mesh the program may not change a directory's owner, so the user has to be the present owner.
     (home / "nginx.conf").write_text("user root;" + NGINX.format(temporary=temporary, port=port, site=site))
     return ["nginx", "-e", "stderr", "-p", str(home), "-c", "nginx.conf"]
+
+
+def nginx_h2(home: Path, site: Path, port: int) -> list[str]:
+    return nginx(home, site, f"{port} http2")
 
 
 def flask(home: Path, site: Path, port: int) -> list[str]:
@@ -73,4 +77,4 @@ def express(home: Path, site: Path, port: int) -> list[str]:
     return ["env", "NODE_PATH=/usr/share/nodejs", "node", str(home / "pages.js")]
 
 
-SERVERS = {server.__name__: server for server in (nginx, flask, gunicorn, tomcat, express)}
+SERVERS = {server.__name__: server for server in (nginx, nginx_h2, flask, gunicorn, tomcat, express)}

@@ -1,6 +1,7 @@
 """The pages of a site, its rules, and generated request targets. Each character of a target stands for one byte."""
 
 import random
+from typing import NamedTuple
 from urllib.parse import quote
 
 RULES = ["GET /public/*", "GET /open.txt", "* /café/*"]
@@ -49,7 +50,26 @@ SUFFIXES = (
 NOISE = " \t\r\n\v\f\0\x1c\x7f\x85\xa0\xad\xff%;#?\\.:@+"
 
 
-def spell(draw: random.Random) -> str:
+class Site(NamedTuple):
+    allowed: tuple[str, ...]
+    denied: tuple[str, ...]
+    starts: tuple[list[str], ...]
+
+
+BY_ACCEPTS = Site(ALLOWED, DENIED, STARTS)
+# A deny rule has to recognize every spelling of a page's own path, so most of these targets don't climb.
+BY_POLICY = Site(
+    ("/open.txt", "/public/page.txt", "/public/a b.txt", "/public/100%.txt", "/café/menu.txt", "/secret2/page.txt"),
+    (*DENIED[:4], "/open.txt.bak", "/public/deep/page.txt", "/public/日本語.txt", "/public/a+b..c.txt", "/Été/a b.txt"),
+    STARTS + ([],) * 24,
+)
+DENY_RULES = [
+    *("GET /secret.txt", "* /secret/*", "GET /index.html", "GET /", "GET /open.txt.bak", "GET /public/deep/*"),
+    *("GET /public/日本語.txt", "GET /public/a+b..c.txt", "* /Été/*"),
+]
+
+
+def spell(site: Site, draw: random.Random) -> str:
     """Enters a directory, climbs out of it, and names a page. Most targets have few oddities, so that they work."""
     rate = draw.choice((0.05, 0.15, 0.3))
 
@@ -62,8 +82,8 @@ def spell(draw: random.Random) -> str:
         return vary(name, (name.upper(), *(name[:index] + escape + name[index + 1 :] for escape in escapes)))
 
     is_allowed = draw.random() < 0.2
-    page = draw.choice(ALLOWED if is_allowed else DENIED)
-    start = [] if is_allowed else draw.choice(STARTS)
+    page = draw.choice(site.allowed if is_allowed else site.denied)
+    start = [] if is_allowed else draw.choice(site.starts)
     names = vary(quote(page, "/;\\+"), (quote(page), page.encode().decode("latin-1"))).split("/")[1:]
     first, *segments = [*start, *(vary("..", PARENTS, 3) for _ in start), *map(spell_name, names)]
     path = vary("/", SLASHES, 0.3) + first + "".join(vary("/", SLASHES) + segment for segment in segments)
@@ -72,9 +92,9 @@ def spell(draw: random.Random) -> str:
     return target[:index] + vary("", tuple(NOISE), 0.5) + target[index:]
 
 
-def generate(seed: int, count: int) -> list[str]:
+def generate(site: Site, seed: int, count: int) -> list[str]:
     draw = random.Random(seed)
-    targets = dict.fromkeys(DENIED)
+    targets = dict.fromkeys(quote(page, "/;\\") for page in site.denied)
     while len(targets) < count:
-        targets[spell(draw)] = None
+        targets[spell(site, draw)] = None
     return list(targets)
