@@ -49,6 +49,8 @@ let systemLibraries: [LinkerSetting] = [
 let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")
 let nioPosix: Target.Dependency = .product(name: "NIOPosix", package: "swift-nio")
 let nioHTTP: Target.Dependency = .product(name: "NIOHTTP1", package: "swift-nio")
+let nioHTTP2: Target.Dependency = .product(name: "NIOHTTP2", package: "swift-nio-http2")
+let nioHPACK: Target.Dependency = .product(name: "NIOHPACK", package: "swift-nio-http2")
 let nioEmbedded: Target.Dependency = .product(name: "NIOEmbedded", package: "swift-nio")
 let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
@@ -155,7 +157,9 @@ let productTargets: [Target] = [
         "Sidecar",
         [
             "CLinuxShims", "CLua", "CSlirp", "Identity", "Primitives", "ReplicatedState", "SidecarLogic",
-            "SidecarProtocol", "StateFiles", "SystemIO", "Transport", "Workloads", logging, nioCore, nioHTTP,
+            "SidecarProtocol", "StateFiles", "SystemIO", "Transport", "Workloads", logging, nioCore,
+            nioEmbedded, nioHPACK, nioHTTP,
+            nioHTTP2,
             nioPosix,
         ], busy),
     shell("StateFiles", ["ReplicatedState"], small),
@@ -363,7 +367,7 @@ let testTargets: [Target] = [
             "CLinuxShims", "Identity", "Primitives", "ReplicatedState", "SeededInput", "Sidecar",
             "SidecarLogic",
             "SidecarProtocol", "Simulator", "StateFiles", "SystemIO", "Transport", "Workloads",
-            "mesh-sidecar", nioCore, nioEmbedded, nioPosix,
+            "mesh-sidecar", nioCore, nioEmbedded, nioHPACK, nioHTTP2, nioPosix,
         ]),
     tests(
         "Process/NodeTests",
@@ -462,6 +466,7 @@ let package = Package(
     ],
     dependencies: [
         .package(url: "https://github.com/apple/swift-nio", exact: "2.101.2"),
+        .package(url: "https://github.com/apple/swift-nio-http2", exact: "1.46.0"),
         .package(url: "https://github.com/apple/swift-log", exact: "1.16.2"),
         .package(url: "https://github.com/apple/swift-argument-parser", exact: "1.8.2"),
         .package(url: "https://github.com/jpsim/Yams", exact: "6.2.2"),

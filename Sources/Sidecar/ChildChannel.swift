@@ -1,4 +1,4 @@
-// Either end of the stream socket between the sidecar and its state or HTTP process.
+// Either end of the stream socket between the sidecar and its state process.
 //
 // Theory of operation
 //
@@ -63,12 +63,6 @@ final class ChildChannel {
             add(length: field.count)
             field.withUnsafeBytes { output.append($0) }
         }
-    }
-
-    /// Attaches several descriptors, which the receiver takes in this order.
-    func add(_ frame: Frame, descriptors: [Int32]) {
-        leaving += descriptors
-        add(frame)
     }
 
     private func add(length: Int) { withUnsafeBytes(of: UInt32(length).littleEndian) { output.append($0) } }

@@ -53,6 +53,7 @@ extension TopicTable {
         host.names = chain.issuer.contents.names
         host.readsSealedOrders = announcement.extensions[KnownHost.sealsKey] != nil
         host.acceptsGuests = announcement.capabilities & Announcement.acceptsGuests != 0
+        host.enforcesRequestRules = announcement.capabilities & Announcement.enforcesRequestRules != 0
         if !isSuperseded(chain), saw(host, effects: &effects) {
             tellGuests(of: announcement, except: nil, at: now, effects: &effects)
         }

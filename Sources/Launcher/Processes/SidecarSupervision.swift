@@ -135,6 +135,8 @@ struct SidecarSupervision {
     mutating func startHandover(at now: UInt64) {
         guard plan.configuration.isGateway, isReady, control >= 0 else { return }
         predecessors[processID] = control
+        // The old gateway keeps its HTTP process, which exits when their channel closes.
+        children = SidecarChildren()
         control = -1
         var bytes = plan.instance.bytes
         for index in 0..<8 { bytes[8 + index] ^= UInt8(truncatingIfNeeded: incarnation >> (8 * index)) }

@@ -17,7 +17,12 @@ enum PolicyChecks {
             let own =
                 [PolicyChecks.held(standing.first)] + (standing.count > 1 ? [apart(standing)] : [])
                 + key(paths)
-            return own + instances.compactMap { sidecar($0, held) }
+            let ignored: Finding? = try RequestRuleSupport.problem(
+                with: standing.flatMap(\.document.requestRules), paths
+            ).map {
+                .bad("request rules", $0, fix: RequestRuleSupport.fix)
+            }
+            return own + (ignored.map { [$0] } ?? []) + instances.compactMap { sidecar($0, held) }
         } catch {
             return [.bad("policy", error.what, fix: error.fix)]
         }

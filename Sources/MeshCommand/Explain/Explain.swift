@@ -84,7 +84,8 @@ struct Explain: Command {
             explanation = Explanation(
                 from: caller, own.known, to: callee, theirs.known, port: port, at: Explain.now)
             explanation.request = request
-            explanation.addRequestRules(of: theirs.known, for: [caller], at: port)
+            explanation.addRequestRules(
+                of: theirs.known, for: [own.known.first?.end.subject ?? PolicySubject(caller)], at: port)
             if !theirs.known.isEmpty { explanation.add(silent: theirs.silent) }
             if own.known.isEmpty || theirs.known.isEmpty, let policy {
                 explanation.add(policy, from: caller, to: callee, port)

@@ -24,10 +24,29 @@ struct ExplainedRequest: CustomStringConvertible {
 
     func decision(by grant: RequestGrant) -> Decision {
         switch grant.decide(method, Array(target.utf8)) {
-        case .allowed(let rule):
+        case .allowed(let rule, let objection):
             .allow(
-                grant.rules == nil ? "default: this caller has no request rules" : "the request rule \(rule)")
-        case .refused(let refusal): .deny(refusal.rawValue)
+                (grant.rules != nil
+                    ? "the request rule \(rule)"
+                    : grant.restrictions.isEmpty
+                        ? "default: this caller has no request rules" : "the policy's request rules")
+                    + (objection.map { " (audit: \($0.rule))" } ?? ""))
+        case .refused(let refusal): .deny(refusal.rule)
         }
+    }
+}
+
+extension RequestGrant {
+    /// One line for each list of rules that restricts the caller.
+    var notes: [String] {
+        func list(_ rules: [RequestRule]) -> String { rules.map(\.description).joined(separator: ", ") }
+        var notes: [String] = rules.map { ["only these requests are allowed: \(list($0))"] } ?? []
+        for restriction in restrictions where restriction.isEnforced {
+            if let allowed = restriction.allowed {
+                notes.append("the policy allows only these requests: \(list(allowed.requests))")
+            }
+            notes += restriction.denied.map { "\($0.name) denies these requests: \(list($0.requests))" }
+        }
+        return notes
     }
 }

@@ -141,16 +141,18 @@ struct Explanation {
     /// Adds the callee's decision on `request`. Without a request, notes the rules that restrict the caller.
     ///
     /// - Parameter peers: the names under which the caller reaches the callee.
-    mutating func addRequestRules(of callees: [ExplainedEnd], for peers: [WorkloadName], at port: ServicePort)
-    {
+    mutating func addRequestRules(
+        of callees: [ExplainedEnd], for peers: [PolicySubject], at port: ServicePort
+    ) {
         for callee in callees
         where !findings.contains(where: { $0.instance == callee.instance && !$0.decision.isAllowed }) {
             let configuration: WorkloadConfiguration = callee.end.configuration
             for peer in peers {
                 let served: ServicePort =
-                    (peer == .outsideClients && port.protocol == .tcp
+                    (peer.workload == .outsideClients && port.protocol == .tcp
                         ? configuration.httpPort(leadingTo: port.port) : nil) ?? port
-                let grant = RequestGrant(for: peer, at: served, of: configuration)
+                let grant: RequestGrant = DecisionPreview.requests(
+                    callee.end, from: peer, port: served, at: Explain.now)
                 if let request {
                     let decision: Decision =
                         configuration.isHTTP(served)
@@ -164,10 +166,8 @@ struct Explanation {
                         Finding(
                             side: "request check", workload: "\(configuration.workload)",
                             instance: callee.instance, decision: decision))
-                } else if configuration.isHTTP(served), let rules = grant.rules {
-                    let note: String =
-                        "only these requests are allowed: " + rules.map(\.description).joined(separator: ", ")
-                    if !notes.contains(note) { notes.append(note) }
+                } else if configuration.isHTTP(served) {
+                    notes += grant.notes.filter { !notes.contains($0) }
                 }
             }
         }

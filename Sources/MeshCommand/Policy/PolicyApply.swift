@@ -35,6 +35,9 @@ struct PolicyApply: Command {
     func answer() throws -> CommandOutput {
         let paths = options.directories.paths
         var file = try PolicyFileArgument.compile(source.file, paths)
+        if let problem = try RequestRuleSupport.problem(with: file.rules, paths) {
+            throw CommandError(problem + "; nothing was changed", fix: RequestRuleSupport.fix)
+        }
         if dry {
             return try PolicyChanges(to: file, paths, replaces: replace).answer(json: options.json)
         }

@@ -31,6 +31,7 @@ struct PolicyChanges {
     private(set) var lost: [LostFlow] = []
     private(set) var liveFlows = 0
     let subjects: PolicySubjects
+    private let configurations: [WorkloadConfiguration]
 
     /// From the policy in force to the file's.
     ///
@@ -61,10 +62,14 @@ struct PolicyChanges {
         self.next = next
         let instances = try Instance.all(in: paths)
         subjects = PolicySubjects(instances)
+        configurations = AdminClient.ask(instances.map { ($0.socket, .get("/config")) }).compactMap {
+            answer in
+            (try? answer.get())?.json.flatMap { WorkloadConfiguration(told: $0) }
+        }
         let before = current.map(CompiledPolicy.init)
         let after = compiled
         let now = PolicyTime(KeyFiles.now())
-        rehearsePairs(instances, before, after, now)
+        rehearsePairs(before, after, now)
         rehearseFlows(instances, after, now)
     }
 
@@ -72,6 +77,11 @@ struct PolicyChanges {
     var compiled: CompiledPolicy {
         let head = PolicyHead(epoch: next.epoch, hash: next.trustDomain.bytes)
         return CompiledPolicy(next, head: head ?? .initial(of: next.trustDomain))
+    }
+
+    /// Nil if the workload doesn't run here.
+    func isInspected(_ port: ServicePort, of workload: WorkloadName) -> Bool? {
+        configurations.first { $0.workload == workload }?.isHTTP(port)
     }
 
     private static var nowhere: TrustDomainID { TrustDomainID([UInt8](repeating: 0, count: 32))! }
@@ -86,12 +96,8 @@ struct PolicyChanges {
     }
 
     private mutating func rehearsePairs(
-        _ instances: [Instance], _ before: CompiledPolicy?, _ after: CompiledPolicy, _ now: PolicyTime
+        _ before: CompiledPolicy?, _ after: CompiledPolicy, _ now: PolicyTime
     ) {
-        let answers = AdminClient.ask(instances.map { ($0.socket, .get("/config")) })
-        let configurations = answers.compactMap { answer in
-            (try? answer.get())?.json.flatMap { WorkloadConfiguration(told: $0) }
-        }
         for question in permitted(among: configurations) + entries(of: configurations) {
             let (wasAllowed, _) = PolicyChanges.allows(before, question, now)
             let (isAllowed, rule) = PolicyChanges.allows(after, question, now)
@@ -116,7 +122,7 @@ struct PolicyChanges {
                     }
                     for own in subjects.subjects(of: caller.workload) {
                         permitted += subjects.subjects(of: callee.workload).map {
-                            PolicyQuestion.flow(from: own, to: $0, port)
+                            PolicyQuestion.flow(from: own, to: $0, port, isInspected: callee.isHTTP(port))
                         }
                     }
                 }
@@ -157,12 +163,14 @@ struct PolicyChanges {
     private func question(of flow: Flow, at instance: Instance) -> PolicyQuestion? {
         guard let to = subjects.subject(of: flow.json["dst"]), let port = flow.port else { return nil }
         if let from = subjects.subject(of: flow.json["src"]) {
-            var question = PolicyQuestion.flow(from: from, to: to, port)
+            var question = PolicyQuestion.flow(
+                from: from, to: to, port, isInspected: isInspected(port, of: to.workload))
             if flow.areChannels { question.channel = .any }
             return question
         }
         let outside: PolicySubject = .outside
         var question = PolicyQuestion(from: outside, to: to, port: port)
+        question.isInspected = isInspected(port, of: to.workload)
         if let portRelay = try? WorkloadName(argument: instance.workload), portRelay != to.workload {
             question.beside = [PolicyQuestion(from: outside, to: PolicySubject(portRelay), port: port)]
         }
@@ -214,7 +222,7 @@ extension PolicyChanges {
 
     private var ruleChanges: (added: [String], removed: [String]) {
         func rules(_ document: PolicyDocument) -> [String] {
-            (document.rules + document.channelRules).map(PolicyText.rule)
+            document.allRules.map(PolicyText.rule)
         }
         let old = current.map { rules($0.document) } ?? []
         let new = rules(next)
@@ -246,7 +254,11 @@ extension PolicyChanges {
                 "\(pair.isAllowed ? "allows" : "denies") \(pair.from) -> \(pair.to):\(pair.port)"
                     + (pair.rule.map { ", by \($0)" } ?? ""))
         }
-        if pairs.isEmpty { lines.append("no pair of workloads running here is affected") }
+        if next.requestRules != current?.document.requestRules ?? [] {
+            lines.append("request rules change; only their effect on whole connections is listed")
+        } else if pairs.isEmpty {
+            lines.append("no pair of workloads running here is affected")
+        }
         for lost in lost {
             lines.append(
                 "\(isAudit ? "would cut" : "cuts") \(lost.flow.end("src")) -> \(lost.flow.end("dst"))"

@@ -15,16 +15,13 @@ struct CompiledPolicyFile {
     var unmatched = PolicyDocument.Unmatched.deny
     var discovery = PolicyDocument.Discovery.configs
     var rules: [PolicyRule] = []
-    /// The file's rules that name channels.
-    var channelRules: [PolicyRule] = []
     var revocations: [PolicyRevocation] = []
     var locks: [PolicyLock] = []
     /// No key of a file: `mesh policy split` gives them.
     var splits: [TrafficSplit] = []
     var freshnessKeys: [SigningPublicKey] = []
-    /// The lines of `rules`, `channelRules` and `locks`, one each.
-    var ruleLines: [Int] = []
-    var channelRuleLines: [Int] = []
+    /// The lines of `rules`, by their kind, and of `locks`, one each.
+    var ruleLines: [PolicyRule.Kind: [Int]] = [:]
     var lockLines: [Int] = []
 
     /// Carries over revocations and unexpired locks, which a file must not end by omitting them.
@@ -45,8 +42,7 @@ struct CompiledPolicyFile {
     func document(of domain: TrustDomainID, epoch: UInt64, at now: WallTime) -> PolicyDocument {
         var document = PolicyDocument(
             trustDomain: domain, epoch: epoch, issuedAt: now, mode: mode, unmatched: unmatched)
-        document.rules = rules
-        document.channelRules = channelRules
+        document.allRules = rules
         document.revocations = revocations
         document.locks = locks
         document.splits = splits
@@ -146,7 +142,7 @@ struct PolicyCompiler {
                 value, key, example: "{deny: {from: guest/*}}", atMost: Limits.policyRulesMaximum)
             for item in items {
                 note { (compiler) throws(ConfigurationProblem) in
-                    let number = compiler.policy.rules.count + compiler.policy.channelRules.count
+                    let number = compiler.policy.rules.count
                     compiler.add(
                         try PolicyRuleReader(trustDomain: compiler.trustDomain).rule(item, number: number),
                         at: item)
@@ -176,12 +172,14 @@ struct PolicyCompiler {
     }
 
     private mutating func add(_ rule: PolicyRule, at item: YAMLValue) {
-        if rule.channels == nil {
-            policy.rules.append(rule)
-            policy.ruleLines.append(item.line)
-        } else {
-            policy.channelRules.append(rule)
-            policy.channelRuleLines.append(item.line)
+        policy.rules.append(rule)
+        policy.ruleLines[rule.kind, default: []].append(item.line)
+        if rule.kind == .requests, policy.ruleLines[.requests]?.count == Limits.policyRequestRulesMaximum + 1
+        {
+            problems.append(
+                ConfigurationProblem(
+                    line: item.line, "too many rules have requests",
+                    fix: "use at most \(Limits.policyRequestRulesMaximum)"))
         }
     }
 
@@ -200,9 +198,9 @@ struct PolicyCompiler {
     /// - Parameter location: `deny[3] "name"` or `locks[0]`.
     private func line(of location: String) -> Int {
         let number = location.split(separator: "[").dropFirst().first.flatMap { Int($0.prefix { $0 != "]" }) }
-        let lines =
-            location.hasPrefix("locks")
-            ? policy.lockLines : location.hasPrefix("channels") ? policy.channelRuleLines : policy.ruleLines
+        let kind: PolicyRule.Kind =
+            PolicyRule.Kind.allCases.first { location.hasPrefix($0.rawValue) } ?? .flows
+        let lines: [Int] = location.hasPrefix("locks") ? policy.lockLines : policy.ruleLines[kind] ?? []
         guard let number, lines.indices.contains(number) else { return 1 }
         return lines[number]
     }

@@ -48,9 +48,8 @@ struct PolicyDraft {
         let now = document.issuedAt
         document.locks.removeAll { $0.until <= now }
         func isOver(_ rule: PolicyRule) -> Bool { (rule.window.notAfter ?? .distantFuture) <= now }
-        dropped = (document.rules + document.channelRules).filter(isOver).map(\.name)
-        document.rules.removeAll(where: isOver)
-        document.channelRules.removeAll(where: isOver)
+        dropped = document.allRules.filter(isOver).map(\.name)
+        document.allRules.removeAll(where: isOver)
     }
 
     func signed() throws(CommandError) -> SignedPolicy {
@@ -81,7 +80,7 @@ struct PolicyDraft {
         let lost = held.filter { !$0.document.hasRules(of: former) }
         return joined
             + lost.map { policy in
-                let names = (policy.document.rules + policy.document.channelRules).map(\.name)
+                let names = policy.document.allRules.map(\.name)
                 return
                     "the rules of epoch \(policy.head.epoch), signed with key "
                     + "\(policy.certificate.signingKey.keyID.hex), no longer apply: "

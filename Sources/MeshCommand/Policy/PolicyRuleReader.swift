@@ -13,7 +13,7 @@ struct PolicyRuleReader {
     private static let example = "{deny: {from: guest/*, to: shop/*, ports: [8080]}}"
     private static let conditions = [
         "from", "to", "ports", "protocol", "topics", "channels", "labels", "version", "digest", "self",
-        "window",
+        "window", "requests",
     ]
 
     /// - Parameter number: of the rule in its file, from 0; names one that gives no name.
@@ -71,13 +71,17 @@ struct PolicyRuleReader {
         }
         if let value = values["topics"] { rule.topics = try PolicyRuleReader.texts(value, "topics") }
         if let value = values["channels"] { rule.channels = try PolicyRuleReader.channels(value, values) }
+        if let value = values["requests"] {
+            let texts: [String] = try PolicyRuleReader.texts(value, "requests")
+            rule.requests = try value.checked { () throws(ConfigurationError) in try RequestRule.list(texts) }
+        }
         if let value = values["window"] { rule.window = try PolicyRuleReader.window(value) }
     }
 
     private static func channels(
         _ value: YAMLValue, _ values: [String: YAMLValue]
     ) throws(ConfigurationProblem) -> [String] {
-        for key in ["ports", "protocol", "topics"] where values[key] != nil {
+        for key in ["ports", "protocol", "topics", "requests"] where values[key] != nil {
             throw ConfigurationProblem(
                 line: value.line, "a rule has both channels and \(key)",
                 fix: "write two rules: a channel has no \(key)")

@@ -64,7 +64,7 @@ struct PolicyShow: Command {
             "key_id": .text(policy.certificate.signingKey.keyID.hex),
             "mode": .text(document.mode.name), "unmatched": .text(document.unmatched.name),
             "discover": .text(document.discovery.name),
-            "rules": .list((document.rules + document.channelRules).map { .text(PolicyText.rule($0)) }),
+            "rules": .list(document.allRules.map { .text(PolicyText.rule($0)) }),
             "revocations": .list(
                 document.revocations.map {
                     .object(["subject": .text($0.subject.description), "reason": .text($0.reason)])

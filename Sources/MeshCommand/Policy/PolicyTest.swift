@@ -57,7 +57,8 @@ struct PolicyTest: Command {
         // Test every pair of instances: a flow may meet the one that is denied.
         for own in changes.subjects.subjects(of: caller) {
             for other in changes.subjects.subjects(of: callee) {
-                let question = PolicyQuestion.flow(from: own, to: other, port)
+                let question = PolicyQuestion.flow(
+                    from: own, to: other, port, isInspected: changes.isInspected(port, of: callee))
                 let verdict = policy.verdict(question, at: PolicyTime(KeyFiles.now()))
                 if verdict.isAllowed { allowed = verdict } else { denied = denied ?? verdict }
             }

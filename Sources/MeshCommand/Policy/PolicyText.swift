@@ -7,6 +7,7 @@ import Identity
 import Orders
 import Primitives
 import SidecarProtocol
+import Workloads
 
 enum PolicyText {
     static func file(_ document: PolicyDocument) -> String {
@@ -18,7 +19,7 @@ enum PolicyText {
 
             """ + (document.discovery == .configs ? "" : "discover: \(document.discovery.name)\n")
                 + (keys.isEmpty ? "" : "freshness: {keys: [\(keys.joined(separator: ", "))]}\n")
-                + list("rules", (document.rules + document.channelRules).map(rule))
+                + list("rules", document.allRules.map(rule))
                 + list("revoke", document.revocations.map(revocation))
                 + list("locks", document.locks.map(lock))
                 + document.splits.map { "# mesh policy split \($0.workload) \($0.words)\n" }.joined()
@@ -38,6 +39,9 @@ enum PolicyText {
         if let named = rule.protocol { conditions.append("protocol: \(named)") }
         if let topics = rule.topics { conditions.append("topics: \(texts(topics))") }
         if let channels = rule.channels { conditions.append("channels: \(texts(channels))") }
+        if let requests = rule.requests {
+            conditions.append("requests: \(texts(requests.map(\.description)))")
+        }
         if !rule.window.isAlways { conditions.append("window: \(window(rule.window))") }
         return "{name: \(YAMLText.scalar(rule.name)), \(rule.action.name): "
             + "{\(conditions.joined(separator: ", "))}}"

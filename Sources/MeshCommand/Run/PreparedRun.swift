@@ -138,7 +138,7 @@ struct PreparedRun {
         configuration.publish = []
         configuration.accepts = []
         configuration.serves = []
-        configuration.httpPorts = []
+        configuration.httpPorts = [:]
         configuration.log = nil
         configuration.calls = given.calls.filter { $0.target != given.workload }
         if configuration.calls.count < Limits.configurationListMaximum {

@@ -15,6 +15,7 @@ struct SplitReport {
     private let split: TrafficSplit?
     /// Versions that run, as this host's instances and callers know them.
     private var running: Set<String> = []
+    private var isHTTP: Bool = false
     private var leftOut: [String: String] = [:]
     private var opened: [String: (atCaller: Int, atCallee: Int)] = [:]
 
@@ -24,6 +25,7 @@ struct SplitReport {
         for instance in try Instance.all(in: paths) {
             if instance.workload == name.description, let version = instance.report["version"].text {
                 running.insert(version)
+                isHTTP = isHTTP || !(instance.report["http"].list + instance.report["grpc"].list).isEmpty
             }
             for call in instance.report["calls"].list where call["target"].text == name.description {
                 for one in call["instances"].list {
@@ -109,6 +111,9 @@ struct SplitReport {
                 why.map { "an instance \($0)" } ?? "",
             ])
         }
-        return CommandOutput(text: table.text, warning: warning(of: split.shares))
+        let note: String =
+            isHTTP
+            ? "SEEN counts connections, but HTTP ports are split by request; see mesh status CALLER\n" : ""
+        return CommandOutput(text: table.text + note, warning: warning(of: split.shares))
     }
 }

@@ -145,7 +145,6 @@ final class AdminServer {
         let changed = old.liveKeysChanged(in: new)
         if !changed.isEmpty {
             driver.feed(.configuration(new))
-            driver.http?.updateGrants()
             driver.channels.adapt()
             driver.tap.warnIfEgressOverlapsMesh()
             if new.records == .required { driver.recorder.writer.begin() }
@@ -201,8 +200,8 @@ extension WorkloadConfiguration {
             writer.object {
                 $0.member("port", port.port)
                 $0.member("protocol", port.protocol.description)
-                if isHTTP(port) {
-                    $0.member("http", true)
+                if let declared = httpProtocol(of: port) {
+                    $0.member("http", declared.rawValue)
                     $0.member("to", programPort(of: port).port)
                 }
             }

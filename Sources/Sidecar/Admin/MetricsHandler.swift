@@ -193,7 +193,10 @@ struct MetricsHandler {
 
     private func writeHTTP(to text: inout MetricsText) {
         guard let http = driver.http else { return }
-        http.metrics.write(to: &text)
+        http.ports?.metrics.write(to: &text)
+        text.single(
+            "mesh_http_retries_total", .counter, "Requests that this caller has sent a second time.",
+            http.retries)
         text.single(
             "mesh_http_restarts_total", .counter, "Exits of the HTTP process since this sidecar started.",
             http.restarts)

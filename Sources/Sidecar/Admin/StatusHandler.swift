@@ -23,11 +23,14 @@ struct StatusHandler {
             json.member("policy") { writePolicy(status.policy, to: &$0) }
             json.member("decision_epoch", driver.core.decisionEpoch.number)
             json.member("serves", strings: driver.core.serves.map(\.description))
-            if driver.http != nil {
-                json.member(
-                    "http",
-                    strings: driver.core.serves.filter(driver.core.configuration.isHTTP).map(\.description))
+            for declared in [HTTPProtocol.http, .grpc]
+            where driver.core.configuration.httpPorts.values.contains(declared) {
+                let ports: [ServicePort] = driver.core.serves.filter {
+                    driver.core.configuration.httpProtocol(of: $0) == declared
+                }
+                json.member(declared == .http ? "http" : "grpc", strings: ports.map(\.description))
             }
+            json.member("enforces_request_rules", true)
             json.member("peers", array: status.peers) { writer, peer in
                 writer.object { self.write(peer, to: &$0) }
             }

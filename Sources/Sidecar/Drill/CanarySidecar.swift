@@ -120,6 +120,7 @@ final class CanarySidecar: PeerLinkDelegate {
         case .withdraw, .subscribe, .unsubscribe, .renewCredential, .persistAddresses, .answer, .lookUp,
             .listen,
             .unlisten, .allowEgress, .revokeEgress, .allowEgressRange, .revokeEgressRange, .openPortProxy,
+            .balancing,
             .deliverClient,
             .findPorts, .probe, .sayWhenSeen, .releaseDial, .joinStream, .record, .log, .askForCall,
             .callBack,

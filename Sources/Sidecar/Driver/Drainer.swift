@@ -102,7 +102,9 @@ final class Drainer {
         guard let http = driver.http else { return measureStack(adding: DrainBacklog()) }
         // An unresponsive process may still hold data. Its connections are counted with their flows.
         http.sync(measuresBacklog: true) { [self] in
-            measureStack(adding: DrainBacklog(connections: 0, bytes: $0 ?? 1))
+            measureStack(
+                adding: DrainBacklog(
+                    connections: 0, bytes: ($0 ?? 1) + (http.ports?.sockets.undeliveredByteCount ?? 0)))
         }
     }
 
@@ -151,7 +153,9 @@ final class Drainer {
         var backlog = DrainBacklog()
         for (id, flow) in driver.router.flows {
             // An outside client of another workload doesn't end with this program.
-            guard let connection = flow as? any ConnectionFlow, !driver.ports.isClient(id) else {
+            guard let connection = flow as? any ConnectionFlow,
+                !driver.ports.isClient(driver.core.balancedConnection(of: id) ?? id)
+            else {
                 backlog.needsGrace = true
                 continue
             }

@@ -37,6 +37,7 @@ extension Driver {
         case .offerStream(let flow, let link, let open, let permit):
             router.offerStream(flow, link, open, permit)
         case .joinStream(let flow): router.joinStream(flow)
+        case .balancing(let effect): requireHTTP().balanced.perform(effect)
         case .deliver(let flow, let source, let localSource, let port, let permit):
             router.deliver(flow, to: port, by: router.routes(to: port, from: source, or: localSource), permit)
         case .deliverClient(let flow, let client, let port, let permit):

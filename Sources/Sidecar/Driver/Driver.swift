@@ -58,7 +58,7 @@ final class Driver {
     var socketEvents: SocketEvents!
     /// Nil without `lan: discover`.
     private var discovery: DiscoveryRelay?
-    /// Nil if `serves` has no HTTP port.
+    /// Nil unless `serves` has an HTTP port, or the program has called one.
     private(set) var http: HTTPService?
     let launcher: LauncherLink
     let recorder: FlowRecorder
@@ -170,6 +170,7 @@ final class Driver {
             core.handle(input, at: now, effects: &effects)
         }
         for effect in effects { perform(effect) }
+        http?.ports?.updateGrants()
         effects.removeAll(keepingCapacity: effects.capacity <= 64)
         swap(&effects, &self.effects)
         opening = nil
@@ -220,12 +221,17 @@ final class Driver {
         } catch {
             return fail("\(error)")
         }
-        if !core.configuration.httpPorts.isEmpty { http = HTTPService(self) }
-        http?.start()
+        if !core.configuration.httpPorts.isEmpty { requireHTTP().start() }
         files.restorePolicy()
         sessions.reportEndpoints()
         node.client.start()
         if isBeside { program.expectBeside() }
+    }
+
+    func requireHTTP() -> HTTPService {
+        let service: HTTPService = http ?? HTTPService(self)
+        http = service
+        return service
     }
 
     func handle(_ event: NamespaceEvent) {
@@ -235,6 +241,7 @@ final class Driver {
         case .message(.published, let socket): ports.addLauncherSocket(socket)
         case .message(.speaks(let version), _):
             launcher.setProtocolLevel(version)
+            setBalancer(http?.processID == nil ? .stopped : .running)
             if version >= LaunchProtocolLevel.keeping { dials.meshListeners.beginKeeping() }
         case .message(.kept(let name), let socket): dials.meshListeners.take(name, socket)
         case .message(.dials, _): dials.enableKernelHolding()
@@ -264,7 +271,7 @@ final class Driver {
     private func attachNetwork(_ network: SidecarNetwork, tap device: Int32?) {
         self.network = network
         tap.attach(device)
-        http?.attach(network)
+        http?.ports?.attach(network)
         do {
             for case let range? in [range, core.ranges.alias] where network.datapath == .veth {
                 try dns.server.open(dials.meshListeners, at: range.nameService)
@@ -285,7 +292,7 @@ final class Driver {
     /// peers are possible, and the state, if any, has loaded.
     func becomeReadyIfPossible() {
         guard stage == .starting, network != nil || isGateway, identity.credentials != nil,
-            !replica.isLoading, http == nil || http?.processID != nil,
+            !replica.isLoading, http?.ports == nil || http?.processID != nil,
             !calleeWait.waitIfNeeded()
         else { return }
         stage = .ready

@@ -35,6 +35,8 @@ final class FlowRouter: FlowOwner {
     private(set) var flows: [FlowHandle: any WorkloadFlow] = [:]
     /// The number of flows that have borrowed the caller's connection.
     private var borrowedCount = 0
+    /// The upstreams of balanced connections, which need no descriptor.
+    private var upstreams: Set<FlowHandle> = []
     /// The number of sockets that still deliver the bytes of an ended flow.
     private(set) var closingCount = 0
     /// Whether peers were told that this sidecar borrows connections.
@@ -54,9 +56,12 @@ final class FlowRouter: FlowOwner {
         min(Limits.flowsMaximum, max(64, driver.counters.descriptorsMaximum - 256))
     }
 
+    /// The number of flows that count towards `flowsMaximum`.
+    var socketCount: Int { flows.count - upstreams.count }
+
     /// A borrowed flow needs two descriptors here, and running out of them would end its whole session.
     private var hasRoomToBorrow: Bool {
-        flows.count + borrowedCount < driver.counters.descriptorsMaximum - 256
+        socketCount + borrowedCount < driver.counters.descriptorsMaximum - 256
     }
 
     /// The TCP connections that are open, being opened, or still delivering bytes.
@@ -77,6 +82,11 @@ final class FlowRouter: FlowOwner {
 
     func insert(_ flow: any WorkloadFlow, as id: FlowHandle) { flows[id] = flow }
 
+    func insertUpstream(_ flow: BridgedFlow) {
+        flows[flow.handle] = flow
+        upstreams.insert(flow.handle)
+    }
+
     func failPendingDeliveries() {
         for id in deliveries.keys.sorted() { driver.feed(.deliveryFailed(id, .workloadRefused)) }
     }
@@ -86,7 +96,7 @@ final class FlowRouter: FlowOwner {
     /// Takes ownership of a connection from the workload to a peer's VIP.
     func acceptOutbound(_ socket: Int32, local: Endpoint, remote: Endpoint, stack: StackConnection? = nil) {
         if stack == nil { Socket.resetOnClose(socket) }
-        guard driver.stage != .stopping, flows.count + closingCount < flowsMaximum else {
+        guard driver.stage != .stopping, socketCount + closingCount < flowsMaximum else {
             driver.counters.refusedConnections += 1
             stack?.reset()
             close(socket)
@@ -126,6 +136,9 @@ final class FlowRouter: FlowOwner {
         _ flow: any WorkloadFlow, _ link: PeerLink, _ stream: StreamID, _ permit: FlowPermit,
         lendsSocket: Bool
     ) {
+        if let http = driver.http, let upstream = flow as? BridgedFlow {
+            http.send(.opened(upstream.processStream.number, link.id))
+        }
         guard lendsSocket, let own = flow as? FlowSocket else { return flow.join(link, stream) }
         let lent = LentFlow(own.release(), handle: flow.handle, owner: self)
         flows[flow.handle] = lent
@@ -145,7 +158,7 @@ final class FlowRouter: FlowOwner {
         if port.protocol == .udp {
             return driver.datagrams.deliver(id, opening.link, opening.stream, routes, permit)
         }
-        let isHTTP: Bool = driver.http != nil && driver.core.configuration.isHTTP(port)
+        let isHTTP: Bool = driver.http?.ports != nil && driver.core.configuration.isHTTP(port)
         let connector = WorkloadConnector(
             routes: routes, loop: driver.loop, sockets: driver.sockets,
             retryDeadline: portsSeenUp.contains(port) ? .now() : driver.program.startupDeadline
@@ -153,10 +166,7 @@ final class FlowRouter: FlowOwner {
             switch outcome {
             case .connected(let socket):
                 portsSeenUp.insert(port)
-                guard let http = driver.http, isHTTP else { return adopt(socket, id) }
-                if let inspected = http.intercept(socket, of: id) { return adopt(inspected, id) }
-                deliveries[id] = nil
-                driver.feed(.deliveryFailed(id, .limit))
+                adopt(socket, id, inspectedBy: isHTTP ? driver.http?.ports : nil)
             case .failed(let reason):
                 deliveries[id] = nil
                 driver.feed(.deliveryFailed(id, reason))
@@ -171,7 +181,7 @@ final class FlowRouter: FlowOwner {
     /// Notifies peers when borrowing stops or resumes. The last quarter of the descriptors is reserved for
     /// flows that need only one.
     private func updateBorrowing() {
-        let share = (flows.count + borrowedCount) * 4 / max(1, driver.counters.descriptorsMaximum - 256)
+        let share = (socketCount + borrowedCount) * 4 / max(1, driver.counters.descriptorsMaximum - 256)
         guard isBorrowing ? share >= 3 : share < 2 else { return }
         isBorrowing.toggle()
         for link in driver.sessions.links.values { link.send(.borrows(isBorrowing)) }
@@ -207,17 +217,36 @@ final class FlowRouter: FlowOwner {
     }
 
     /// Attaches a connection that the workload has accepted to its stream.
-    private func adopt(_ socket: Int32, _ id: FlowHandle) {
+    private func adopt(_ socket: Int32, _ id: FlowHandle, inspectedBy ports: InspectedPorts?) {
         guard let delivery = deliveries.removeValue(forKey: id) else { return Socket.abort(socket) }
         guard let link = driver.sessions.links[delivery.link] else { return Socket.abort(socket) }
+        if let ports { return inspect(socket, id, delivery, link, by: ports) }
         if delivery.lendsSocket { return splice(socket, id, delivery, link) }
         let flow = FlowSocket(socket, handle: id, owner: self, events: driver.socketEvents, isOutbound: false)
-        flows[id] = flow
-        driver.feed(.delivered(id))
+        attach(flow, delivery, link)
+        flow.begin()
+    }
+
+    private func attach(_ flow: any WorkloadFlow, _ delivery: Delivery, _ link: PeerLink) {
+        flows[flow.handle] = flow
+        driver.feed(.delivered(flow.handle))
         // The stream's buffered bytes are delivered during `attach`.
         flow.join(link, delivery.stream)
         link.attach(delivery.stream, permit: delivery.permit, end: flow)
-        flow.begin()
+    }
+
+    /// Like `adopt`, for a flow to an HTTP port.
+    private func inspect(
+        _ socket: Int32, _ id: FlowHandle, _ delivery: Delivery, _ link: PeerLink, by ports: InspectedPorts
+    ) {
+        if delivery.lendsSocket {
+            if let inspected = ports.socket(inPlaceOf: socket, of: id) {
+                return splice(inspected, id, delivery, link)
+            }
+        } else if let flow = ports.bridge(socket, of: id) {
+            return attach(flow, delivery, link)
+        }
+        driver.feed(.deliveryFailed(id, .limit))
     }
 
     /// Like `adopt`, for a flow whose caller's connection has been lent, or is on its way.
@@ -227,9 +256,7 @@ final class FlowRouter: FlowOwner {
         flows[id] = flow
         borrowedCount += 1
         updateBorrowing()
-        driver.feed(.delivered(id))
-        flow.join(link, delivery.stream)
-        link.attach(delivery.stream, permit: delivery.permit, end: flow)
+        attach(flow, delivery, link)
     }
 
     // MARK: Teardown
@@ -237,7 +264,8 @@ final class FlowRouter: FlowOwner {
     func cut(_ id: FlowHandle, _ reason: CloseReason) {
         offers[id] = nil
         deliveries.removeValue(forKey: id)?.connector.cancel()
-        if !reason.allowsDelivery { driver.http?.abort(.flow(id.number)) }
+        if !reason.allowsDelivery { driver.http?.ports?.sockets.abort(.flow(id.number)) }
+        driver.http?.balanced.detach(id, reason)
         remove(id)?.cut(reason)
         driver.channels.cut(id)
         driver.datagrams.removeAssociation(id)
@@ -248,13 +276,18 @@ final class FlowRouter: FlowOwner {
     func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) {
         guard remove(flow.handle) != nil else { return }
         offers[flow.handle] = nil
+        if !reason.allowsDelivery { driver.http?.ports?.sockets.abort(.flow(flow.handle.number)) }
         driver.datagrams.removeAssociation(flow.handle)
         driver.ports.removeClient(flow.handle, reason)
-        driver.feed(.flowEnded(flow.handle, reason))
+        if driver.http?.balanced.detach(flow.handle, reason) != true {
+            driver.feed(.flowEnded(flow.handle, reason))
+        }
         scheduleTrim()
     }
 
     func finish(_ socket: ClosingSocket, of flow: FlowHandle) {
+        // A balanced connection has no permit. Its bytes have passed those of its upstreams.
+        if driver.http?.balanced.contains(flow) == true { return socket.start() }
         guard let subject = driver.core.subject(of: flow) else { return socket.abort() }
         closingCount += 1
         socket.isAllowed = { [unowned self] in driver.core.allows(subject, at: Now.current()) }
@@ -270,6 +303,7 @@ final class FlowRouter: FlowOwner {
     private func remove(_ id: FlowHandle) -> (any WorkloadFlow)? {
         let flow = flows.removeValue(forKey: id)
         if !stackFlows.isEmpty, let id = (flow as? FlowSocket)?.stack?.id { stackFlows[id] = nil }
+        if !upstreams.isEmpty { upstreams.remove(id) }
         if flow is SplicedFlow { borrowedCount -= 1 }
         if !isBorrowing { updateBorrowing() }
         return flow
@@ -283,6 +317,7 @@ final class FlowRouter: FlowOwner {
         driver.loop.scheduleTask(in: .seconds(1)) {
             bound.value.isTrimScheduled = false
             bound.value.driver.socketEvents.trim()
+            bound.value.driver.http?.trim()
             mesh_trim_allocator()
         }
     }

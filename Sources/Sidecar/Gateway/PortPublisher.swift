@@ -100,10 +100,10 @@ final class PortPublisher {
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
         let loop = driver.loop
         let logger = driver.logger
-        let http: PortProxyHTTP? = driver.http.map { service in
-            PortProxyHTTP(targets: driver.core.configuration.httpProgramPorts, pairs: service.pairs) {
+        let http: PortProxyHTTP? = driver.http?.ports.map { inspected in
+            PortProxyHTTP(targets: driver.core.configuration.httpProgramPorts, pairs: inspected.pairs) {
                 event in
-                loop.execute { bound.value.driver.http?.handle(event) }
+                loop.execute { bound.value.driver.http?.ports?.handle(event) }
             }
         }
         let portProxy = try PortProxy(
@@ -215,7 +215,7 @@ final class PortPublisher {
     // MARK: Outside clients
 
     private func acceptClient(_ arrival: PortProxyArrival) {
-        guard driver.stage != .stopping, driver.router.flows.count < driver.router.flowsMaximum else {
+        guard driver.stage != .stopping, driver.router.socketCount < driver.router.flowsMaximum else {
             driver.counters.refusedConnections += 1
             arrival.load.add(-1)
             return Socket.abort(arrival.socket)

@@ -1,35 +1,45 @@
 import Glibc
+import NIOCore
 import SystemIO
 import Transport
 
-/// Either end of the channel between the sidecar and its HTTP process, on an event loop.
-final class HTTPChannel: SocketHandler, TurnHandler {
-    let frames: ChildChannel
+protocol HTTPChannelDelegate: AnyObject {
+    func receive(_ frame: HTTPFrame) throws
+    /// All frames of one read have been received.
+    func receiveComplete()
+    /// Called once, if the other end is gone or `receive` has thrown.
+    func channelEnded()
+}
+
+/// Either end of the socket between the sidecar and its HTTP process.
+///
+/// The frames of one turn of the event loop leave in one write, so under load a request costs no system call of its own here.
+final class HTTPChannel: HTTPFrameSink, SocketHandler, TurnHandler {
     private let events: SocketEvents
-    private let receive: (ChildChannel.Frame) throws -> Void
-    private let ended: () -> Void
+    private unowned let delegate: any HTTPChannelDelegate
+    /// -1 once it is closed.
+    private var socket: Int32
+    private var input = ByteBuffer()
+    private var output = ByteBuffer()
     private var isFlushScheduled: Bool = false
     private var wantsRoom: Bool = false
 
-    /// - Parameter ended: called once, if the other end is gone or `receive` has thrown.
-    init(
-        _ frames: ChildChannel, events: SocketEvents, receive: @escaping (ChildChannel.Frame) throws -> Void,
-        ended: @escaping () -> Void
-    ) throws(SystemError) {
-        self.frames = frames
+    /// Takes ownership of the socket.
+    init(_ socket: Int32, events: SocketEvents, delegate: any HTTPChannelDelegate) throws(SystemError) {
+        self.socket = socket
         self.events = events
-        self.receive = receive
-        self.ended = ended
-        guard events.watchAll(SocketEvents.input, of: frames.descriptor, for: self) else {
+        self.delegate = delegate
+        Socket.set(.sendBuffer, to: 1 << 20, on: socket)
+        guard events.watchAll(SocketEvents.input, of: socket, for: self) else {
             let error = SystemError("epoll_ctl")
-            events.forget(frames.descriptor)
+            close()
             throw error
         }
     }
 
-    /// The frames of one turn of the event loop leave in one write. The descriptors are closed once they are sent.
-    func send(_ frame: ChildChannel.Frame, descriptors: [Int32] = []) {
-        frames.add(frame, descriptors: descriptors)
+    func send(_ frame: HTTPFrame) {
+        guard socket >= 0 else { return }
+        frame.write(to: &output)
         guard !isFlushScheduled else { return }
         isFlushScheduled = true
         events.atTurnsEnd(self)
@@ -37,23 +47,54 @@ final class HTTPChannel: SocketHandler, TurnHandler {
 
     func endTurn() {
         isFlushScheduled = false
-        flush()
+        if !wantsRoom { flush() }
     }
 
-    func flush() {
-        guard frames.flush() == wantsRoom else { return }
+    private func flush() {
+        guard socket >= 0 else { return }
+        // The next read detects a failure.
+        output.readWithUnsafeReadableBytes { [socket] in
+            max(0, Glibc.send(socket, $0.baseAddress, $0.count, SocketEvents.sendFlags(isLast: false)))
+        }
+        output.compact(keeping: 1 << 20)
+        guard wantsRoom != (output.readableBytes > 0) else { return }
         wantsRoom.toggle()
-        events.change(frames.descriptor, to: SocketEvents.input | (wantsRoom ? SocketEvents.output : 0))
+        events.change(socket, to: SocketEvents.input | (wantsRoom ? SocketEvents.output : 0))
     }
 
     func ready(_ happened: UInt32) {
         if happened & SocketEvents.output != 0 { flush() }
-        guard frames.fill() != .end else { return end() }
-        do { while let frame = try frames.next() { try receive(frame) } } catch { end() }
+        var isOpen: Bool = true
+        let count: Int = input.writeWithUnsafeMutableBytes(minimumWritableBytes: SocketEvents.turnBytes) {
+            [socket] in
+            let count: Int = recv(socket, $0.baseAddress, $0.count, Int32(MSG_DONTWAIT))
+            isOpen = count > 0 || count < 0 && (errno == EAGAIN || errno == EINTR)
+            return max(0, count)
+        }
+        events.noteRead(count)
+        do {
+            try input.readWithUnsafeReadableBytes { [delegate] bytes in
+                var rest: UnsafeRawBufferPointer = bytes
+                while let frame = try HTTPFrame.read(from: &rest) { try delegate.receive(frame) }
+                return bytes.count - rest.count
+            }
+        } catch { isOpen = false }
+        input.compact(keeping: 1 << 20)
+        delegate.receiveComplete()
+        guard !isOpen else { return }
+        close()
+        delegate.channelEnded()
     }
 
-    private func end() {
-        events.unwatch(frames.descriptor)
-        ended()
+    /// Gives unused buffers back.
+    func trim() {
+        input.compact()
+        output.compact()
+    }
+
+    private func close() {
+        events.forget(socket)
+        Glibc.close(socket)
+        socket = -1
     }
 }

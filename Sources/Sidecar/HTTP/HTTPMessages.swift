@@ -22,10 +22,14 @@ struct HTTPOrigin: Equatable {
 enum HTTPCommand: Equatable {
     /// Sets or replaces the grant with this number.
     case grant(Int, RequestGrant)
-    /// The caller's socket and the program's socket are attached.
-    case connect(HTTPOrigin)
-    /// The connection has lost its authorization, so its buffered bytes are dropped.
-    case abort(HTTPConnectionID)
+    /// Starts a connection to the program's HTTP port, with its two streams.
+    case inspect(HTTPOrigin, caller: UInt32, program: UInt32)
+    /// Sets, replaces or removes the route with this number.
+    case route(Int, RequestRoute?)
+    /// Starts a connection to a callee's HTTP port, with its stream.
+    case balance(UInt32, route: Int)
+    /// Names the instance that an upstream has reached.
+    case opened(UInt32, LinkID)
     /// Requests all pending counts, followed by `synced`.
     case sync(measuresBacklog: Bool)
 }
@@ -35,71 +39,86 @@ enum HTTPReport: Equatable {
     case started(version: UInt64, process: Int32)
     case failed(String)
     case counted(grant: Int, rule: String, RequestCounts)
-    case refused(HTTPOrigin, request: String, RequestRefusal)
+    case refused(HTTPOrigin, request: String, RequestRefusal, isEnforced: Bool)
     /// A response has lost its rule, so the sidecar drops the bytes that it still holds.
     case revoked(HTTPConnectionID)
     case synced(backlog: UInt32)
+    /// Starts an upstream of a balanced connection, with its stream.
+    case open(UInt32, connection: UInt32, preferred: LinkID?)
+    /// A balanced connection needs no more upstreams.
+    case released(UInt32)
+    case summary(RequestSummary, route: Int)
+    /// The number of retries since the last such report.
+    case retried(UInt64)
 
     /// Raised with any change of these messages. After an upgrade, a restarted process may be newer than its sidecar.
-    static let version: UInt64 = 1
+    static let version: UInt64 = 2
 }
 
 // MARK: - Encoding
 
 extension HTTPCommand {
-    var frame: ChildChannel.Frame {
-        switch self {
-        case .grant(let number, let grant):
-            .init(
-                1,
-                items: [
-                    .unsigned(UInt64(number)), .text(grant.caller),
-                    grant.rules.map { .texts($0.map(\.description)) } ?? .null,
-                ])
-        case .connect(let origin): .init(2, items: [origin.item])
-        case .abort(let id): .init(3, items: [id.item])
-        case .sync(let measuresBacklog): .init(4, items: [.bool(measuresBacklog)])
-        }
+    var encoded: [UInt8] {
+        let items: [CBOR] =
+            switch self {
+            case .grant(let number, let grant): [.number(1), .number(number), .bytes(grant.item.encoded())]
+            case .inspect(let origin, let caller, let program):
+                [.number(2), origin.item, .number(caller), .number(program)]
+            case .sync(let measuresBacklog): [.number(3), .bool(measuresBacklog)]
+            case .route(let number, let route): [.number(4), .number(number), route?.item ?? .null]
+            case .balance(let stream, let route): [.number(5), .number(stream), .number(route)]
+            case .opened(let stream, let link): [.number(6), .number(stream), .number(link.number)]
+            }
+        return CBOR.array(items).encoded()
     }
 
-    init(_ frame: ChildChannel.Frame) throws(CBORError) {
-        let fields: CBORFields = try frame.items()
-        switch frame.kind {
-        case 1:
-            let rules: [RequestRule]? =
-                fields[2] == .null ? nil : try fields.texts(2) { try RequestRule(parsing: $0) }
-            self = try .grant(fields.integer(0), RequestGrant(caller: fields.text(1), rules: rules))
-        case 2: self = try .connect(HTTPOrigin(fields.item(0)))
-        case 3: self = try .abort(HTTPConnectionID(fields.item(0)))
-        case 4: self = try .sync(measuresBacklog: fields.bool(0))
+    init(_ bytes: [UInt8]) throws(CBORError) {
+        let (kind, fields) = try CBORFields.message(bytes, of: "HTTP command")
+        switch kind {
+        case 1: self = try .grant(fields.integer(0), RequestGrant(CBOR(canonical: fields.bytes(1))))
+        case 2:
+            self = try .inspect(
+                HTTPOrigin(fields.item(0)), caller: fields.integer(1), program: fields.integer(2))
+        case 3: self = try .sync(measuresBacklog: fields.bool(0))
+        case 4: self = try .route(fields.integer(0), fields.unlessNull(1, as: RequestRoute.init))
+        case 5: self = try .balance(fields.integer(0), route: fields.integer(1))
+        case 6: self = try .opened(fields.integer(0), LinkID(number: fields.unsigned(1)))
         default: throw fields.refusal()
         }
     }
 }
 
 extension HTTPReport {
-    var frame: ChildChannel.Frame {
-        switch self {
-        case .started(let version, let process): .init(1, items: [.unsigned(version), .bitPattern(process)])
-        case .failed(let reason): .init(2, items: [.text(reason)])
-        case .counted(let grant, let rule, let counts):
-            .init(
-                3,
-                items: [
-                    .unsigned(UInt64(grant)), .text(rule), .array(counts.outcomes.map(CBOR.unsigned)),
+    var encoded: [UInt8] {
+        let items: [CBOR] =
+            switch self {
+            case .started(let version, let process): [.number(1), .unsigned(version), .bitPattern(process)]
+            case .failed(let reason): [.number(2), .text(reason)]
+            case .counted(let grant, let rule, let counts):
+                [
+                    .number(3), .number(grant), .text(rule), .array(counts.outcomes.map(CBOR.unsigned)),
                     .array(counts.buckets.map(CBOR.unsigned)), .unsigned(counts.microseconds),
-                ])
-        case .refused(let origin, let request, let refusal):
-            .init(4, items: [origin.item, .text(request), .text(refusal.rawValue)])
-        case .revoked(let id): .init(5, items: [id.item])
-        case .synced(let backlog): .init(6, items: [.unsigned(UInt64(backlog))])
-        }
+                ]
+            case .refused(let origin, let request, let refusal, let isEnforced):
+                [.number(4), origin.item, .text(request), .text(refusal.rule), .bool(isEnforced)]
+            case .revoked(let id): [.number(5), id.item]
+            case .synced(let backlog): [.number(6), .number(backlog)]
+            case .open(let stream, let connection, let preferred):
+                [
+                    .number(7), .number(stream), .number(connection),
+                    preferred.map { .unsigned($0.number) } ?? .null,
+                ]
+            case .summary(let summary, let route): [.number(8), summary.item, .number(route)]
+            case .retried(let count): [.number(9), .unsigned(count)]
+            case .released(let connection): [.number(10), .number(connection)]
+            }
+        return CBOR.array(items).encoded()
     }
 
-    init(_ frame: ChildChannel.Frame) throws(CBORError) {
-        let fields: CBORFields = try frame.items()
+    init(_ bytes: [UInt8]) throws(CBORError) {
+        let (kind, fields) = try CBORFields.message(bytes, of: "HTTP report")
         let maximum: Int = Limits.requestRuleBytesMaximum
-        switch frame.kind {
+        switch kind {
         case 1: self = try .started(version: fields.unsigned(0), process: fields.bitPattern(1))
         case 2: self = try .failed(fields.text(0, maximum: maximum))
         case 3:
@@ -112,19 +131,57 @@ extension HTTPReport {
             self = try .counted(grant: fields.integer(0), rule: fields.text(1, maximum: maximum), counts)
         case 4:
             self = try .refused(
-                HTTPOrigin(fields.item(0)), request: fields.text(1, maximum: maximum), fields.choice(2))
+                HTTPOrigin(fields.item(0)), request: fields.text(1, maximum: maximum),
+                RequestRefusal(rule: fields.text(2, maximum: maximum)), isEnforced: fields.bool(3))
         case 5: self = try .revoked(HTTPConnectionID(fields.item(0)))
         case 6: self = try .synced(backlog: fields.integer(0))
+        case 7:
+            self = try .open(
+                fields.integer(0), connection: fields.integer(1),
+                preferred: fields[2]?.asUnsigned.map(LinkID.init))
+        case 8: self = try .summary(RequestSummary(fields.item(0)), route: fields.integer(1))
+        case 9: self = try .retried(fields.unsigned(0))
+        case 10: self = try .released(fields.integer(0))
         default: throw fields.refusal()
         }
     }
 }
 
-extension ChildChannel.Frame {
-    fileprivate init(_ kind: UInt8, items: [CBOR]) { self.init(kind, [CBOR.array(items).encoded()]) }
+extension CBOR {
+    fileprivate static func number(_ value: some BinaryInteger) -> CBOR { .unsigned(UInt64(value)) }
+}
 
-    fileprivate func items() throws(CBORError) -> CBORFields {
-        try CBORFields(array: CBOR(canonical: fields.first ?? []), of: "HTTP process message")
+extension RequestGrant {
+    fileprivate var item: CBOR {
+        .array([
+            .text(caller), rules.map { .texts($0.map(\.description)) } ?? .null,
+            .array(
+                restrictions.map {
+                    .array([.bool($0.isEnforced), .array($0.denied.map(\.item)), $0.allowed?.item ?? .null])
+                }),
+        ])
+    }
+
+    fileprivate init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "grant", count: 3)
+        let rules: [RequestRule]? =
+            fields[1] == .null ? nil : try fields.texts(1) { try RequestRule(parsing: $0) }
+        let restrictions: [RequestRestriction] = try fields.list(2) { item in
+            let row = try CBORFields(array: item, count: 3)
+            return try RequestRestriction(
+                isEnforced: row.bool(0), denied: row.array(1).map(RequestRestriction.Rule.init),
+                allowed: row.unlessNull(2, as: RequestRestriction.Rule.init))
+        }
+        try self.init(caller: fields.text(0), rules: rules, restrictions: restrictions)
+    }
+}
+
+extension RequestRestriction.Rule {
+    fileprivate var item: CBOR { .array([.text(name), .texts(requests.map(\.description))]) }
+
+    fileprivate init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "rule", count: 2)
+        try self.init(name: fields.text(0), requests: fields.texts(1) { try RequestRule(parsing: $0) })
     }
 }
 

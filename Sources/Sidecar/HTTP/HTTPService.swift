@@ -1,11 +1,12 @@
-// The sidecar's side of its HTTP ports. It exists only if `serves` has such a port.
+// The sidecar's side of its HTTP process. It exists only if `serves` has an HTTP port, or the program has called one.
 //
 // Theory of operation
 //
-//       flow, or client of the port proxy ──▶ loopback pair ──▶ mesh-sidecar http ──▶ program
+//       as callee:   flow ◀──▶ mesh-sidecar http ◀──▶ socket to the program                 (`InspectedPorts`)
+//       as caller:   the program's socket ◀──▶ mesh-sidecar http ◀──▶ flows to instances    (`BalancedConnections`)
 //
-//   The sidecar connects to the program as for any port, hands that socket to the process, and continues with one end of a pair
-//   in its place. Permits, cuts and records therefore work as for any flow. No connection reaches the program without the process.
+//   The sidecar keeps all sockets, and passes their bytes to the process as streams of one channel. Permits, cuts and records
+//   therefore work as for any flow.
 
 import Glibc
 import Identity
@@ -17,25 +18,19 @@ import SystemIO
 import Transport
 import Workloads
 
-final class HTTPService {
-    private struct Subject: Hashable {
-        let peer: WorkloadName
-        let port: ServicePort
-    }
-
-    /// Nil until the workload's network exists.
-    private(set) var pairs: LoopbackPairs?
+final class HTTPService: HTTPChannelDelegate {
+    /// Nil if `serves` has no HTTP port.
+    private(set) var ports: InspectedPorts?
+    private(set) lazy var balanced = BalancedConnections(driver, self)
+    /// Nil between two processes.
+    private(set) var link: HTTPLink?
     /// Nil until the current process has confined itself.
     private(set) var processID: pid_t?
     private(set) var restarts: Int = 0
-    private(set) var metrics = RequestMetrics()
+    private(set) var retries: UInt64 = 0
 
     private let driver: Driver
-    /// Nil between two processes.
     private var channel: HTTPChannel?
-    /// The grants that the current process has, by their numbers.
-    private var grants: [(subject: Subject, grant: RequestGrant)] = []
-    private var numbers: [Subject: Int] = [:]
     /// The pending `sync` calls, by their position on the channel.
     private var waiting: [Int: (Int?) -> Void] = [:]
     private var syncsSent: Int = 0
@@ -43,157 +38,112 @@ final class HTTPService {
     private var failure: String?
     private var startedAt: MonotonicTime = .current()
 
-    init(_ driver: Driver) { self.driver = driver }
+    /// Outbound connections wait this long for the process, and then continue without it.
+    private static let startTimeout: MonotonicTime.Duration = .seconds(3)
+
+    init(_ driver: Driver) {
+        self.driver = driver
+        if !driver.core.configuration.httpPorts.isEmpty { ports = InspectedPorts(driver, self) }
+    }
 
     // MARK: The process
 
+    /// Does nothing while a process runs.
     func start() {
+        guard channel == nil else { return }
         startedAt = .current()
         do throws(SystemError) {
             guard let (own, theirs) = Socket.pair(isBlocking: true) else { throw SystemError("socketpair") }
             defer { close(theirs) }
-            channel = try HTTPChannel(
-                ChildChannel(descriptor: own), events: driver.socketEvents,
-                receive: { [self] in try handle(HTTPReport($0)) }, ended: { [self] in processEnded() })
+            channel = try HTTPChannel(own, events: driver.socketEvents, delegate: self)
+            link = channel.map { HTTPLink($0) }
             driver.launcher.send(.startHTTP, [theirs, STDERR_FILENO])
         } catch {
             failure = "\(error)"
-            processEnded()
+            return channelEnded()
+        }
+        driver.socketEvents.later(after: Self.startTimeout) { [self, weak channel] in
+            if channel != nil, channel === self.channel, processID == nil { driver.setBalancer(.unavailable) }
         }
     }
 
-    func attach(_ network: SidecarNetwork) {
-        do {
-            pairs = try LoopbackPairs(
-                sockets: driver.sockets, kind: network.datapath == .veth ? .meshTCP : .workloadTCP)
-        } catch {
-            driver.fail("cannot serve http ports: \(error)")
-        }
-    }
-
-    private func processEnded() {
-        (channel, processID, grants, numbers) = (nil, nil, [], [:])
+    func channelEnded() {
+        let hadStarted: Bool = processID.take() != nil
+        channel = nil
+        driver.setBalancer(hadStarted ? .stopped : .unavailable)
+        link.take()?.close()
+        ports?.forgetGrants()
+        balanced.releaseAll()
         while syncsAnswered < syncsSent { answerSync(backlog: 0) }
         guard !driver.isShuttingDown else { return }
-        driver.fail(
-            "the process that serves http ports has exited" + (failure.take().map { ": \($0)" } ?? ""))
         restarts += 1
+        let reason: String = failure.take().map { ": \($0)" } ?? ""
+        guard ports != nil else {
+            guard !hadStarted else {
+                return driver.logger.error("the process that balances requests has exited\(reason)")
+            }
+            driver.logger.warning(
+                "balancing by connection for a minute, because the HTTP process cannot start\(reason)")
+            return driver.socketEvents.later(after: .seconds(60)) { [self] in driver.setBalancer(.stopped) }
+        }
+        driver.fail("the process that serves http ports has exited" + reason)
         let isRepeated: Bool = restarts > 1 && MonotonicTime.current() - startedAt < .seconds(1)
         driver.socketEvents.later(after: .milliseconds(isRepeated ? 500 : 10)) { [self] in start() }
     }
 
-    private func handle(_ report: HTTPReport) throws(ChildChannel.Malformed) {
+    func send(_ command: HTTPCommand) { channel?.send(.message(command.encoded)) }
+
+    func trim() { channel?.trim() }
+
+    // MARK: Reports
+
+    func receive(_ frame: HTTPFrame) throws {
+        if case .message(let bytes) = frame { try handle(HTTPReport(bytes)) } else { link?.receive(frame) }
+    }
+
+    func receiveComplete() { link?.receiveComplete() }
+
+    private func handle(_ report: HTTPReport) throws(HTTPFrame.Malformed) {
         switch report {
-        case .started(let version, let process):
-            guard version == HTTPReport.version else {
-                // The launcher replaces this sidecar with the installed one.
-                driver.fail("the installed mesh-sidecar is a different release from the running sidecar")
-                exit(1)
-            }
+        case .started(HTTPReport.version, let process):
             processID = process
+            driver.setBalancer(.running)
             driver.becomeReadyIfPossible()
+        case .started:
+            let problem: String = "the installed mesh-sidecar is a different release from the running sidecar"
+            failure = problem
+            guard ports != nil else { throw HTTPFrame.Malformed() }
+            // The launcher replaces this sidecar with the installed one.
+            driver.fail(problem)
+            exit(1)
         case .failed(let reason): failure = reason
-        case .counted(let number, let rule, let counts):
-            guard grants.indices.contains(number) else { throw ChildChannel.Malformed() }
-            metrics.add(
-                counts, peer: grants[number].grant.caller, port: grants[number].subject.port.port, rule: rule)
-        case .refused(let origin, let request, let refusal):
-            guard grants.indices.contains(origin.grant) else { throw ChildChannel.Malformed() }
-            let subject: Subject = grants[origin.grant].subject
-            let refused = RefusedRequest(
-                peer: subject.peer, source: origin.source, port: subject.port, request: request,
-                refusal: refusal)
-            let flow: FlowHandle? =
-                if case .flow(let number) = origin.id { FlowHandle(number: number) } else { nil }
-            driver.feed(.requestRefused(refused, on: flow))
+        case .counted(let grant, let rule, let counts): try ports?.add(counts, grant: grant, rule: rule)
+        case .refused(let origin, let request, let refusal, let isEnforced):
+            try ports?.record(refusal, of: request, from: origin, isEnforced: isEnforced)
         case .revoked(.flow(let number)): driver.feed(.requestRevoked(FlowHandle(number: number)))
         case .revoked(.published(let number)): driver.ports.portProxy?.revoke(number)
         case .synced(let backlog):
-            guard syncsAnswered < syncsSent else { throw ChildChannel.Malformed() }
+            guard syncsAnswered < syncsSent else { throw HTTPFrame.Malformed() }
             answerSync(backlog: Int(backlog))
-        }
-    }
-
-    // MARK: Connections
-
-    /// Takes a flow's connection to the program, and returns the socket to use instead; nil if the flow must be refused.
-    func intercept(_ program: Int32, of flow: FlowHandle) -> Int32? {
-        guard let origin = driver.core.origin(of: flow), let pair = pairs?.make() else {
-            Socket.abort(program)
-            return nil
-        }
-        let subject = Subject(peer: origin.peer, port: origin.port)
-        if connect(.flow(flow.number), subject, from: origin.source, [pair.process, program]) {
-            return pair.sidecar
-        }
-        Socket.abort(pair.sidecar)
-        return nil
-    }
-
-    func handle(_ event: PortProxyHTTP.Event) {
-        switch event {
-        case .cut(let number): abort(.published(number))
-        case .connected(let number, let client, let target, let sockets):
-            guard let port = driver.core.configuration.httpPort(leadingTo: target) else {
-                return sockets.forEach(Socket.abort)
-            }
-            _ = connect(.published(number), Subject(peer: .outsideClients, port: port), from: client, sockets)
-        }
-    }
-
-    /// Resets the sockets and returns false if the process is down or isn't keeping up.
-    private func connect(
-        _ id: HTTPConnectionID, _ subject: Subject, from source: Endpoint, _ sockets: [Int32]
-    ) -> Bool {
-        if let channel, channel.frames.leaving.count >= 32 { channel.flush() }
-        guard let channel, channel.frames.leaving.count < Limits.httpPendingDescriptorsMaximum else {
-            driver.counters.refusedConnections += 1
-            sockets.forEach(Socket.abort)
-            return false
-        }
-        let number: Int = numbers[subject] ?? grants.count
-        if number == grants.count {
-            numbers[subject] = number
-            grants.append((subject, grant(for: subject)))
-            channel.send(HTTPCommand.grant(number, grants[number].grant).frame)
-        }
-        channel.send(
-            HTTPCommand.connect(HTTPOrigin(id: id, grant: number, source: source)).frame, descriptors: sockets
-        )
-        return true
-    }
-
-    func abort(_ id: HTTPConnectionID) {
-        channel?.send(HTTPCommand.abort(id).frame)
-        channel?.flush()
-    }
-
-    // MARK: Rules
-
-    private func grant(for subject: Subject) -> RequestGrant {
-        RequestGrant(for: subject.peer, at: subject.port, of: driver.core.configuration)
-    }
-
-    /// Sends the grants that a new configuration has changed.
-    func updateGrants() {
-        for number in grants.indices {
-            let grant: RequestGrant = grant(for: grants[number].subject)
-            guard grant != grants[number].grant else { continue }
-            grants[number].grant = grant
-            channel?.send(HTTPCommand.grant(number, grant).frame)
+        case .open(let stream, let connection, let preferred):
+            try balanced.openUpstream(
+                StreamID(number: stream), for: StreamID(number: connection), preferred: preferred)
+        case .released(let connection): balanced.release(StreamID(number: connection))
+        case .summary(let summary, let route): driver.feed(.balancing(.summary(summary, route: route)))
+        case .retried(let count): retries &+= count
         }
     }
 
     // MARK: Waiting for the process
 
-    /// Calls `completion` once the process has handled all earlier commands and reported its counts. The argument is the number of
-    /// bytes that the process still holds for callers, if measured; nil if the process doesn't respond in time.
+    /// Calls `completion` once the process has handled all earlier frames and reported its counts. The argument is the number of
+    /// the program's bytes that the process still holds, if measured; nil if the process doesn't respond in time.
     func sync(measuresBacklog: Bool = false, _ completion: @escaping (Int?) -> Void) {
-        guard let channel else { return completion(0) }
+        guard processID != nil else { return completion(0) }
         let position: Int = syncsSent
         syncsSent += 1
         waiting[position] = completion
-        channel.send(HTTPCommand.sync(measuresBacklog: measuresBacklog).frame)
+        send(.sync(measuresBacklog: measuresBacklog))
         driver.socketEvents.later(after: .milliseconds(500)) { [self] in
             waiting.removeValue(forKey: position)?(nil)
         }

@@ -46,7 +46,7 @@ final class LoopbackPairs: @unchecked Sendable {
     }
 
     /// Both sockets are non-blocking and reset on close. Returns nil if descriptors or ports are exhausted.
-    func make() -> (sidecar: Int32, process: Int32)? {
+    func make() -> (caller: Int32, inspected: Int32)? {
         guard let socket = try? sockets.take(kind) else { return nil }
         Self.prepare(socket)
         guard let accepted = lock.withLock({ connect(socket) }) else {

@@ -56,7 +56,7 @@ final class ProgramSockets {
         guard count >= 0 else { throw SystemError("sock_diag") }
         return found[..<Int(count)].filter {
             !driver.dns.server.loopbackEndpoints.contains($0.endpoint)
-                && $0.endpoint != driver.http?.pairs?.endpoint
+                && $0.endpoint != driver.http?.ports?.pairs?.endpoint
                 && !($0.protocol == FlowProtocol.tcp.rawValue && ownPorts.listens(at: $0.endpoint))
         }
     }

@@ -9,8 +9,8 @@ import Workloads
 
 struct PortProxyHTTP: Sendable {
     enum Event: Sendable {
-        /// The receiver owns the sockets: the process's end of a pair, and the connection to the program.
-        case connected(UInt64, client: Endpoint, target: UInt16, sockets: [Int32])
+        /// The receiver owns the sockets: the other end of a pair, and the connection to the program.
+        case connected(UInt64, client: Endpoint, target: UInt16, socket: Int32, program: Int32)
         case cut(UInt64)
     }
 
@@ -31,19 +31,19 @@ extension PortProxy {
         else { return false }
         guard http.targets.contains(target) else { return true }
         guard let pair = http.pairs?.make() else { return false }
-        guard Int(pair.sidecar) < descriptorsMaximum else {
-            [pair.sidecar, pair.process].forEach(Socket.abort)
+        guard Int(pair.caller) < descriptorsMaximum else {
+            [pair.caller, pair.inspected].forEach(Socket.abort)
             return false
         }
         let program: Int32 = connection.pointee.workload
         _ = mesh_epoll_want(epoll, program, 0, 1)
         byDescriptor[Int(program)] = nil
-        connection.pointee.workload = pair.sidecar
-        keep(connection, as: pair.sidecar)
+        connection.pointee.workload = pair.caller
+        keep(connection, as: pair.caller)
         http.report(
             .connected(
                 connection.pointee.number, client: connection.pointee.source, target: target,
-                sockets: [pair.process, program]))
+                socket: pair.inspected, program: program))
         return true
     }
 

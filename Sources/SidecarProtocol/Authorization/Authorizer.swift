@@ -154,11 +154,13 @@ private struct ConfiguredRules {
 
 extension Authorizer {
     /// The caller's decision: may the own workload open a flow to `port` of `peer`?
-    package func mayCall(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
+    package func mayCall(_ peer: Peer, port: ServicePort, isInspected: Bool? = nil, at now: Now) -> Decision {
         let named = mayName(peer.workload, port: port.port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
         if let refusal = refusal(of: peer, at: now) { return refusal }
-        return decide(.flow(from: standing.subject, to: peer.subject, port), onTopOf: named, at: now)
+        return decide(
+            .flow(from: standing.subject, to: peer.subject, port, isInspected: isInspected), onTopOf: named,
+            at: now)
     }
 
     /// The callee's decision: may `peer` open a flow to `port` of the own workload?
@@ -172,7 +174,9 @@ extension Authorizer {
     package func mayServe(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
         let named = mayServe(peer.workload, port: port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
-        return decide(.flow(from: peer.subject, to: standing.subject, port), onTopOf: named, at: now)
+        return decide(
+            .flow(from: peer.subject, to: standing.subject, port, isInspected: configuration.isHTTP(port)),
+            onTopOf: named, at: now)
     }
 
     /// Decides by `calls` alone, which name a workload and perhaps a port.

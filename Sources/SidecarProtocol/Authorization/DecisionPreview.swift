@@ -64,7 +64,9 @@ package enum DecisionPreview {
         _ own: End, calls target: WorkloadName, knownAs callee: End?, port: ServicePort, at now: Now
     ) -> Decision {
         guard let callee else { return own.authorizer(at: now).mayName(target, port: port.port) }
-        return own.authorizer(at: now).mayCall(callee.peer(of: own, at: now), port: port, at: now)
+        return own.authorizer(at: now).mayCall(
+            callee.peer(of: own, at: now), port: port, isInspected: callee.configuration.isHTTP(port), at: now
+        )
     }
 
     /// The callee's decision; by its `serves` and `accepts` alone where nothing is known of the caller.
@@ -73,6 +75,13 @@ package enum DecisionPreview {
     ) -> Decision {
         guard let caller else { return own.authorizer(at: now).mayServe(source, port: port) }
         return own.authorizer(at: now).mayAccept(caller.peer(of: own, at: now), port: port, at: now)
+    }
+
+    /// The requests that a caller may send to an HTTP port.
+    package static func requests(_ own: End, from caller: PolicySubject, port: ServicePort, at now: Now)
+        -> RequestGrant
+    {
+        own.authorizer(at: now).grant(for: caller, port: port, at: now)
     }
 
     /// Whether clients from outside may come in by a line of `publish`.

@@ -80,7 +80,7 @@ package struct InstanceChoice {
     }
 
     /// Versions without an instance leave their shares to the others; if no listed version runs, all candidates count.
-    private static func ofVersion(
+    static func ofVersion(
         _ candidates: [Candidate], _ shares: VersionShares, _ point: UInt64
     ) -> [Candidate] {
         let groups = candidates.map { shares.position(of: $0.version) }

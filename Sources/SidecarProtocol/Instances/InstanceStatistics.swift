@@ -65,9 +65,9 @@ package struct InstanceStatistics: Sendable {
 
     // MARK: Flows
 
-    package mutating func begin(_ flow: FlowHandle, at now: MonotonicTime) {
+    package mutating func begin(_ flow: FlowHandle, isCounted: Bool = true, at now: MonotonicTime) {
         open += 1
-        taken &+= 1
+        if isCounted { taken &+= 1 }
         if wantsTrial(at: now) { pause?.trial = flow }
     }
 
@@ -93,6 +93,18 @@ package struct InstanceStatistics: Sendable {
         pauses &+= 1
         pause = Pause(reason: reason, end: now + min(duration, Limits.instancePauseMaximum), count: count)
         return true
+    }
+
+    /// Adds the results of requests that the HTTP process has balanced.
+    package mutating func add(_ summary: RequestSummary, at now: MonotonicTime) {
+        taken &+= summary.requests
+        failed &+= summary.failures
+        if let duration = summary.pause {
+            if !isLeftOut(at: now) { pauses &+= 1 }
+            pause = Pause(reason: RequestSummary.pauseReason, end: now + duration)
+        } else if summary.requests > summary.failures {
+            succeeded()
+        }
     }
 
     /// After so long without a measurement, half of what set an instance apart from the best is forgotten.

@@ -93,8 +93,3 @@ package enum GuestMessage: Hashable, Sendable {
         }
     }
 }
-
-extension Announcement {
-    /// The bit of `capabilities` by which a host's node says that guests may connect to it.
-    package static let acceptsGuests: UInt64 = 1
-}

@@ -30,6 +30,7 @@ package struct KnownHosts: Sendable {
             known.names = seen.names
             known.readsSealedOrders = seen.readsSealedOrders
             known.acceptsGuests = seen.acceptsGuests
+            known.enforcesRequestRules = seen.enforcesRequestRules
         }
         hosts[seen.name] = known
         return known != before
@@ -91,7 +92,8 @@ extension KnownHost {
     fileprivate var savedItem: CBOR {
         guard !names.isEmpty, let parts = item.asArray else { return item }
         var rights: [CBOR] = [.bool(readsSealedOrders), .texts(names.map(\.description))]
-        if acceptsGuests { rights.append(.bool(true)) }
+        if acceptsGuests || enforcesRequestRules { rights.append(.bool(acceptsGuests)) }
+        if enforcesRequestRules { rights.append(.bool(true)) }
         return .array(Array(parts.prefix(9)) + [.unsigned(0), .bool(false)] + rights)
     }
 
@@ -111,6 +113,7 @@ extension KnownHost {
         guard let patterns = fields[12]?.asArray?.compactMap(\.asText) else { return }
         readsSealedOrders = fields.isTrue(11)
         acceptsGuests = fields.isTrue(13)
+        enforcesRequestRules = fields.isTrue(14)
         names = patterns.compactMap { try? IdentityPattern(parsing: $0, namespace: "", trustDomain: nil) }
     }
 
@@ -119,6 +122,12 @@ extension KnownHost {
         guard bytes.count % 16 == 0, bytes.count <= 64 else { return [] }
         return stride(from: 0, to: bytes.count, by: 16).map { Array(bytes[$0..<($0 + 16)]) }
     }
+}
+
+// The bits of `capabilities` in the announcement of a host's node. See `KnownHost`.
+extension Announcement {
+    package static let acceptsGuests: UInt64 = 1
+    package static let enforcesRequestRules: UInt64 = 2
 }
 
 extension Limits {

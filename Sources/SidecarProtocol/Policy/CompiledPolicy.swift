@@ -6,6 +6,7 @@
 
 import Identity
 import Primitives
+import Workloads
 
 /// When a decision is made.
 package struct PolicyTime: Hashable, Sendable {
@@ -36,6 +37,8 @@ package struct CompiledPolicy: Sendable {
     /// The index of the rules about channels.
     private let channelAllows: PolicyIndex
     private let channelDenies: PolicyIndex
+    private let requestAllows: PolicyIndex
+    private let requestDenies: PolicyIndex
     private var revokedNames: [WorkloadName: Int] = [:]
     private var revokedInstances: [InstanceID: Int] = [:]
     private var revokedIssuers: [[UInt8]: Int] = [:]
@@ -52,6 +55,8 @@ package struct CompiledPolicy: Sendable {
         denies = PolicyIndex(document.rules, action: .deny)
         channelAllows = PolicyIndex(document.channelRules, action: .allow)
         channelDenies = PolicyIndex(document.channelRules, action: .deny)
+        requestAllows = PolicyIndex(document.requestRules, action: .allow)
+        requestDenies = PolicyIndex(document.requestRules, action: .deny)
         boundaries = PolicyBoundaries(document)
         for (index, revocation) in document.revocations.enumerated().reversed() {
             switch revocation.subject {
@@ -69,12 +74,16 @@ package struct CompiledPolicy: Sendable {
         for subject in [question.from, question.to] + question.beside.flatMap({ [$0.from, $0.to] }) {
             if let refusal = refusal(of: subject, at: time) { return refusal }
         }
-        if let rule = first(of: denies, channelDenies, question, { $0 || $1 }, time) {
+        if let rule = first(of: denies, channelDenies, question, .deny, time) {
             return PolicyVerdict(isAllowed: false, rule: name(rule), reason: .policy)
         }
-        var allowing: PolicyQuestion = question
-        allowing.beside.removeAll { !$0.mayAllow }
-        if let rule = first(of: allows, channelAllows, allowing, { $0 && $1 }, time) {
+        if question.isInspected == false, let rule = firstRequestRule(.deny, question, time) {
+            return PolicyVerdict(
+                isAllowed: false, rule: name(rule + ", at a port that is not http"), reason: .policy)
+        }
+        if let rule = allowingRule(question, time)
+            ?? (question.isInspected == false ? nil : firstRequestRule(.allow, question, time))
+        {
             return PolicyVerdict(isAllowed: true, rule: name(rule), reason: .finished)
         }
         switch document.unmatched {
@@ -83,19 +92,61 @@ package struct CompiledPolicy: Sendable {
         }
     }
 
+    /// The rule that allows the whole flow.
+    private func allowingRule(_ question: PolicyQuestion, _ time: PolicyTime) -> String? {
+        var allowing: PolicyQuestion = question
+        allowing.beside.removeAll { !$0.mayAllow }
+        return first(of: allows, channelAllows, allowing, .allow, time)
+    }
+
+    private func firstRequestRule(_ action: PolicyRule.Action, _ question: PolicyQuestion, _ time: PolicyTime)
+        -> String?
+    {
+        let index: PolicyIndex = action == .allow ? requestAllows : requestDenies
+        guard !index.isEmpty else { return nil }
+        return question.names(for: action).compactMap {
+            index.first($0, in: document.requestRules) { $0.holds(for: action, at: time) }
+        }
+        .first.map { document.requestRules[$0].location($0) }
+    }
+
+    /// The restrictions on the requests of an allowed flow; nil if there are none.
+    package func requestRestriction(_ question: PolicyQuestion, at time: PolicyTime) -> RequestRestriction? {
+        var restriction = RequestRestriction(isEnforced: document.mode == .enforce)
+        var allowed: [RequestRule] = []
+        for (index, rule) in document.requestRules.enumerated()
+        where rule.window.holds(for: rule.action, at: time)
+            && question.names(for: rule.action).contains(where: rule.concerns)
+        {
+            switch rule.action {
+            case .allow: allowed += rule.requests ?? []
+            case .deny:
+                restriction.denied.append(
+                    .init(name: name(rule.location(index)), requests: rule.requests ?? []))
+            }
+        }
+        // A flow that no rule allows has its own audit record.
+        if document.unmatched == .deny, restriction.isEnforced || !allowed.isEmpty,
+            allowingRule(question, time) == nil
+        {
+            restriction.allowed = .init(name: name(Remedy.unmatchedRequest), requests: allowed)
+        }
+        return restriction.denied.isEmpty && restriction.allowed == nil ? nil : restriction
+    }
+
     /// The rule that matches, as records print it. Channels are decided by rules about port 6379, too.
     private func first(
         of rules: PolicyIndex, _ channelRules: PolicyIndex, _ question: PolicyQuestion,
-        _ holds: (Bool, Bool) -> Bool, _ time: PolicyTime
+        _ action: PolicyRule.Action, _ time: PolicyTime
     ) -> String? {
         func isOpen(_ window: PolicyRule.Window) -> Bool {
-            holds(window.contains(time.clock), window.contains(time.steady))
+            window.holds(for: action, at: time)
         }
         if let index = rules.first(question, in: document.rules, holdsAt: isOpen) {
             return document.rules[index].location(index)
         }
         for other in question.beside {
-            if let rule = first(of: rules, channelRules, other, holds, time) { return rule }
+            if let rule = first(of: rules, channelRules, other, action, time) { return rule }
         }
         guard question.channel != nil, !channelRules.isEmpty else { return nil }
         return channelRules.first(question, in: document.channelRules, holdsAt: isOpen)
@@ -157,6 +208,20 @@ package struct CompiledPolicy: Sendable {
     package func boundary(after time: WallTime) -> WallTime? { boundaries.next(after: time) }
 }
 
+extension PolicyQuestion {
+    /// The names of the flow that a rule with this action can match.
+    fileprivate func names(for action: PolicyRule.Action) -> [PolicyQuestion] {
+        [self] + beside.filter { $0.mayAllow || action == .deny }
+    }
+}
+
+extension PolicyRule.Window {
+    fileprivate func holds(for action: PolicyRule.Action, at time: PolicyTime) -> Bool {
+        action == .allow
+            ? contains(time.clock) && contains(time.steady) : contains(time.clock) || contains(time.steady)
+    }
+}
+
 /// The moments at which what a policy says changes by itself.
 private struct PolicyBoundaries: Sendable {
     /// In ascending order.
@@ -167,7 +232,7 @@ private struct PolicyBoundaries: Sendable {
     init(_ document: PolicyDocument) {
         var moments = Set(document.locks.map(\.until))
         var minutes: Set<UInt16> = []
-        for rule in document.rules + document.channelRules where !rule.window.isAlways {
+        for rule in document.allRules where !rule.window.isAlways {
             if let start = rule.window.notBefore { moments.insert(start) }
             if let end = rule.window.notAfter { moments.insert(end) }
             if let daily = rule.window.daily { minutes.formUnion([daily.start % 1440, daily.end % 1440]) }

@@ -20,6 +20,7 @@ extension PolicyDocument {
         static let channelRules: UInt64 = 68
         static let internet: UInt64 = 70
         static let ledger: UInt64 = 80
+        static let requestRules: UInt64 = 82
     }
 
     /// The canonical form that is signed. An empty list is left out.
@@ -40,6 +41,7 @@ extension PolicyDocument {
         write(Key.settles, settles.map(\.item))
         write(Key.splits, splits.map(\.item))
         write(Key.channelRules, channelRules.map { .bytes($0.encoded()) })
+        write(Key.requestRules, requestRules.map { .bytes($0.encoded()) })
         written.known[Key.internet] = discovery == .internet ? .bool(true) : nil
         written.known[Key.ledger] = ledger?.item
         return written.encoded()
@@ -50,7 +52,7 @@ extension PolicyDocument {
         do {
             read = try VersionedFields(
                 canonical: body, of: "policy", keys: Key.trustDomain...Key.settles,
-                later: [Key.splits, Key.channelRules, Key.internet, Key.ledger])
+                later: [Key.splits, Key.channelRules, Key.internet, Key.ledger, Key.requestRules])
         } catch { throw PolicyError(error) }
         try self.init(fields: read.known)
         version = read.version
@@ -58,13 +60,18 @@ extension PolicyDocument {
         discovery = read.known.isTrue(Key.internet) ? .internet : .configs
         let encodedRules = try PolicyDocument.rules(read.known, Key.rules)
         let channelRules = try PolicyDocument.rules(read.known, Key.channelRules)
+        let requestRules = try PolicyDocument.rules(read.known, Key.requestRules)
         // Check the limits before parsing the rules.
         guard encodedRules.count <= Limits.policyRulesMaximum,
-            channelRules.count <= Limits.policyChannelRulesMaximum
+            channelRules.count <= Limits.policyChannelRulesMaximum,
+            requestRules.count <= Limits.policyRequestRulesMaximum
         else { throw .invalid(field: "number of rules") }
         for bytes in encodedRules { rules.append(try PolicyRule(canonical: bytes)) }
         for bytes in channelRules {
-            self.channelRules.append(try PolicyRule(canonical: bytes, namesChannels: true))
+            self.channelRules.append(try PolicyRule(canonical: bytes, kind: .channels))
+        }
+        for bytes in requestRules {
+            self.requestRules.append(try PolicyRule(canonical: bytes, kind: .requests))
         }
         do { try readLists(read.known) } catch { throw PolicyError(error) }
         if let field = impossibleField { throw .invalid(field: field) }
@@ -110,6 +117,7 @@ extension PolicyDocument {
         if !(0...Int64(WallTime.millisecondsMaximum)).contains(issuedAt.milliseconds) { return "issue time" }
         if rules.count > Limits.policyRulesMaximum { return "number of rules" }
         if channelRules.count > Limits.policyChannelRulesMaximum { return "number of rules about channels" }
+        if requestRules.count > Limits.policyRequestRulesMaximum { return "number of rules about requests" }
         if revocations.count > Limits.policyRevocationsMaximum { return "number of revocations" }
         if locks.count > Limits.policyLocksMaximum { return "number of locks" }
         if ledger?.turns.count ?? 0 > Limits.policyRevocationsMaximum {
@@ -118,7 +126,7 @@ extension PolicyDocument {
         if freshnessKeys.count > Limits.policyFreshnessKeysMaximum { return "number of freshness keys" }
         if settles.count > Limits.policySettlesMaximum { return "number of settled heads" }
         if settles.contains(where: { $0.epoch >= epoch }) { return "settled heads" }
-        if let field = (rules + channelRules).lazy.compactMap(\.impossibleField).first {
+        if let field = allRules.lazy.compactMap(\.impossibleField).first {
             return "rule's \(field)"
         }
         if !revocations.allSatisfy(\.isPossible) { return "revocations" }
@@ -133,7 +141,7 @@ extension PolicyDocument {
 
     /// An upper bound on the entries in the rules' index.
     private var indexEntries: Int {
-        (rules + channelRules).reduce(0) { sum, rule in
+        allRules.reduce(0) { sum, rule in
             sum + rule.from.patterns.count * rule.to.patterns.count * max(1, rule.ports?.count ?? 1)
         }
     }

@@ -12,7 +12,7 @@
 //   reader doesn't know would make a rule match more than it was meant to, so any unknown field of theirs
 //   refuses the whole document.
 //
-//   Rules about single channels are a list of their own, which a reader without channels skips.
+//   Rules about single channels or requests are lists of their own, which an earlier reader skips.
 //
 //   Rules lie in the document as byte strings, each a canonical item of its own, so that a reader of a
 //   hundred thousand holds one of them at a time as a tree.
@@ -56,6 +56,8 @@ package struct PolicyDocument: Hashable, Sendable {
     package var rules: [PolicyRule] = []
     /// Rules that name channels; of a later schema.
     package var channelRules: [PolicyRule] = []
+    /// Rules that name requests; of a later schema, too.
+    package var requestRules: [PolicyRule] = []
     package var revocations: [PolicyRevocation] = []
     package var locks: [PolicyLock] = []
     /// Where there are any, a flow also needs a beacon signed with one of them, no older than the lease.
@@ -72,7 +74,17 @@ package struct PolicyDocument: Hashable, Sendable {
     /// Fields of a later version, kept as they came.
     package internal(set) var unknown: [CBOR.Pair] = []
 
-    package var ruleCount: Int { rules.count + channelRules.count }
+    package var ruleCount: Int { rules.count + channelRules.count + requestRules.count }
+
+    /// The rules of all kinds. Setting them sorts each into its list.
+    package var allRules: [PolicyRule] {
+        get { rules + channelRules + requestRules }
+        set {
+            rules = newValue.filter { $0.kind == .flows }
+            channelRules = newValue.filter { $0.kind == .channels }
+            requestRules = newValue.filter { $0.kind == .requests }
+        }
+    }
 
     package init(
         trustDomain: TrustDomainID, epoch: UInt64, issuedAt: WallTime, mode: Mode, unmatched: Unmatched
@@ -140,6 +152,7 @@ extension Limits {
     package static let policyBytesMaximum = 16 << 20
     package static let policyRulesMaximum = 100_000
     package static let policyChannelRulesMaximum = 4_096
+    package static let policyRequestRulesMaximum: Int = 1_024
     package static let policyRevocationsMaximum = 65_536
     package static let policyLocksMaximum = 4_096
     package static let policyFreshnessKeysMaximum = 8
@@ -147,7 +160,7 @@ extension Limits {
     package static let policyNameBytesMaximum = 63
     /// Why something is revoked or locked.
     package static let policyReasonBytesMaximum = 128
-    /// The limit for each list of a rule: an end's patterns, versions, executables and labels; topics; channels.
+    /// The limit for each list of a rule: an end's patterns, versions, executables and labels; topics; channels; requests.
     package static let policyListMaximum = 16
     package static let policyPortsMaximum = 64
     /// Entries of the index that a policy is decided by: patterns of both ends multiplied, and ports.

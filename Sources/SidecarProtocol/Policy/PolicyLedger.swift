@@ -69,7 +69,8 @@ extension PolicyDocument {
     /// Whether both policies agree in everything that a policy file sets.
     package func hasRules(of other: PolicyDocument) -> Bool {
         mode == other.mode && unmatched == other.unmatched && discovery == other.discovery
-            && rules == other.rules && channelRules == other.channelRules && splits == other.splits
+            && rules == other.rules && channelRules == other.channelRules
+            && requestRules == other.requestRules && splits == other.splits
             && freshnessKeys == other.freshnessKeys
     }
 

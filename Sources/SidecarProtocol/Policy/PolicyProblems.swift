@@ -4,6 +4,7 @@
 
 import Identity
 import Primitives
+import Workloads
 
 package struct PolicyProblem: Hashable, Sendable, CustomStringConvertible {
     package enum Kind: Hashable, Sendable {
@@ -48,7 +49,7 @@ extension PolicyDocument {
     /// All mistakes in the policy, rule by rule.
     package var problems: [PolicyProblem] {
         var problems: [PolicyProblem] = []
-        for rules in [rules, channelRules] {
+        for rules in [rules, channelRules, requestRules] {
             for (index, rule) in rules.enumerated() {
                 for kind in rule.problems(issuedAt: issuedAt) {
                     problems.append(PolicyProblem(kind, in: rule.location(index)))
@@ -59,7 +60,7 @@ extension PolicyDocument {
             problems.append(PolicyProblem(.alreadyOver, in: "locks[\(index)]"))
         }
         return problems
-            + [rules, channelRules].flatMap {
+            + [rules, channelRules, requestRules].flatMap {
                 PolicyDocument.duplicates(in: $0) + PolicyDocument.covered(in: $0)
             }
     }
@@ -94,7 +95,7 @@ extension PolicyDocument {
 extension PolicyRule {
     /// As decisions and problems name it: `deny[3] "no-batch"`, by its place among all rules.
     func location(_ index: Int) -> String {
-        "\(channels == nil ? "" : "channels ")\(action.name)[\(index)] \"\(name)\""
+        "\(kind == .flows ? "" : kind.rawValue + " ")\(action.name)[\(index)] \"\(name)\""
     }
 
     fileprivate func problems(issuedAt: WallTime) -> [PolicyProblem.Kind] {
@@ -102,7 +103,7 @@ extension PolicyRule {
         if let field = impossibleField { problems.append(.impossible(field)) }
         for (list, isEmpty) in [
             ("ports", ports?.isEmpty), ("topics", topics?.isEmpty), ("channels", channels?.isEmpty),
-            ("from", from.patterns.isEmpty),
+            ("requests", requests?.isEmpty), ("from", from.patterns.isEmpty),
             ("to", to.patterns.isEmpty), ("from's versions", from.versions?.isEmpty),
             ("to's versions", to.versions?.isEmpty), ("from's executables", from.executables?.isEmpty),
             ("to's executables", to.executables?.isEmpty),
@@ -125,6 +126,7 @@ extension PolicyRule {
         rule.ports = ports.map { Array(Set($0)).sorted() }
         rule.topics = topics.map { Array(Set($0)).sorted() }
         rule.channels = channels.map { Array(Set($0)).sorted() }
+        rule.requests = requests.map { Set($0).sorted { $0.description < $1.description } }
         rule.from = from.ordered
         rule.to = to.ordered
         return rule
@@ -137,6 +139,7 @@ extension PolicyRule {
             self.protocol == nil || self.protocol == other.protocol
         else { return false }
         return PolicyRule.covers(ports, other.ports) && PolicyRule.covers(topics, other.topics)
+            && PolicyRule.covers(requests, other.requests)
             && (channels?.contains("*") == true || PolicyRule.covers(channels, other.channels))
     }
 

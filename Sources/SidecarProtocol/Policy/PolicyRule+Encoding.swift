@@ -17,6 +17,7 @@ extension PolicyRule {
         static let notAfter: UInt64 = 8
         static let daily: UInt64 = 9
         static let channels: UInt64 = 10
+        static let requests: UInt64 = 11
     }
 
     func encoded() -> [UInt8] {
@@ -35,6 +36,7 @@ extension PolicyRule {
         fields[Key.protocol] = self.protocol.map { .unsigned(UInt64($0.rawValue)) }
         fields[Key.topics] = topics.map { .texts($0) }
         fields[Key.channels] = channels.map { .texts($0) }
+        fields[Key.requests] = requests.map { .texts($0.map(\.description)) }
         fields[Key.notBefore] = window.notBefore.map(\.item)
         fields[Key.notAfter] = window.notAfter.map(\.item)
         fields[Key.daily] = window.daily.map {
@@ -43,17 +45,26 @@ extension PolicyRule {
         return fields
     }
 
-    /// - Parameter namesChannels: whether it stands among the rules about channels, which all name some.
-    init(canonical bytes: [UInt8], namesChannels: Bool = false) throws(PolicyError) {
+    /// - Parameter kind: the kind of the list that contains the rule.
+    init(canonical bytes: [UInt8], kind: Kind = .flows) throws(PolicyError) {
+        let lastKey: UInt64 =
+            switch kind {
+            case .flows: Key.daily
+            case .channels: Key.channels
+            case .requests: Key.requests
+            }
         let fields = try CBORFields(
-            policy: bytes, of: "rule", keys: Key.action...(namesChannels ? Key.channels : Key.daily))
+            policy: bytes, of: "rule", keys: Key.action...lastKey)
         do throws(CBORError) {
             self.init(
                 try fields.choice(Key.action, "rule's action"),
                 name: try fields.text(Key.name, "rule's name"),
                 from: try Party(fields[Key.from], "from"), to: try Party(fields[Key.to], "to"))
             try readConditions(fields)
-            if namesChannels { channels = try fields.texts(Key.channels, "rule's channels") }
+            if kind == .requests {
+                requests = try fields.texts(Key.requests) { try RequestRule(parsing: $0) }
+            }
+            if kind == .channels { channels = try fields.texts(Key.channels, "rule's channels") }
             guard encoded() == bytes else { throw .unexpected(field: "rule's encoding") }
         } catch { throw PolicyError(error) }
         if let field = impossibleField { throw .invalid(field: "rule's \(field)") }
@@ -91,6 +102,7 @@ extension PolicyRule {
         {
             return "channels"
         }
+        if let requests, requests.count > Limits.policyListMaximum || channels != nil { return "requests" }
         if let daily = window.daily, daily.start >= 1440 || daily.end > 1440 { return "daily window" }
         for time in [window.notBefore, window.notAfter] {
             if let time, !(0...Int64(WallTime.millisecondsMaximum)).contains(time.milliseconds) {

@@ -12,6 +12,11 @@ package struct PolicyRule: Hashable, Sendable {
         package var name: String { self == .allow ? "allow" : "deny" }
     }
 
+    /// A policy keeps each kind in its own list, which the releases that don't know the kind skip.
+    package enum Kind: String, CaseIterable, Sendable {
+        case flows, channels, requests
+    }
+
     /// The conditions on one end of a flow. All must hold.
     package struct Party: Hashable, Sendable {
         /// The name must match one of these; a whole namespace is `namespace/*`, everybody `*/*`.
@@ -69,7 +74,11 @@ package struct PolicyRule: Hashable, Sendable {
     /// Only messages on one of these, from `from` to subscribers in `to`; patterns as Redis has them. Such a rule has
     /// neither ports nor topics. Nil in all that are about flows.
     package var channels: [String]?
+    /// Only these requests, at HTTP ports. Nil in rules about whole flows.
+    package var requests: [RequestRule]?
     package var window = Window.always
+
+    package var kind: Kind { channels != nil ? .channels : requests != nil ? .requests : .flows }
 
     package init(_ action: Action, name: String, from: Party, to: Party) {
         self.action = action
@@ -121,6 +130,8 @@ package struct PolicyQuestion: Hashable, Sendable {
     package var beside: [PolicyQuestion] = []
     /// Whether a rule that allows this name, as one of `beside`, counts. A denial always does.
     package var mayAllow = true
+    /// Whether the callee checks each request of the flow; nil if that is unknown here, and left to the callee.
+    package var isInspected: Bool?
 
     package enum Channel: Hashable, Sendable {
         /// Asks whether any channel is allowed.
@@ -152,6 +163,7 @@ extension PolicyRule {
         if let wanted = self.protocol, wanted != question.port.protocol { return false }
         if let topics, !topics.contains(where: { question.to.topics.contains($0) }) { return false }
         if let channels, !covers(question.channel, by: channels) { return false }
+        if requests != nil, question.channel != nil || question.to.workload.isOfMesh { return false }
         return from.holds(for: question.from) && to.holds(for: question.to)
     }
 }

@@ -97,8 +97,11 @@ package struct PortProxyReport: Hashable, Sendable {
 extension PolicyQuestion {
     /// The question about a flow inside the mesh. A flow from a gateway, from the server of sites, or from the callee's own port proxy, comes from outside,
     /// too.
-    package static func flow(from: PolicySubject, to: PolicySubject, _ port: ServicePort) -> PolicyQuestion {
+    package static func flow(
+        from: PolicySubject, to: PolicySubject, _ port: ServicePort, isInspected: Bool? = nil
+    ) -> PolicyQuestion {
         var question = PolicyQuestion(from: from, to: to, port: port)
+        question.isInspected = isInspected
         guard from.workload.isOfMesh else { return question }
         let outside: PolicySubject = .outside
         if from.workload == .sites {
@@ -124,10 +127,13 @@ extension PolicyQuestion {
         guard !publication.isForwarded, !configuration.isBeside else { return nil }
         let outside: PolicySubject = .outside
         let port = ServicePort(publication.target, publication.port.protocol)
-        let entry = PolicyQuestion(from: outside, to: own, port: port)
+        var entry = PolicyQuestion(from: outside, to: own, port: port)
+        entry.isInspected = port.protocol == .tcp && configuration.httpPort(leadingTo: port.port) != nil
         guard let way = configuration.way(of: publication) else { return entry }
         var question = PolicyQuestion(
             from: outside, to: PolicySubject(way.callee), port: ServicePort(way.target, port.protocol))
+        // The callee can apply the request rules for outside clients only if it knows that this workload stands for them.
+        if !own.workload.isOutsideClient(of: way.callee) { question.isInspected = false }
         // Rules that name a port proxy hold for the gateway that has taken its place.
         let portRelay = PolicyQuestion(from: outside, to: PolicySubject(way.callee.portRelay), port: port)
         question.beside = [own.workload == .gateway ? portRelay : entry]

@@ -33,12 +33,13 @@ package struct TrafficSplit: Hashable, Sendable {
 
 /// A traffic split, prepared for choosing versions.
 package struct VersionShares: Sendable {
-    package let since: WallTime
+    package let split: TrafficSplit
+    package var since: WallTime { split.since }
     package let versions: [VersionPrefix]
     package let weights: [UInt64]
 
     package init(_ split: TrafficSplit) {
-        since = split.since
+        self.split = split
         let known = split.shares.compactMap { share in
             VersionPrefix(share.version).map { ($0, UInt64(share.weight)) }
         }

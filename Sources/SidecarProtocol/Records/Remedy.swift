@@ -84,7 +84,9 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             peer.isOutsideClient(of: callee) ? .outsideClients : peer, from: callee)
         description =
             switch refusal {
-            case .ambiguousPath: "send the path without . or .. segments, #, %00 or invalid escapes"
+            case .ambiguousPath:
+                "send the path without . or .. segments, #, %00, invalid escapes, or %2F after ;"
+            case .policy: Remedy.changePolicy
             // The path is the client's text, and must not turn into a suggested wildcard.
             case .noRule where request.contains(where: "*\\$".contains):
                 "add a rule for this path to the requests of \(caller) in the accepts of \(callee.name)"
@@ -139,9 +141,9 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             let pattern = try? IdentityPattern(parsing: text, namespace: to.namespace, trustDomain: nil)
             return pattern.map { "remove the lock with mesh policy unlock '\($0)'" }
         }
-        if words[2].hasPrefix("deny[") {
-            return "a workload's config cannot override the policy; change that policy rule, and"
-                + " run mesh policy apply"
+        if words[2].hasPrefix("deny[") { return changePolicy }
+        if words[2] == PolicyRule.Kind.requests.rawValue {
+            return "declare the port as http, or narrow that policy rule with to and ports"
         }
         guard words.dropFirst(2).joined(separator: " ") == unmatched else { return nil }
         return
@@ -185,6 +187,9 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         noMulticast: "configure the program with its peers' names, such as web.mesh",
         noDiscovery: "add --lan discover, or lan: discover to its file",
     ]
+    static let unmatchedRequest: String = "no rule allows this request"
+    private static let changePolicy: String =
+        "a workload's config cannot override the policy; change that policy rule, and run mesh policy apply"
     package static let notServed = "callee doesn't serve this port"
     package static let notRunning = "callee isn't running"
     package static let notReached = "callee isn't reached"
@@ -196,10 +201,12 @@ extension FlowRecord {
     package var remedy: Remedy? {
         guard event == .denied || event == .refused || event == .repeated else { return nil }
         func workload(_ end: End) -> WorkloadName? { (try? SPIFFEIdentity(parsing: end.identity))?.workload }
-        if let request = attempt?.request, let refusal = RequestRefusal(rawValue: rule),
+        if let request = attempt?.request,
             let callee = workload(destination)
         {
-            return Remedy(refusal, of: request, from: workload(source) ?? .outsideClients, to: callee)
+            return Remedy(
+                RequestRefusal(rule: rule), of: request, from: workload(source) ?? .outsideClients, to: callee
+            )
         }
         return Remedy(
             Remedy.Refusal(

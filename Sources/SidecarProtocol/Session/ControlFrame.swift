@@ -58,12 +58,18 @@ package struct Verdicts: Hashable, Sendable {
         /// Allowed, but the program has yet to open the port: an instance that has is the better one. For a port that
         /// is down: the instance is being replaced.
         package var isStarting: Bool
+        /// Nil for a port whose requests aren't inspected.
+        package var http: HTTPProtocol?
 
-        package init(port: ServicePort, verdict: Verdict, rule: String, isStarting: Bool = false) {
+        package init(
+            port: ServicePort, verdict: Verdict, rule: String, isStarting: Bool = false,
+            http: HTTPProtocol? = nil
+        ) {
             self.port = port
             self.verdict = verdict
             self.rule = rule
             self.isStarting = isStarting
+            self.http = http
         }
     }
 
@@ -287,8 +293,7 @@ extension PolicyHead {
 }
 
 extension Verdicts {
-    /// Head, decision epoch, ports: each port, protocol, verdict, rule, and `true` where it is starting. Then the load, and
-    /// the question's number.
+    /// Head, decision epoch, ports, the load, and the question's number.
     fileprivate var item: CBOR {
         let load = load.map { [$0.item] } ?? (question == nil ? [] : [.null])
         let question = question.map { [CBOR.unsigned($0)] } ?? []
@@ -296,13 +301,7 @@ extension Verdicts {
             [
                 head.item, .unsigned(decisionEpoch),
                 .array(
-                    ports.prefix(Limits.statedPortsMaximum).map {
-                        .array(
-                            [
-                                .unsigned(UInt64($0.port.port)), .unsigned(UInt64($0.port.protocol.rawValue)),
-                                .unsigned(UInt64($0.verdict.rawValue)), .text($0.rule.cut),
-                            ] + ($0.isStarting ? [.bool(true)] : []))
-                    }),
+                    ports.prefix(Limits.statedPortsMaximum).map(\.item)),
             ] + load + question)
     }
 
@@ -318,6 +317,16 @@ extension Verdicts {
 }
 
 extension Verdicts.Port {
+    fileprivate var item: CBOR {
+        var row: [CBOR] = [
+            .unsigned(UInt64(port.port)), .unsigned(UInt64(port.protocol.rawValue)),
+            .unsigned(UInt64(verdict.rawValue)), .text(rule.cut),
+        ]
+        if isStarting || http != nil { row.append(.bool(isStarting)) }
+        if let http { row.append(.text(http.rawValue)) }
+        return .array(row)
+    }
+
     /// Nil for a port of a protocol that a newer version has added: nobody here can call it.
     fileprivate init?(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "port")
@@ -331,7 +340,8 @@ extension Verdicts.Port {
         self.init(
             port: ServicePort(port, known),
             verdict: UInt8(exactly: raw).flatMap(Verdicts.Verdict.init) ?? .deny, rule: rule.cut,
-            isStarting: fields.isTrue(4))
+            isStarting: fields.isTrue(4),
+            http: known == .tcp ? fields[5]?.asText.flatMap(HTTPProtocol.init) : nil)
     }
 }
 

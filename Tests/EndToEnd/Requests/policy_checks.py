@@ -66,14 +66,17 @@ def policy_allow(domain):
 
 
 def policy_sites_caller(domain):
-    """The rules that open sites don't exempt their clients from the rules for outside/clients."""
+    """A site's requests are restricted by its own allow rule, or by a deny for outside/clients, as the guide says."""
     ways = [site(host).wait() for host in domain.hosts]
     rules = [
         {"from": OUTSIDE, "to": "mesh/sites"}, {"from": "mesh/sites", "to": "shop/api"},
         {"from": OUTSIDE, "to": "shop/api", "requests": ["GET /items/*"]}]
-    with policy(domain, *({"allow": rule} for rule in rules), unmatched="deny"):
-        for way in ways:
-            way.expect({"GET /items/7": 200, "POST /orders": 403})
+    wide = [{"allow": rule} for rule in rules]
+    narrow = [wide[0], {"allow": {**rules[1], "requests": ["GET /items/*"]}}]
+    for signed, status in ((wide, 200), (narrow, 403), ([*wide, deny("POST /orders", **{"from": OUTSIDE})], 403)):
+        with policy(domain, *signed, unmatched="deny"):
+            for way in ways:
+                way.expect({"GET /items/7": 200, "POST /orders": status})
 
 
 def policy_by_caller(domain):

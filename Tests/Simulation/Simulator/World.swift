@@ -264,7 +264,8 @@ extension World {
             let result = Result { () throws(PolicyError) in try ReadPolicy(canonical: bytes) }
             after(delay()) { $0.hand(.policyRead(result, as: head), to: index) }
         case .persistPolicy, .tellNode, .persistAddresses, .stopped, .allowEgress, .revokeEgress, .lookUp,
-            .allowEgressRange, .revokeEgressRange, .openPortProxy, .findPorts, .askForCall, .callBack:
+            .allowEgressRange, .revokeEgressRange, .openPortProxy, .balancing, .findPorts, .askForCall,
+            .callBack:
             break
         }
     }

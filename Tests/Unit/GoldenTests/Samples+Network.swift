@@ -179,6 +179,10 @@ extension Samples {
             $0.question = 4
         }
         try addFrames("verdicts", .verdicts, verdicts.map(ControlFrame.verdicts))
+        let inspected = with(verdicts[0]) {
+            $0.ports = [.init(port: ServicePort(80, .tcp), verdict: .allow, rule: "r", http: .grpc)]
+        }
+        try addFrames("verdicts-with-http", .verdicts, [.verdicts(inspected)])
         try addFrames(
             "calls", .calls,
             [.calls(.anyPort), .calls(.ports([80])), .ask(.anyPort, 1), .ask(.ports([80]), 1)])

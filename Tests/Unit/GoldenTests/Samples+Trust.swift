@@ -170,6 +170,12 @@ extension Samples {
             "policy", documents,
             write: { try $0.sealed(by: given.operatorKey, certificate: certificate).encoded },
             read: { try SignedPolicy(canonical: $0).document })
+        let requests = try RequestRule.list(["GET /a/*"])
+        try add(
+            "policy-with-requests",
+            [with(document) { $0.requestRules = [with(rules[0]) { $0.requests = requests }] }],
+            write: { try $0.sealed(by: given.operatorKey, certificate: certificate).encoded },
+            read: { try SignedPolicy(canonical: $0).document })
         try add(
             "beacon", [given.time],
             write: { FreshnessBeacon.signed(of: given.bundle.id, at: $0, by: given.leafKey) },

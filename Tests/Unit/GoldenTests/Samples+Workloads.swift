@@ -22,7 +22,7 @@ extension Samples {
             [with(given.specs()[0]) { $0.ignoredSettings = [ConfigurationError("what", fix: "fix")] }])
         var inspected = WorkloadConfiguration(workload: given.web)
         inspected.serves = [ServicePort(80, .tcp)]
-        inspected.httpPorts = Set(inspected.serves)
+        for port in inspected.serves { inspected.httpPorts[port] = .http }
         inspected.accepts = [try .init(parsing: "client=GET /items/*", namespace: "shop", trustDomain: nil)]
         try add("config-with-request-rules", [inspected])
         try add("spec-with-http-ports", [with(given.specs()[0]) { $0.hasHTTPPorts = true }])

@@ -43,6 +43,7 @@ struct ImportTests {
             "Sources/Sidecar/",
             nio.union(protocols).union([
                 "ReplicatedState", "SidecarLogic", "StateFiles", "Transport", "CSlirp", "CLua", "CNIOLLHTTP",
+                "NIOEmbedded", "NIOHPACK", "NIOHTTP2",
             ])
         ),
         ("Sources/Discovery/Node/", nio.union(protocols).union(["NodeLogic", "Rendezvous", "Transport"])),

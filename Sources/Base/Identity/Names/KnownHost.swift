@@ -23,6 +23,8 @@ package struct KnownHost: Hashable, Sendable {
     package var readsSealedOrders = false
     /// Whether guests may connect to the host. This is stored only in the node's file, too.
     package var acceptsGuests = false
+    /// Whether its release knows the policy's request rules. This is stored only in the node's file, too.
+    package var enforcesRequestRules: Bool = false
 
     /// Seconds by which its clock was ahead of this host's when it last told it; 0 for less than two.
     package var clockAhead: Int64 = 0

@@ -44,9 +44,9 @@ package enum BesideMode {
                     "remove \(refused.count == 1 ? "this setting" : "these settings"), or start the program with mesh-launch -- COMMAND"
             )
         }
-        if let port = configuration.httpPorts.min() {
+        if let (port, name) = configuration.httpPorts.min(by: { $0.key < $1.key }) {
             throw ConfigurationError(
-                "--beside cannot serve port \(port.port) as http, because it cannot confine the process that parses requests",
+                "--beside cannot serve port \(port.port) as \(name.rawValue), because it cannot confine the process that parses requests",
                 fix:
                     "serve the port as tcp without request rules, or start the program with mesh-launch -- COMMAND"
             )

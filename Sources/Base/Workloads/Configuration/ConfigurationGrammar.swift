@@ -104,7 +104,7 @@ package enum ConfigurationGrammar {
             let isWeb: Bool = ["http", "https", "http2", "h2", "h2c", "grpc"].contains(text.lowercased())
             throw ConfigurationError(
                 "unknown protocol \"\(text)\"",
-                fix: "use tcp or udp" + (isWeb ? "; serves also takes http, for HTTP/1.1 without TLS" : ""))
+                fix: "use tcp or udp" + (isWeb ? "; serves also takes http and grpc, without TLS" : ""))
         }
         return flowProtocol
     }

@@ -1,7 +1,12 @@
-// The ports that `serves` declares as `http`, and the entries of `accepts` that apply to them.
+// The ports that `serves` declares as `http` or `grpc`, and the entries of `accepts` that apply to them.
 
 import Identity
 import Primitives
+
+/// How `serves` declares an inspected port. Both accept HTTP/1 and HTTP/2, because many programs serve the two on one port.
+package enum HTTPProtocol: String, Sendable {
+    case http, grpc
+}
 
 extension WorkloadName {
     /// The name of all clients outside the mesh.
@@ -16,21 +21,24 @@ extension WorkloadName {
 
 extension WorkloadConfiguration {
     /// The program's ports whose requests are inspected. They are fixed while it runs.
-    package var httpProgramPorts: Set<UInt16> { Set(httpPorts.map { programPort(of: $0).port }) }
+    package var httpProgramPorts: Set<UInt16> { Set(httpPorts.keys.map { programPort(of: $0).port }) }
 
     /// The program's port decides, so that a second served port that leads there can't bypass the rules.
-    package func isHTTP(_ port: ServicePort) -> Bool {
-        httpPorts.contains { programPort(of: $0) == programPort(of: port) }
+    package func httpProtocol(of port: ServicePort) -> HTTPProtocol? {
+        guard !httpPorts.isEmpty, port.protocol == .tcp else { return nil }
+        return httpPorts[port] ?? httpPort(leadingTo: programPort(of: port).port).flatMap { httpPorts[$0] }
     }
+
+    package func isHTTP(_ port: ServicePort) -> Bool { httpProtocol(of: port) != nil }
 
     /// The declared HTTP port that leads to this port of the program.
     package func httpPort(leadingTo target: UInt16) -> ServicePort? {
-        httpPorts.filter { programPort(of: $0).port == target }.min()
+        httpPorts.keys.filter { programPort(of: $0).port == target }.min()
     }
 
     /// The protocol as `serves` spells it.
     func protocolName(of port: ServicePort) -> String {
-        httpPorts.contains(port) ? "http" : "\(port.protocol)"
+        httpPorts[port]?.rawValue ?? "\(port.protocol)"
     }
 
     /// Whether an entry lets the caller connect. Request rules open no port on which they can't be enforced.
@@ -77,7 +85,7 @@ extension WorkloadConfiguration {
             let error = ConfigurationError(
                 "accepts has request rules for \(accept.from), but "
                     + (plain == nil ? "no port is" : "port \(port) is not")
-                    + " declared as http",
+                    + " declared as http or grpc",
                 fix: "write serves: [{port: \(port), protocol: http}], or --serve \(port)/http")
             found.append(Contradiction(key: "accepts", index: index, error: error))
         }
@@ -99,7 +107,7 @@ extension WorkloadConfiguration {
             guard case .exactly(let namespace) = accept.from.namespace,
                 case .exactly(let name) = accept.from.name,
                 let caller = try? WorkloadName(namespace: namespace, name: name),
-                httpPorts.contains(where: {
+                httpPorts.keys.contains(where: {
                     admits(caller, to: $0, by: accept) && requestRules(for: caller, at: $0) == nil
                 })
             else { continue }
@@ -113,7 +121,7 @@ extension WorkloadConfiguration {
         let published: [UInt16] = publish.filter { $0.callee == nil && $0.port.protocol == .tcp }.map(
             \.target)
         let sites: [ServicePort] = placement.sites.flatMap { site in
-            httpPorts.filter { site.port == nil || site.port.flatMap(httpPort(reachedBy:)) == $0 }
+            httpPorts.keys.filter { site.port == nil || site.port.flatMap(httpPort(reachedBy:)) == $0 }
         }
         for port in Set(published.compactMap(httpPort(reachedBy:)) + sites).sorted() {
             let entries: [Accept] = entries(covering: port)
@@ -158,7 +166,7 @@ extension WorkloadConfiguration {
     func row(of port: ServicePort) -> CBOR {
         .array(
             [.unsigned(UInt64(port.port)), .unsigned(UInt64(port.protocol.rawValue))]
-                + (httpPorts.contains(port) ? [.text("http")] : []))
+                + (httpPorts[port].map { [.text($0.rawValue)] } ?? []))
     }
 
     mutating func addServedPort(row item: CBOR) throws(CBORError) {
@@ -168,8 +176,8 @@ extension WorkloadConfiguration {
         serves.append(served)
         guard row.count > 2 else { return }
         try row.require(
-            row.count == 3 && row[2] == .text("http") && served.protocol == .tcp && served != .any)
-        httpPorts.insert(served)
+            row.count == 3 && served.protocol == .tcp && served != .any)
+        httpPorts[served] = try row.choice(2) as HTTPProtocol
     }
 }
 

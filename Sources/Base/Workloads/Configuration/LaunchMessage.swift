@@ -21,7 +21,9 @@ package enum LaunchProtocolLevel {
     package static let handingOver: UInt64 = 4
     /// `SidecarMessage.draining` and `.undelivered`, and `LauncherMessage.stopDraining`.
     package static let draining: UInt64 = 5
-    package static let own = draining
+    /// `SidecarMessage.startHTTP`, also for a gateway that later hands over.
+    package static let balancing: UInt64 = 6
+    package static let own = balancing
 
     /// The value of a queued SIGTERM by which a runner asks a launcher to tell the callers first.
     package static let leaveValue = 0x6C65_6176

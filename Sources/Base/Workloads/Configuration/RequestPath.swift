@@ -1,3 +1,5 @@
+import Primitives
+
 /// The path of an HTTP request, in the two readings that a rule has to match.
 ///
 /// Servers disagree on escapes, backslashes, `;parameters` and repeated slashes, and mesh forwards paths unchanged. One reading
@@ -27,7 +29,7 @@ package struct RequestPath: Hashable, Sendable {
                 decoded.append(byte)
                 continue
             }
-            guard let high = bytes.next().flatMap(Self.digit), let low = bytes.next().flatMap(Self.digit),
+            guard let high = bytes.next().flatMap(Hex.value), let low = bytes.next().flatMap(Hex.value),
                 high | low != 0
             else { return nil }
             let value: UInt8 = high << 4 | low
@@ -48,6 +50,58 @@ package struct RequestPath: Hashable, Sendable {
         }
         return String(decoding: text, as: UTF8.self) + (shown.count < path.count ? "..." : "")
     }
+
+    /// The usual reading, in the form that deny rules compare.
+    var loose: [UInt8] { Self.loosened(normalized) }
+
+    /// The paths that some server could take this one for, in that form; nil if servers disagree on where a parameter ends.
+    package var looseReadings: [[UInt8]]? {
+        guard !hasSeparatorInParameter else { return nil }
+        guard raw != normalized else { return [loose] }
+        // A URL parser reads the first segment of //a/b as a host.
+        let rest: ArraySlice<UInt8> = raw.drop(while: Self.isSeparator)
+        guard rest.startIndex > 1 else { return [loose, Self.loosened(raw)] }
+        let tails: [ArraySlice<UInt8>] = [
+            rest.drop { !Self.isSeparator($0) }, rest.drop { $0 != Self.slash },
+        ]
+        return [loose, Self.loosened(raw)]
+            + tails.compactMap { tail in
+                RequestPath(target: [Self.slash] + tail.flatMap { $0 == 0x20 ? Self.escape($0) : [$0] })?
+                    .loose
+            }
+    }
+
+    /// Whether a backslash or an escaped separator follows a semicolon in one segment.
+    private var hasSeparatorInParameter: Bool {
+        var isInParameter: Bool = false
+        for index in raw.indices {
+            // `raw` has only complete escapes.
+            let byte: UInt8 =
+                raw[index] == Self.percent
+                ? (Hex.value(of: raw[index + 1]) ?? 0) << 4 | (Hex.value(of: raw[index + 2]) ?? 0)
+                : raw[index]
+            isInParameter = raw[index] != Self.slash && (isInParameter || byte == UInt8(ascii: ";"))
+            if isInParameter, Self.isSeparator(byte) { return true }
+        }
+        return false
+    }
+
+    /// Ignores letter case, a final slash, and whitespace, which some servers trim. 0xC2 starts the UTF-8 form of Latin-1 spaces.
+    private static func loosened(_ path: [UInt8]) -> [UInt8] {
+        let text: String? = path.contains { $0 >= 0x80 } ? String(validating: path, as: UTF8.self) : nil
+        var loose: [UInt8] = []
+        loose.reserveCapacity(path.count + 1)
+        for byte in (text.map { Array($0.lowercased().utf8) } ?? path) + [slash]
+        where !isWhitespace(byte) && byte != 0xC2 && (byte != slash || loose.last != slash) {
+            loose.append((0x41...0x5A).contains(byte) ? byte | 0x20 : byte)
+        }
+        return loose
+    }
+
+    private static func isSeparator(_ byte: UInt8) -> Bool { byte == slash || byte == UInt8(ascii: "\\") }
+
+    /// Python also treats the Latin-1 bytes 0x85 and 0xA0 as whitespace.
+    private static func isWhitespace(_ byte: UInt8) -> Bool { byte <= 0x20 || byte == 0x85 || byte == 0xA0 }
 
     /// Removes the query, and the scheme and host of an absolute URL.
     private static func path(in target: [UInt8]) -> ArraySlice<UInt8>? {
@@ -71,7 +125,7 @@ package struct RequestPath: Hashable, Sendable {
         var segmentStart: Int = 0
         var isInParameters: Bool = false
         for byte in decoded {
-            if byte == slash || byte == UInt8(ascii: "\\") {
+            if isSeparator(byte) {
                 guard !isDotSegment(path[segmentStart...]) else { return nil }
                 if path.last != slash { path.append(slash) }
                 segmentStart = path.count
@@ -85,9 +139,9 @@ package struct RequestPath: Hashable, Sendable {
         return isDotSegment(path[segmentStart...]) ? nil : path
     }
 
-    /// Whitespace is ignored, because some servers trim it. Python also treats the Latin-1 bytes 0x85 and 0xA0 as whitespace.
+    /// Whitespace is ignored, because some servers trim it.
     private static func isDotSegment(_ segment: ArraySlice<UInt8>) -> Bool {
-        segment.allSatisfy { $0 == dot || $0 <= 0x20 || $0 == 0x85 || $0 == 0xA0 }
+        segment.allSatisfy { $0 == dot || isWhitespace($0) }
             && (1...2).contains(segment.count { $0 == dot })
     }
 
@@ -97,13 +151,5 @@ package struct RequestPath: Hashable, Sendable {
 
     private static func escape(_ byte: UInt8) -> [UInt8] {
         [percent] + [byte >> 4, byte & 15].map { $0 < 10 ? 0x30 + $0 : 0x37 + $0 }
-    }
-
-    private static func digit(_ byte: UInt8) -> UInt8? {
-        switch byte {
-        case 0x30...0x39: byte - 0x30
-        case 0x41...0x46, 0x61...0x66: (byte | 0x20) - 0x57
-        default: nil
-        }
     }
 }

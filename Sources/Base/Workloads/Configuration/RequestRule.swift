@@ -6,6 +6,7 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
     /// Nil for any method.
     private let method: String?
     private let path: RequestPath
+    private let loosePath: [UInt8]
     private let isPrefix: Bool
 
     /// The methods that SwiftNIO's parser accepts, except CONNECT.
@@ -50,6 +51,7 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
                 fix: "remove . and .. segments, #, control characters and invalid % escapes")
         }
         self.path = path
+        loosePath = path.loose
         method = name == "*" ? nil : name
         description = "\(name) \(words[1])"
     }
@@ -58,6 +60,14 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
         guard self.method ?? method == method else { return false }
         guard isPrefix else { return request == path }
         return request.raw.starts(with: path.raw) && request.normalized.starts(with: path.normalized)
+    }
+
+    /// Matches as a deny rule. `GET` covers `HEAD`, because servers run the same handler for both.
+    package func denies(_ method: String, looseReadings: [[UInt8]]) -> Bool {
+        guard self.method ?? method == method || self.method == "GET" && method == "HEAD" else {
+            return false
+        }
+        return looseReadings.contains { isPrefix ? $0.starts(with: loosePath) : $0 == loosePath }
     }
 
     /// Parses the `requests` of an entry of `accepts`. An empty list is refused, because an entry without rules allows everything.

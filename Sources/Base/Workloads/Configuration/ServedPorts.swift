@@ -52,18 +52,20 @@ extension ConfigurationKey {
         return ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
             read: { (spelling, names, configuration) throws(ConfigurationError) in
-                let isHTTP: Bool = spelling.lowercased().hasSuffix("/http")
-                let text: String = isHTTP ? String(spelling.dropLast("/http".count)) + "/tcp" : spelling
-                if isHTTP {
+                var text: String = spelling
+                if let slash = spelling.lastIndex(of: "/"),
+                    let declared = HTTPProtocol(rawValue: spelling[slash...].dropFirst().lowercased())
+                {
+                    text = spelling[..<slash] + "/tcp"
                     guard !text.contains("-") else {
                         throw ConfigurationError(
-                            "a port range cannot be declared as http: \(spelling)", fix: "list each HTTP port"
+                            "a port range cannot be declared as \(declared.rawValue): \(spelling)",
+                            fix: "list each HTTP port"
                         )
                     }
-                    configuration.httpPorts.insert(
-                        ServicePort(
-                            try ConfigurationGrammar.port(String(text.prefix { $0 != ":" && $0 != "/" })),
-                            .tcp))
+                    let port: UInt16 = try ConfigurationGrammar.port(
+                        String(text.prefix { $0 != ":" && $0 != "/" }))
+                    configuration.httpPorts[ServicePort(port, .tcp)] = declared
                 }
                 guard let colon = text.firstIndex(of: ":") else {
                     let number = text.prefix { $0 != "/" }
@@ -101,7 +103,7 @@ extension ConfigurationKey {
                     $1.network.lastPorts[port] = $0.network.lastPorts[port]
                 }
                 // A flag without a protocol must not turn off the inspection of a program that trusts Mesh-Caller.
-                $1.httpPorts.formUnion($0.httpPorts)
+                $1.httpPorts.merge($0.httpPorts) { _, flag in flag }
                 plain.extend($0, &$1)
             })
     }

@@ -99,8 +99,8 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var serves: [ServicePort]
     /// Where the program listens for ports of `serves`, if not there.
     package var targets: [ServicePort: UInt16] = [:]
-    /// The ports of `serves` that are declared as `http`.
-    package var httpPorts: Set<ServicePort> = []
+    /// The ports of `serves` that are declared as `http` or `grpc`.
+    package var httpPorts: [ServicePort: HTTPProtocol] = [:]
     package var accepts: [Accept]
     package var calls: [Call]
     package var egress: [Egress]

@@ -29,6 +29,7 @@ extension SidecarCore {
         withdraw()
         isDraining = true
         isWithheld = true
+        stopAwaitingBalancer()
         sendAllVerdicts()
     }
 

@@ -45,6 +45,7 @@ extension SidecarCore {
         case offerStream(FlowHandle, LinkID, FlowOpen, FlowPermit)
         /// Start copying, because the instance has accepted the offered flow.
         case joinStream(FlowHandle)
+        indirect case balancing(BalancingEffect)
         /// Connect to the workload's port from `source`, a peer's virtual address, or from `localSource` if
         /// the service listens only on 127.0.0.1. Reply with `delivered` or `deliveryFailed`.
         case deliver(

@@ -28,8 +28,10 @@ extension SidecarCore {
     mutating func begin(_ id: FlowHandle, _ flow: Flow) {
         let name = flow.workload
         flows[id] = flow
-        // A published port has a limit of its own.
-        guard flow.publication != nil || (callees[name]?.waiting.count ?? 0) < Limits.waitingFlowsMaximum
+        // A published port has a limit of its own, and an upstream's connection is already open.
+        guard
+            flow.publication != nil || flow.route.connection != nil
+                || (callees[name]?.waiting.count ?? 0) < Limits.waitingFlowsMaximum
         else {
             return cut(id, .limit, notifyPeer: false)
         }
@@ -242,7 +244,10 @@ extension SidecarCore {
 
     /// Handles the shell's report that a flow has closed.
     mutating func handleFlowEnded(_ id: FlowHandle, _ reason: CloseReason) {
-        guard let flow = flows[id] else { return }
+        guard let flow = flows[id] else {
+            balancing.connections[id] = nil
+            return
+        }
         // The shell hasn't attached an offered flow to its stream, so it can't reset the stream itself.
         if flow.isOffered, let link = flow.link, let stream = flow.stream {
             effects.append(.send(link, .reset(stream, reason)))
@@ -252,7 +257,7 @@ extension SidecarCore {
 
     /// Aborts a flow. No more data is transferred, and both workloads see a reset.
     mutating func cut(_ id: FlowHandle, _ reason: CloseReason, notifyPeer: Bool) {
-        guard let flow = flows[id] else { return }
+        guard let flow = flows[id] else { return cutBalanced(id, reason) }
         flow.permit?.revoke()
         if reason.allowsDelivery {
             let subject: FlowSubject? = subject(of: id)
@@ -266,7 +271,7 @@ extension SidecarCore {
     }
 
     mutating func cutCalls(to name: WorkloadName, _ port: UInt16?) {
-        let open = flows.filter {
+        let open = flowsAndBalancedConnections.filter {
             $1.direction == .outbound && $1.workload == name && $1.port.port == port ?? $1.port.port
         }
         for id in open.keys.sorted() { cut(id, .policy, notifyPeer: true) }
@@ -286,6 +291,7 @@ extension SidecarCore {
         timers.remove(.answer(id))
         timers.remove(.minute(id))
         if flow.direction == .outbound { trackFlowEnd(id, reason) }
+        if let connection = flow.route.connection { upstreamEnded(of: connection, reason) }
         flow.permit?.revoke()
         flows[id] = nil
         if let link = flow.link, let stream = flow.stream { links.change(link) { $0.flows[stream] = nil } }
@@ -308,7 +314,8 @@ extension SidecarCore {
             }
             switch verdict.verdict {
             case .deny: return .deny("callee: \(verdict.rule)")
-            case .down, .allow: return authorizer.mayCall(peer, port: port, at: now)
+            case .down, .allow:
+                return authorizer.mayCall(peer, port: port, isInspected: verdict.http != nil, at: now)
             }
         }
     }

@@ -95,6 +95,7 @@ extension SidecarCore {
         indirect case requestRefused(RefusedRequest, on: FlowHandle?)
         /// A request has lost its rule while its response was being sent.
         case requestRevoked(FlowHandle)
+        indirect case balancing(BalancingInput)
         /// A client connected, or sent its first datagram, to a published port that leads to a callee.
         indirect case clientCame(FlowHandle, Endpoint, by: Publication)
         /// The program is about to be stopped and replaced by another instance.

@@ -161,15 +161,13 @@ extension SidecarCore {
         guard let flow = flows[id], let callee = callees[flow.workload] else { return }
         let best = bestInstance(for: flow)
         let subset: Subset? = flow.route.subset
-        let awaited =
-            subset?.isVersion == false
-            ? subset.flatMap { callee.routes.subsets[$0]?.awaited } : callee.awaited
-        if awaited?.contains(flow.port) == true, awaitsSuccessor(flow, best?.availability) {
+        if isAwaited(flow, of: callee), awaitsSuccessor(flow, best?.availability) {
             callees[flow.workload]?.waiting.append(id)
             return
         }
         let isComplete = callee.isSettled || !isAwaitingVerdicts(callee)
         if let best, isComplete || (best.availability == .open && splits[flow.workload] == nil) {
+            if balance(id, flow, on: best.link) { return }
             let hasChoice =
                 best.availability == .open && callee.sessions.count > 1 && subset?.isInstance != true
             return start(id, on: hasChoice ? choose(for: id) ?? best.link : best.link)

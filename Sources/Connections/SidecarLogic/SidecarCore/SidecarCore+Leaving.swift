@@ -27,9 +27,11 @@ extension SidecarCore {
     package var callerLinks: [LinkID] { links.filter { $0.value.interest != nil }.keys.sorted() }
 
     /// Whether a connection came so recently that the program may not have accepted or answered it yet.
+    /// A connection to an HTTP port always counts, because its caller closes it after the last response.
     package func hasYoungFlow(at now: MonotonicTime) -> Bool {
         flows.values.contains {
-            SidecarCore.isCallerConnection($0) && now - $0.since < Limits.youngFlowDuration
+            SidecarCore.isCallerConnection($0)
+                && (now - $0.since < Limits.youngFlowDuration || configuration.isHTTP($0.port))
         }
     }
 
@@ -69,6 +71,14 @@ extension SidecarCore {
             timers.set(.successor(name, subset), at: now.monotonic + Limits.flowWait)
         }
         return awaited
+    }
+
+    /// Whether the flow's port waits for the replacement of an instance.
+    func isAwaited(_ flow: Flow, of callee: Callee) -> Bool {
+        guard let subset = flow.route.subset, !subset.isVersion else {
+            return callee.awaited.contains(flow.port)
+        }
+        return callee.routes.subsets[subset]?.awaited.contains(flow.port) == true
     }
 
     /// Whether a flow to an awaited port keeps waiting, given the best availability among the instances.

@@ -310,7 +310,8 @@ extension SidecarCore {
             let verdict: Verdicts.Verdict = decision.isAllowed ? (isDown ? .down : .allow) : .deny
             return Verdicts.Port(
                 port: port, verdict: verdict, rule: decision.rule,
-                isStarting: verdict == .allow ? startingPorts[port] != nil : verdict == .down && isLeaving)
+                isStarting: verdict == .allow ? startingPorts[port] != nil : verdict == .down && isLeaving,
+                http: verdict == .deny ? nil : configuration.httpProtocol(of: port))
         }
         let load = load(reportedOn: link)
         let question = link.question.flatMap { $0.isSeen ? $0.number : nil }

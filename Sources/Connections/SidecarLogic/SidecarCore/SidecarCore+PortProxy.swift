@@ -19,8 +19,10 @@ extension SidecarCore {
             }, own: ownAddress)
         guard rules != portProxyRules else { return }
         portProxyRules = rules
-        for id in flows.filter({ $0.value.publication != nil }).keys.sorted() {
-            guard let flow = flows[id], let line = flow.publication else { continue }
+        for (id, flow) in flowsAndBalancedConnections.filter({ $0.value.publication != nil }).sorted(by: {
+            $0.key < $1.key
+        }) {
+            guard let line = flow.publication else { continue }
             let decision = rules.decision(line, client: flow.source.address)
             if !decision.isAllowed { cut(id, decision.reason, notifyPeer: true) }
         }

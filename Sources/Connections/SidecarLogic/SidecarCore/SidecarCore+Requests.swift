@@ -7,8 +7,17 @@ import Workloads
 
 extension SidecarCore {
     /// The caller of an inbound flow, and the served port that it has dialled.
-    package func origin(of id: FlowHandle) -> (peer: WorkloadName, source: Endpoint, port: ServicePort)? {
-        flows[id].map { ($0.workload, $0.source, $0.port) }
+    package func origin(of id: FlowHandle) -> (peer: PolicySubject, source: Endpoint, port: ServicePort)? {
+        guard let flow = flows[id], let link = flow.link, var peer = links[link]?.peer?.subject else {
+            return nil
+        }
+        // No rule matches these, so all instances of one version share a grant.
+        (peer.instance, peer.serial, peer.guestTokenID, peer.issuerKeyID) = (nil, nil, nil, [])
+        return (peer, flow.source, flow.port)
+    }
+
+    package func grant(for peer: PolicySubject, port: ServicePort, at now: Now) -> RequestGrant {
+        authorizer.grant(for: peer, port: port, at: now)
     }
 
     /// - Parameter id: the request's flow, which may have ended; nil for a client of the workload's own published port.
@@ -22,15 +31,19 @@ extension SidecarCore {
         let name: String = MeshNames.spell(
             configuration.workload, namespace: configuration.workload.namespace)
         let record = FlowRecord(
-            time: now.wall, event: .denied, flow: nil, direction: .inbound, port: refused.port,
+            time: now.wall, event: refused.isEnforced ? .denied : .minute, flow: nil, direction: .inbound,
+            port: refused.port,
             source: FlowRecord.End(
                 identity: id == nil ? "" : "\(peer)", version: version ?? "", endpoint: refused.source),
             destination: FlowRecord.End(
                 identity: own.subjectText, version: own.workloadVersion,
                 endpoint: ownAddress.map { Endpoint($0, refused.port.port) }),
-            isAllowed: false, rule: refused.refusal.rawValue, head: policyHead ?? credential.policyHead,
+            isAllowed: !refused.isEnforced,
+            rule: refused.isEnforced
+                ? refused.refusal.rule : "request \(refused.request) (audit: \(refused.refusal.rule))",
+            head: policyHead ?? credential.policyHead,
             decisionEpoch: decisionEpoch.number, bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0,
-            reason: .policy,
+            reason: refused.isEnforced ? .policy : nil,
             attempt: FlowRecord.Attempt(
                 "\(refused.request) at \(name):\(refused.port.port)", request: refused.request))
         effects.append(.record(record))

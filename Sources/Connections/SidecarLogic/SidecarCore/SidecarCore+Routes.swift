@@ -39,6 +39,9 @@ extension SidecarCore {
     struct FlowRoute {
         /// Set if the flow is restricted to a subset of the instances.
         var subset: Subset?
+        /// For an upstream flow: its balanced connection, and the instance that the HTTP process has chosen.
+        var connection: FlowHandle?
+        var preferred: LinkID?
         /// The point that selects the flow's share; it stays the same if the flow moves.
         var point: UInt64?
         /// The instance that the flow was sent or offered to.
@@ -54,6 +57,7 @@ extension SidecarCore {
     /// Chooses among the instances that can accept the flow immediately.
     mutating func choose(for id: FlowHandle) -> LinkID? {
         guard let flow = flows[id] else { return nil }
+        if let preferred = preferredInstance(of: flow) { return preferred }
         let all = candidates(for: flow)
         guard all.count > 1 else { return all.first?.link }
         var split: (shares: VersionShares, point: UInt64)?
@@ -98,7 +102,7 @@ extension SidecarCore {
         return experience
     }
 
-    private mutating func nextPoint(of name: WorkloadName) -> UInt64 {
+    mutating func nextPoint(of name: WorkloadName) -> UInt64 {
         var spread = callees[name]?.routes.spread ?? newSpread(of: name)
         defer { callees[name]?.routes.spread = spread }
         return spread.next()

@@ -5,7 +5,7 @@ import Primitives
 import SidecarProtocol
 
 extension SidecarCore {
-    private mutating func updateStatistics(
+    mutating func updateStatistics(
         of target: InstancePort, _ callee: WorkloadName,
         _ update: (inout InstanceStatistics, MonotonicTime) -> Void
     ) {
@@ -25,7 +25,10 @@ extension SidecarCore {
             ($0.route.target, $0.route.acceptedAt) = (target, nil)
             ($0.route.isMeasured, $0.route.isReset) = (false, false)
         }
-        updateStatistics(of: target, flow.workload) { $0.begin(id, at: $1) }
+        // An upstream's requests are counted in its place.
+        updateStatistics(of: target, flow.workload) {
+            $0.begin(id, isCounted: flow.route.connection == nil, at: $1)
+        }
     }
 
     private mutating func pruneStatistics(_ name: WorkloadName) {

@@ -70,6 +70,7 @@ package struct SidecarCore {
     var isStateRunning = false
     var replicaTopic: TopicID?
     var channels = Channels()
+    var balancing = Balancing()
     var queries: [QueryID: HeldQuery] = [:]
     /// Whether the shell has reported that the datapath supports IPv6.
     var hasIPv6 = false
@@ -232,6 +233,7 @@ package struct SidecarCore {
             portProxyInputs = basis
             updatePortProxy()
         }
+        updateRoutes(after: input)
     }
 
     private mutating func handle(_ input: Input) {
@@ -286,6 +288,7 @@ package struct SidecarCore {
         case .requestRefused(let refused, let flow): recordRefusal(refused, on: flow)
         case .requestRevoked(let flow): cut(flow, .policy, notifyPeer: true)
         case .clientCame(let flow, let client, let line): handleOutsideClient(flow, client, by: line)
+        case .balancing(let input): handleBalancing(input)
         case .leaving: beginLeaving()
         case .programExited: startDraining()
         case .cutCalls(let name, let port): cutCalls(to: name, port)

@@ -237,9 +237,9 @@ package struct ConfigurationCompiler {
                     try key.read(range, names, &configuration)
                 }
             }
-            let (port, target, isHTTP) = try servicePort(pairs, line: item.line)
+            let (port, target, http) = try servicePort(pairs, line: item.line)
             configuration.serves.append(port)
-            if isHTTP { configuration.httpPorts.insert(port) }
+            if let http { configuration.httpPorts[port] = http }
             if let target, target != port.port { configuration.targets[port] = target }
         case (.callers, .mapping(let pairs)) where !item.isNameAndPort:
             configuration.accepts.append(try accept(pairs, line: item.line, names))

@@ -7,7 +7,7 @@ extension ConfigurationCompiler {
     /// `{port: 8080, protocol: tcp}`, whose port may itself say `8080/tcp`; with `to`, the program's own port.
     static func servicePort(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
-    ) throws(ConfigurationProblem) -> (port: ServicePort, target: UInt16?, isHTTP: Bool) {
+    ) throws(ConfigurationProblem) -> (port: ServicePort, target: UInt16?, http: HTTPProtocol?) {
         var values = try uniqueKeys(pairs, known: ["port", "to", "protocol"], what: "an entry of serves")
         var target: UInt16?
         if let led = values.removeValue(forKey: "to") {
@@ -21,18 +21,18 @@ extension ConfigurationCompiler {
         }
         let text = try text(port, "port")
         let parsed = try port.checked { () throws(ConfigurationError) in try ServicePort(parsing: text) }
-        guard let named = values.removeValue(forKey: "protocol") else { return (parsed, target, false) }
+        guard let named = values.removeValue(forKey: "protocol") else { return (parsed, target, nil) }
         let name = try self.text(named, "protocol")
-        let isHTTP: Bool = name.lowercased() == "http"
+        let http = HTTPProtocol(rawValue: name.lowercased())
         let flowProtocol = try named.checked { () throws(ConfigurationError) in
-            isHTTP ? .tcp : try ConfigurationGrammar.flowProtocol(name)
+            http != nil ? .tcp : try ConfigurationGrammar.flowProtocol(name)
         }
         guard !text.contains("/") || parsed.protocol == flowProtocol else {
             throw ConfigurationProblem(
                 line: line, "an entry of serves has both \(text) and protocol \(name)",
                 fix: "keep one of them, or write two entries")
         }
-        return (ServicePort(parsed.port, flowProtocol), target, isHTTP)
+        return (ServicePort(parsed.port, flowProtocol), target, http)
     }
 
     /// `{port: 50000-50100, protocol: udp}`, as a text; nil for one port.

@@ -22,7 +22,7 @@ extension WorkloadConfiguration {
             else { return nil }
             let served = ServicePort(port, flowProtocol)
             serves.append(served)
-            if entry["http"].bool == true { httpPorts.insert(served) }
+            httpPorts[served] = entry["http"].text.flatMap(HTTPProtocol.init)
             if let target = WorkloadConfiguration.port(entry["to"]), target != port {
                 targets[served] = target
             }

@@ -40,7 +40,8 @@ package enum StatusReport {
         for (instance, program) in zip(instances, programs) {
             let report = instance.report
             let serves = report["serves"].list.compactMap(\.text).map { port -> String in
-                report["http"].list.contains(.text(port)) ? "\(port.prefix { $0 != "/" })/http" : port
+                let declared: String? = ["http", "grpc"].first { report[$0].list.contains(.text(port)) }
+                return declared.map { "\(port.prefix { $0 != "/" })/\($0)" } ?? port
             }.joined(separator: ",")
             table.add(
                 [

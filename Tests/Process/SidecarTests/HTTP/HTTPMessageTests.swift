@@ -1,4 +1,5 @@
 import Identity
+import NIOCore
 import Primitives
 import SeededInput
 import SidecarProtocol
@@ -18,18 +19,29 @@ struct HTTPMessageTests {
     }
     private static let reports: [HTTPReport] = [
         .started(version: 1, process: 7), .failed("why"), .counted(grant: 1, rule: "any", counts),
-        .refused(origin, request: "GET /", .noRule), .revoked(.flow(2)), .synced(backlog: .max),
+        .refused(origin, request: "GET /", .noRule, isEnforced: true),
+        .refused(origin, request: "GET /", .policy("p"), isEnforced: false),
+        .open(2, connection: 1, preferred: LinkID(number: 3)), .released(1), .retried(2),
+        .summary(RequestSummary(link: LinkID(number: 3)), route: 1), .revoked(.flow(2)),
+        .synced(backlog: .max),
     ]
 
     @Test("every message arrives as it was sent, and no rules differ from any request")
     func roundTrips() throws {
+        let rule = try RequestRestriction.Rule(name: "p", requests: RequestRule.list(["* /a"]))
         let grants = [nil, [], try RequestRule.list(["GET /*"])].map {
-            HTTPCommand.grant(1, RequestGrant(caller: "a/b", rules: $0))
+            HTTPCommand.grant(
+                1,
+                RequestGrant(
+                    caller: "a/b", rules: $0,
+                    restrictions: [.init(isEnforced: false, denied: [rule], allowed: rule)]))
         }
-        for command in grants + [.connect(Self.origin), .abort(.flow(1)), .sync(measuresBacklog: true)] {
-            #expect(try HTTPCommand(command.frame) == command)
+        for command in grants + [
+            .inspect(Self.origin, caller: 1, program: 3), .route(1, nil), .sync(measuresBacklog: true),
+        ] {
+            #expect(try HTTPCommand(command.encoded) == command)
         }
-        for report in Self.reports { #expect(try HTTPReport(report.frame) == report) }
+        for report in Self.reports { #expect(try HTTPReport(report.encoded) == report) }
     }
 
     @Test("the number of series is limited, and no request is lost beyond the limit")
@@ -49,17 +61,25 @@ struct HTTPMessageTests {
         let property: Mutations.Property = (
             "reports",
             { bytes in
-                guard let kind = bytes.first,
-                    let report = try? HTTPReport(.init(kind, [Array(bytes.dropFirst())]))
+                let frame: HTTPFrame? = bytes.withUnsafeBytes {
+                    var input = $0
+                    return try? HTTPFrame.read(from: &input)
+                }
+                guard case .message(let message)? = frame, let report = try? HTTPReport(message)
                 else { return }
-                precondition((try? HTTPReport(report.frame)) == report)
+                precondition((try? HTTPReport(report.encoded)) == report)
                 guard case .counted(_, let rule, let counts) = report else { return }
                 var (metrics, text) = (RequestMetrics(), MetricsText())
                 metrics.add(counts, peer: "a/b", port: 80, rule: rule)
                 metrics.write(to: &text)
             }
         )
+        let seeds = Self.reports.map { report in
+            var output = ByteBuffer()
+            HTTPFrame.message(report.encoded).write(to: &output)
+            return Array(buffer: output)
+        }
         try Mutations.check(
-            "reports", of: [property], from: Self.reports.map { [$0.frame.kind] + $0.frame.fields[0] })
+            "reports", of: [property], from: seeds)
     }
 }

@@ -71,7 +71,7 @@ struct HTTPPortTests {
         arguments: [
             "accepts: ['client=GET /']", "serves: [80-90/http]", "serves: [any/http]",
             "serves: [53/udp/http]",
-            "serves: [{port: 80, protocol: grpc}]", "serves: [80/http]\npublish: ['81:80,proxy=v2']",
+            "serves: [{port: 80, protocol: https}]", "serves: [80/http]\npublish: ['81:80,proxy=v2']",
             "serves: [80/http]\naccepts: ['client=']",
         ])
     func unenforceable(_ lines: String) { #expect(throws: ConfigurationFailure.self) { try compile(lines) } }

@@ -35,6 +35,7 @@ import Workloads
               window: {from: "2027-01-01T00:00:00Z", until: "2027-02-01T00:00:00Z", daily: "22:00-06:00"}
           - deny: {from: shop/batch, labels: {tier: tin}}
           - {name: quiet, deny: {from: shop/*, to: guest/*, channels: ["orders.*", news]}}
+          - deny: {to: shop/api, requests: ["* /admin/*", "get /a,b"]}
         revoke:
           - {identity: shop/old, reason: stolen}
           - instance: "00112233445566778899aabbccddeeff"
@@ -52,7 +53,7 @@ import Workloads
         let policy = try compile(PolicyCompilerTests.everything)
         #expect(policy.mode == .audit && policy.unmatched == .configs && policy.discovery == .internet)
         #expect(policy.freshnessKeys == [PolicyCompilerTests.key])
-        try #require(policy.rules.count == 3 && policy.revocations.count == 4 && policy.locks.count == 2)
+        try #require(policy.rules.count == 5 && policy.revocations.count == 4 && policy.locks.count == 2)
         let first = policy.rules[0]
         let second = policy.rules[1]
         let third = policy.rules[2]
@@ -62,7 +63,8 @@ import Workloads
         #expect(second.from.executables?.first?.count == 32 && second.from.believesOwnWord)
         #expect(second.to.versions == ["a", "b"] && second.topics == ["svc/shop/web"])
         #expect(second.window.daily == .init(start: 22 * 60, end: 6 * 60))
-        #expect(policy.channelRules.map(\.channels) == [["orders.*", "news"]])
+        #expect(policy.rules.compactMap(\.channels) == [["orders.*", "news"]])
+        #expect(policy.rules[4].requests?.map(\.description) == ["* /admin/*", "GET /a,b"])
         #expect(third.name == "rule-3" && third.from.labels == ["tier": "tin"])
         #expect(policy.revocations.last?.subject == .serial(.max))
         #expect(policy.locks[1].until == PolicyCompilerTests.now + .seconds(600))

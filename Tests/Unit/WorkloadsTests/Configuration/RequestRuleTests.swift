@@ -88,6 +88,28 @@ struct RequestRuleTests {
         #expect(allowed > 1_000 && escaped > 100)
     }
 
+    @Test("a deny matches every path that some server's reading puts into the denied directory")
+    func denial() throws {
+        let rule = try RequestRule(parsing: "GET /admin/*")
+        func isDenied(_ target: String) -> Bool {
+            RequestPath(target: Array(target.utf8))?.looseReadings.map {
+                rule.denies("HEAD", looseReadings: $0)
+            } ?? true
+        }
+        #expect(
+            ["/admin", "/ADMIN/x", "//host/admin/x", "/;a%2fb/admin/x", "/admin%09"].allSatisfy(isDenied))
+        #expect(!["/", "/admins", "/x/admin/", "/a%20b;c/é"].contains(where: isDenied))
+        let parts = ["/", "/", "admin", "%61dmin", "%2F", "\\", "%5c", ";", "%3B", "a", "%20", ".."]
+        var (numbers, inside) = (SeededNumbers(state: 86), 0)
+        for _ in 0..<10_000 {
+            let target = "/" + (0...numbers.below(7)).map { _ in parts[numbers.below(parts.count)] }.joined()
+            guard resolved(target, &numbers).first(where: { !$0.isEmpty }) == "admin" else { continue }
+            inside += 1
+            #expect(isDenied(target), "\(target)")
+        }
+        #expect(inside > 300)
+    }
+
     @Test("a damaged rule is refused or survives its own spelling, and a damaged path stays inside its rule")
     func mutations() throws {
         let prefix = try RequestRule(parsing: "GET /items/*")
@@ -100,6 +122,7 @@ struct RequestRuleTests {
                 let shown = RequestPath.printable(bytes)
                 precondition(shown.utf8.allSatisfy { (0x21...0x7E).contains($0) })
                 guard let path = RequestPath(target: bytes), prefix.allows("GET", path) else { return }
+                precondition(path.looseReadings.map { prefix.denies("GET", looseReadings: $0) } != false)
                 precondition(shown.hasPrefix("/items/") && !shown.contains("/../"))
             }
         )

@@ -7,7 +7,12 @@ import CNIOLLHTTP
 import Primitives
 
 final class HTTPReader {
-    enum Kind { case requests, responses }
+    enum Kind {
+        case requests
+        /// Requests that are forwarded as they arrive, so that their fields and bodies aren't collected.
+        case requestBoundaries
+        case responses
+    }
 
     enum Event {
         /// All input is consumed.
@@ -121,8 +126,9 @@ final class HTTPReader {
     /// Each message gets a fresh parser, so that the exchange alone decides about upgrades and the connection's end.
     private func restart() {
         switch kind {
-        case .requests:
-            c_nio_llhttp_init(parser, HTTP_REQUEST, Self.requestSettings)
+        case .requests, .requestBoundaries:
+            c_nio_llhttp_init(
+                parser, HTTP_REQUEST, kind == .requests ? Self.requestSettings : Self.boundarySettings)
             headRoom = Limits.requestHeadBytesMaximum
             isTargetComplete = false
             target.removeAll(keepingCapacity: target.capacity <= 4_096)
@@ -177,6 +183,8 @@ final class HTTPReader {
     // The settings are never written after their creation.
     private nonisolated(unsafe) static let requestSettings: UnsafePointer<llhttp_settings_t> = makeSettings(
         .requests)
+    private nonisolated(unsafe) static let boundarySettings: UnsafePointer<llhttp_settings_t> = makeSettings(
+        .requestBoundaries)
     private nonisolated(unsafe) static let responseSettings: UnsafePointer<llhttp_settings_t> = makeSettings(
         .responses)
 
@@ -185,7 +193,7 @@ final class HTTPReader {
         c_nio_llhttp_settings_init(settings)
         settings.pointee.on_headers_complete = { HTTPReader.of($0).pause(at: .head) }
         settings.pointee.on_message_complete = { HTTPReader.of($0).pause(at: .end) }
-        guard kind == .requests else { return UnsafePointer(settings) }
+        guard kind != .responses else { return UnsafePointer(settings) }
         settings.pointee.on_message_begin = {
             HTTPReader.of($0).isInHead = true
             return 0
@@ -202,6 +210,7 @@ final class HTTPReader {
             HTTPReader.of($0).isTargetComplete = true
             return 0
         }
+        guard kind == .requests else { return UnsafePointer(settings) }
         settings.pointee.on_header_field = {
             HTTPReader.of($0).appendToField(UnsafeRawBufferPointer(start: $1, count: $2))
         }

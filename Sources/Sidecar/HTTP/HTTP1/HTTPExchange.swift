@@ -14,11 +14,6 @@ import SidecarProtocol
 import Workloads
 
 final class HTTPExchange {
-    enum Event: Equatable {
-        /// The latency is nil unless the program has responded.
-        case counted(rule: String, RequestOutcome, latency: MonotonicTime.Duration?)
-        case refused(request: String, RequestRefusal)
-    }
 
     /// How a side's connection ends after its output.
     enum Ending { case finish, reset }
@@ -29,7 +24,7 @@ final class HTTPExchange {
     // The owner removes what it has sent or handled.
     var toProgram = ByteBuffer()
     var toCaller = ByteBuffer()
-    var events: [Event] = []
+    var events: [RequestEvent] = []
     private(set) var callerEnding: Ending?
     private(set) var programEnding: Ending?
     /// When the first bytes of an incomplete request head arrived.
@@ -116,7 +111,10 @@ final class HTTPExchange {
         keepsAlive = request.keepsAlive
         isAwaitingContinue = request.expectsContinue && request.hasBody
         switch grant.decide(request.method, requests.target) {
-        case .allowed(let rule):
+        case .allowed(let rule, let objection):
+            if let objection {
+                events.append(RequestEvent(objection, of: request.method, requests.target, isEnforced: false))
+            }
             self.rule = rule
             forwardedAt = now
             request.writeHead(requests, caller: grant.caller, to: &toProgram)
@@ -124,7 +122,7 @@ final class HTTPExchange {
         case .refused(let refusal):
             record(refusal, of: request)
             // A client that waits for 100 Continue may or may not send its body now.
-            guard refusal == .noRule, !isAwaitingContinue else {
+            guard refusal != .ambiguousPath, !isAwaitingContinue else {
                 return fail(.refused(refusal, caller: grant.caller))
             }
             respond(.refused(refusal, caller: grant.caller))
@@ -172,7 +170,7 @@ final class HTTPExchange {
             return fail(.badResponse)
         }
         toCaller.writeBuffer(&responseHead)
-        if responseHead.capacity > 4_096 { responseHead = ByteBuffer() } else { responseHead.clear() }
+        responseHead.compact()
         if status < 200 || request?.method == "HEAD" { responses.skipBody() }
         if status == 100 { isAwaitingContinue = false }
         guard status >= 200 || status == 101 else { return }
@@ -242,7 +240,7 @@ final class HTTPExchange {
 
     private func record(_ refusal: RequestRefusal, of request: ForwardedRequest) {
         events.append(
-            .refused(request: "\(request.method) \(RequestPath.printable(requests.target))", refusal))
+            RequestEvent(refusal, of: request.method, requests.target))
     }
 
     private func respond(_ response: LocalResponse) {

@@ -17,7 +17,7 @@ struct ForwardedRequest {
     private let roles: [FieldRole]
 
     /// Some servers ignore the body of these requests, and would read it as the next request.
-    private static let bodilessMethods: [String] = ["GET", "HEAD", "DELETE", "OPTIONS", "TRACE"]
+    static let bodilessMethods: [String] = ["GET", "HEAD", "DELETE", "OPTIONS", "TRACE"]
 
     /// Returns nil for a request that servers could read in different ways.
     init?(_ reader: HTTPReader) {
@@ -105,7 +105,7 @@ struct ForwardedRequest {
     }
 }
 
-private enum FieldRole {
+enum FieldRole {
     case host, contentLength, transferEncoding, connection, upgrade, expect, removed, invalid, other
 
     private static let names: [(name: StaticString, role: FieldRole)] = [

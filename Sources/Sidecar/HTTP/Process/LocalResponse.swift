@@ -9,28 +9,34 @@ enum LocalResponse {
     case timeout
     case oversized
     case badResponse
+    /// The connection to the program ended before its response did.
+    case unavailable
 
     var outcome: RequestOutcome {
         switch self {
-        case .refused(.noRule, _): .denied
+        case .refused(.noRule, _), .refused(.policy, _): .denied
+        case .unavailable: .aborted
         case .refused(.ambiguousPath, _), .malformed, .timeout, .oversized: .invalid
         case .badResponse: .serverError
         }
     }
 
-    private var content: (status: String, text: String) {
+    var content: (status: String, text: String) {
         switch self {
         case .refused(.noRule, let caller):
             ("403 Forbidden", "no rule allows this request from \(caller); see mesh why")
+        case .refused(.policy, let caller):
+            ("403 Forbidden", "the policy does not allow this request from \(caller); see mesh why")
+        case .unavailable: ("503 Service Unavailable", "the connection to the program has ended")
         case .refused(.ambiguousPath, _):
             (
                 "400 Bad Request",
-                "the path must start with /, and have no . or .. segment, #, %00 or invalid escape"
+                "the path must start with /, and have no . or .. segment, #, %00, invalid escape, or %2F after ;"
             )
         case .malformed:
             (
                 "400 Bad Request",
-                "the request is malformed or ambiguous; this port accepts HTTP/1.0 and 1.1 without TLS"
+                "the request is malformed or ambiguous; this port accepts HTTP/1 and HTTP/2 without TLS"
             )
         case .timeout:
             (
@@ -45,7 +51,7 @@ enum LocalResponse {
         case .badResponse:
             (
                 "502 Bad Gateway",
-                "the program's response is not valid HTTP/1; if it uses another protocol, serve the port as tcp"
+                "the program's response is not valid in the request's HTTP version; if it uses another protocol, serve the port as tcp"
             )
         }
     }

@@ -1,0 +1,198 @@
+// Connections to a callee's HTTP port, whose requests the HTTP process balances.
+//
+// Theory of operation
+//
+//       the program's connection ──▶ HTTP process ──▶ one upstream flow for each instance that it uses
+//
+//   A balanced connection has no permit and no records, because none of its bytes leave this host by themselves. Each upstream is an
+//   ordinary outbound flow with the connection's addresses. The process names the instance that it prefers, but the flow is
+//   authorized here, and moves or waits like any other.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    /// The state of the HTTP process. While it is unavailable, new connections are balanced as a whole.
+    package enum BalancerState: Sendable { case unavailable, stopped, starting, running }
+
+    package enum BalancingInput: Sendable {
+        case state(BalancerState)
+        case upstreamRequested(FlowHandle, connection: FlowHandle, preferred: LinkID?)
+        case summary(RequestSummary, route: Int)
+    }
+
+    package enum BalancingEffect: Equatable {
+        /// Start the HTTP process, and reply with its `state`.
+        case start
+        /// Set the route with this number, or remove it.
+        case route(Int, RequestRoute?)
+        /// Pass the connection's bytes to the HTTP process.
+        case connection(FlowHandle, route: Int)
+    }
+
+    struct Balancing {
+        fileprivate var state: BalancerState = .unavailable
+        var connections: [FlowHandle: Flow] = [:]
+        fileprivate var routes: [RouteKey: (number: Int, route: RequestRoute)] = [:]
+        fileprivate var lastRoute: Int = 0
+    }
+
+    fileprivate struct RouteKey: Hashable {
+        let workload: WorkloadName
+        let port: ServicePort
+        let subset: Subset?
+
+        init(_ flow: Flow) { (workload, port, subset) = (flow.workload, flow.port, flow.route.subset) }
+    }
+
+    mutating func handleBalancing(_ input: BalancingInput) {
+        switch input {
+        case .state(let state):
+            balancing.state = state
+            if state != .running { balancing.routes = [:] }
+            for name in callees.keys.sorted() { placeWaiting(for: name) }
+        case .upstreamRequested(let id, let connection, let preferred):
+            openUpstream(id, for: connection, preferred: preferred)
+        case .summary(let summary, let route): add(summary, route: route)
+        }
+    }
+
+    // MARK: Connections
+
+    var flowsAndBalancedConnections: [FlowHandle: Flow] {
+        flows.merging(balancing.connections) { flow, _ in flow }
+    }
+
+    /// The connection that an upstream flow belongs to.
+    package mutating func balancedConnection(of id: FlowHandle) -> FlowHandle? { flows[id]?.route.connection }
+
+    /// Takes over a flow that is about to start on `link`, if its requests can be balanced.
+    mutating func balance(_ id: FlowHandle, _ flow: Flow, on link: LinkID) -> Bool {
+        guard balancing.state != .unavailable, flow.route.connection == nil,
+            let verdict = verdict(flow.port, on: link), verdict.http != nil,
+            verdict.verdict == .allow, flow.publication.map({ $0.header == .none }) ?? true, !isDraining
+        else { return false }
+        guard balancing.state == .running else {
+            if balancing.state == .stopped { effects.append(.balancing(.start)) }
+            balancing.state = .starting
+            callees[flow.workload]?.waiting.append(id)
+            return true
+        }
+        let key = RouteKey(flow)
+        if balancing.routes[key] == nil {
+            balancing.lastRoute += 1
+            balancing.routes[key] = (balancing.lastRoute, RequestRoute(point: nextPoint(of: flow.workload)))
+        }
+        updateRoute(key)
+        guard let entry = balancing.routes[key], !entry.route.instances.isEmpty else { return false }
+        timers.remove(.wait(id))
+        flows[id] = nil
+        balancing.connections[id] = flow
+        effects.append(.balancing(.connection(id, route: entry.number)))
+        return true
+    }
+
+    /// The launcher starts no process after its program's exit, so the flows that wait for one continue without it.
+    mutating func stopAwaitingBalancer() {
+        if balancing.state == .starting { handleBalancing(.state(.unavailable)) }
+    }
+
+    private mutating func openUpstream(_ id: FlowHandle, for connection: FlowHandle, preferred: LinkID?) {
+        guard !isStopping, var flow = balancing.connections[connection], let callee = callees[flow.workload]
+        else {
+            return effects.append(.cut(id, .policy))
+        }
+        (flow.since, flow.refusals, flow.refusal) = (now.monotonic, [], nil)
+        flow.route = FlowRoute(subset: flow.route.subset, connection: connection, preferred: preferred)
+        // A new connection would be refused now, so a request doesn't wait either.
+        guard !sessions(of: flow.workload, in: flow.route.subset).isEmpty || isAwaited(flow, of: callee)
+        else {
+            return effects.append(.cut(id, .unreachable))
+        }
+        begin(id, flow)
+    }
+
+    /// Returns the instance that the HTTP process has chosen, if it can take the flow.
+    mutating func preferredInstance(of flow: Flow) -> LinkID? {
+        guard let link = flow.route.preferred, !flow.refusals.contains(link),
+            sessions(of: flow.workload, in: flow.route.subset).contains(link),
+            availability(flow.port, on: link) == .open
+        else { return nil }
+        return link
+    }
+
+    /// A connection loses its authorization with any of its upstreams, because it may still hold their bytes.
+    mutating func upstreamEnded(of connection: FlowHandle, _ reason: CloseReason) {
+        switch reason {
+        case .policy, .expiry, .revocation, .untrusted, .lock, .freshness: cutBalanced(connection, reason)
+        default: break
+        }
+    }
+
+    mutating func cutBalanced(_ id: FlowHandle, _ reason: CloseReason) {
+        if balancing.connections.removeValue(forKey: id) != nil { effects.append(.cut(id, reason)) }
+    }
+
+    // MARK: Routes
+
+    /// Sends the routes that this input has changed.
+    mutating func updateRoutes(after input: Input) {
+        guard !balancing.routes.isEmpty else { return }
+        switch input {
+        // These inputs arrive for every connection, and change no instance's availability.
+        case .workloadDialled, .clientCame, .inboundOpen, .streamOpened, .delivered, .flowEnded, .balancing,
+            .replicate:
+            return
+        default:
+            for (key, _) in balancing.routes.sorted(by: { $0.value.number < $1.value.number }) {
+                updateRoute(key)
+            }
+        }
+    }
+
+    private mutating func updateRoute(_ key: RouteKey) {
+        guard let (number, old) = balancing.routes[key] else { return }
+        var route: RequestRoute = old
+        route.instances = sessions(of: key.workload, in: key.subset).compactMap { instance(at: $0, key.port) }
+        route.split = key.subset?.isVersion == true ? nil : splits[key.workload]?.split
+        if route.instances.isEmpty, !balancing.connections.values.contains(where: { RouteKey($0) == key }) {
+            balancing.routes[key] = nil
+            effects.append(.balancing(.route(number, nil)))
+        } else if route != old {
+            balancing.routes[key] = (number, route)
+            effects.append(.balancing(.route(number, route)))
+        }
+    }
+
+    private mutating func instance(at id: LinkID, _ port: ServicePort) -> RequestRoute.Instance? {
+        let state: RequestRoute.State
+        switch availability(port, on: id) {
+        case nil, .denied?: return nil
+        case .down? where verdict(port, on: id)?.isStarting == true: return nil
+        case .open?: state = .open
+        case .starting?, .down?, .silent?:
+            state = links[id]?.liveness.isUnresponsive == true ? .unresponsive : .closed
+        }
+        return RequestRoute.Instance(
+            link: id, state: state, locality: locality(of: id),
+            version: links[id]?.peer?.subject.version ?? "")
+    }
+
+    private mutating func verdict(_ port: ServicePort, on id: LinkID) -> Verdicts.Port? {
+        links[id]?.verdicts?.ports.first { $0.port == port }
+    }
+
+    private mutating func add(_ summary: RequestSummary, route number: Int) {
+        guard let key = balancing.routes.first(where: { $0.value.number == number })?.key,
+            callees[key.workload]?.sessions.contains(summary.link) == true,
+            let instance = links[summary.link]?.session?.certificate.instance
+        else { return }
+        updateStatistics(of: InstancePort(instance: instance, port: key.port), key.workload) {
+            $0.add(summary, at: $1)
+        }
+        // Requests on open flows would otherwise wait a whole lease for a host that is gone.
+        if summary.hasUnanswered { expectReply(of: summary.link) }
+    }
+}

@@ -1,0 +1,76 @@
+import Identity
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import Transport
+import Workloads
+
+/// Attaches outbound connections to the HTTP process, and opens the upstream flows that the process requests.
+final class BalancedConnections {
+    private let driver: Driver
+    private unowned let service: HTTPService
+    private var streams: [FlowHandle: (id: StreamID, link: HTTPLink)] = [:]
+    private var handles: [StreamID: FlowHandle] = [:]
+
+    init(_ driver: Driver, _ service: HTTPService) {
+        self.driver = driver
+        self.service = service
+    }
+
+    func perform(_ effect: SidecarCore.BalancingEffect) {
+        switch effect {
+        case .start: service.start()
+        case .route(let number, let route): service.send(.route(number, route))
+        case .connection(let id, let route):
+            guard let flow = driver.router.flows[id] else { return }
+            guard let link = service.link else { return flow.receiveReset(.limit) }
+            let stream: StreamID = link.nextStream()
+            streams[id] = (stream, link)
+            handles[stream] = id
+            service.send(.balance(stream.number, route: route))
+            link.attach(flow, to: stream)
+            flow.join(link, stream)
+        }
+    }
+
+    func openUpstream(_ stream: StreamID, for connection: StreamID, preferred: LinkID?) throws(HTTPFrame
+        .Malformed)
+    {
+        guard let link = service.link, stream.number % 2 == 0, !link.has(stream) else {
+            throw HTTPFrame.Malformed()
+        }
+        let router: FlowRouter = driver.router
+        let flow = BridgedFlow(
+            stream, of: link, handle: router.nextHandle(), owner: router, events: driver.socketEvents)
+        guard let parent = handles[connection], router.flows.count < Limits.flowsMaximum else {
+            return flow.cut(.limit)
+        }
+        router.insertUpstream(flow)
+        driver.feed(.balancing(.upstreamRequested(flow.handle, connection: parent, preferred: preferred)))
+    }
+
+    func contains(_ id: FlowHandle) -> Bool { streams[id] != nil }
+
+    /// The core keeps a connection until the process releases it, because its last request may need an upstream after its socket has ended.
+    func release(_ stream: StreamID) {
+        if let id = handles.removeValue(forKey: stream) { driver.feed(.flowEnded(id, .finished)) }
+    }
+
+    func releaseAll() { handles.keys.sorted().forEach(release) }
+
+    /// Detaches a connection's socket. Returns false for any other flow.
+    @discardableResult func detach(_ id: FlowHandle, _ reason: CloseReason) -> Bool {
+        guard let stream = streams.removeValue(forKey: id) else { return false }
+        stream.link.reset(stream.id, reason)
+        return true
+    }
+}
+
+extension Driver {
+    /// Earlier launchers can't start the HTTP process, and `--beside` and `mesh forward` may lack the namespaces that confine it.
+    func setBalancer(_ state: SidecarCore.BalancerState) {
+        guard launcher.protocolLevel >= LaunchProtocolLevel.balancing, !isGateway || workload == .gateway
+        else { return }
+        feed(.balancing(.state(state)))
+    }
+}

@@ -1,0 +1,165 @@
+// A flow whose local end is the HTTP process instead of a socket.
+//
+// Each side gets credit only when the other has room. As in `FlowSocket`, a reset follows the bytes that were sent before it.
+
+import Identity
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Transport
+
+final class BridgedFlow: ConnectionFlow {
+    /// Receives the events of the stream to the HTTP process.
+    private final class ProcessEnd: StreamEnd {
+        private let flow: BridgedFlow
+
+        init(_ flow: BridgedFlow) { self.flow = flow }
+
+        func receive(_ bytes: ByteBuffer) { flow.output.append(bytes) }
+        func receiveComplete() { flow.flush() }
+        func receiveDatagram(_ bytes: ByteBuffer) {}
+
+        func receiveEnd() {
+            flow.hasProcessEnded = true
+            flow.flush()
+        }
+
+        func receiveReset(_ reason: CloseReason) {
+            flow.flush()
+            flow.resetDeadline = reason.allowsDelivery ? .beforeReset(at: .current()) : nil
+            flow.resetWhenDelivered()
+        }
+
+        func becameSendable() {
+            flow.isProcessReady = true
+            flow.receiveComplete()
+        }
+    }
+
+    let handle: FlowHandle
+    let processStream: StreamID
+    private let process: HTTPLink
+    private unowned let owner: any FlowOwner
+    private let events: SocketEvents
+    /// Nil while the flow waits for its callee, and after its end.
+    private var link: (any StreamLink)?
+    private var stream = StreamID(number: 0)
+    private var isLinkReady: Bool = false
+    private var isProcessReady: Bool = true
+    /// The process's bytes that the link hasn't taken yet.
+    private var output = CircularBuffer<ByteBuffer>(initialCapacity: 2)
+    private var sentByteCount: Int = 0
+    /// The peer's bytes for which it has no credit yet.
+    private var owedCredit: Int = 0
+    private var hasProcessEnded: Bool = false
+    private var hasSentEnd: Bool = false
+    private var hasPeerEnded: Bool = false
+    private var resetDeadline: ProgressDeadline?
+    private var isOver: Bool = false
+
+    init(
+        _ processStream: StreamID, of process: HTTPLink, handle: FlowHandle, owner: any FlowOwner,
+        events: SocketEvents
+    ) {
+        self.processStream = processStream
+        self.process = process
+        self.handle = handle
+        self.owner = owner
+        self.events = events
+        process.attach(ProcessEnd(self), to: processStream)
+    }
+
+    func join(_ link: any StreamLink, _ stream: StreamID) {
+        guard !isOver else { return }
+        self.link = link
+        self.stream = stream
+        if resetDeadline != nil { resetDeadline = .beforeReset(at: .current()) }
+        becameSendable()
+    }
+
+    // MARK: To the peer
+
+    func becameSendable() {
+        isLinkReady = true
+        flush()
+    }
+
+    private func flush() {
+        while isLinkReady, let link, let bytes = output.popFirst() {
+            sentByteCount &+= bytes.readableBytes
+            process.consumed(bytes.readableBytes, on: processStream)
+            isLinkReady = link.write(bytes, on: stream)
+        }
+        guard hasProcessEnded, !hasSentEnd, isLinkReady, let link else { return }
+        hasSentEnd = true
+        link.finish(stream)
+        if hasPeerEnded { end(.finished) }
+    }
+
+    private func resetWhenDelivered() {
+        guard !isOver else { return }
+        let (left, now): (Int, MonotonicTime) = (undeliveredByteCount, .current())
+        // The core limits the wait for a callee.
+        if left > 0, link == nil || resetDeadline?.check(left, at: now) == nil,
+            let pause = resetDeadline?.pause(at: now)
+        {
+            return events.later(after: pause) { [self] in resetWhenDelivered() }
+        }
+        link?.reset(stream, .workloadReset)
+        end(.workloadReset)
+    }
+
+    var undeliveredByteCount: Int {
+        let queued: Int =
+            link.map { $0.isAccepted(stream) ? $0.queuedByteCount(on: stream) : sentByteCount } ?? 0
+        return output.reduce(queued) { $0 + $1.readableBytes }
+    }
+
+    func finishIfDelivered() -> Bool {
+        guard hasSentEnd, resetDeadline == nil, let link, link.finishesStreams, link.isAccepted(stream) else {
+            return false
+        }
+        link.reset(stream, .finished)
+        end(.finished)
+        return true
+    }
+
+    // MARK: From the peer
+
+    func receive(_ bytes: ByteBuffer) {
+        owedCredit += bytes.readableBytes
+        isProcessReady = process.write(bytes, on: processStream)
+    }
+
+    func receiveComplete() {
+        guard isProcessReady, owedCredit > 0 else { return }
+        link?.consumed(owedCredit, on: stream)
+        owedCredit = 0
+    }
+
+    func receiveDatagram(_ bytes: ByteBuffer) {}
+
+    func receiveEnd() {
+        hasPeerEnded = true
+        process.finish(processStream)
+        if hasSentEnd { end(.finished) }
+    }
+
+    func receiveReset(_ reason: CloseReason) { end(reason) }
+
+    // MARK: The end
+
+    func cut(_ reason: CloseReason) {
+        isOver = true
+        link = nil
+        process.reset(processStream, reason)
+    }
+
+    private func end(_ reason: CloseReason) {
+        guard !isOver else { return }
+        cut(reason)
+        owner.flowEnded(self, reason)
+    }
+}

@@ -1,0 +1,83 @@
+import NIOCore
+import Primitives
+import SidecarProtocol
+
+/// The callee's relay for HTTP/1, which moves bytes between an `HTTPExchange` and its two pipes.
+final class HTTP1Inspector: HTTPRelay {
+    private let caller: HTTPPipe
+    private let program: HTTPPipe
+    private let inspection: Inspection
+    private let exchange: HTTPExchange
+    private var hasProgramEnded: Bool = false
+
+    init(caller: HTTPPipe, program: HTTPPipe, _ inspection: Inspection) {
+        self.caller = caller
+        self.program = program
+        self.inspection = inspection
+        exchange = HTTPExchange(inspection.grant)
+    }
+
+    /// The program's own timeout can't protect it from a slow client, because it sees nothing of an incomplete head.
+    var deadline: MonotonicTime? { exchange.headStartedAt.map { $0 + Limits.requestHeadTimeout } }
+
+    var heldByteCount: Int { exchange.toCaller.readableBytes }
+
+    func adopt(_ grant: RequestGrant) {
+        exchange.adopt(grant)
+        guard exchange.callerEnding == .reset else { return }
+        reportEvents()
+        inspection.worker.send(.revoked(inspection.origin.id))
+        caller.abort()
+    }
+
+    func run(at now: MonotonicTime) -> Bool {
+        exchange.expireHead(at: now)
+        repeat { flush() } while !exchange.isClosed && read(at: now)
+        if caller.hasReceivedEnd, !caller.hasInput {
+            exchange.callerEnded()
+            flush()
+        }
+        let isOver: Bool =
+            exchange.isClosed || caller.isReset || program.isReset || caller.isAtEnd && program.isAtEnd
+        if isOver {
+            exchange.abandonResponse()
+            flush(isLast: true)
+            if exchange.callerEnding == .reset || program.isReset { caller.reset() }
+        }
+        reportEvents()
+        return !isOver
+    }
+
+    /// A pipe that has failed is read to its end regardless of room, so that its reset follows its bytes.
+    private func read(at now: MonotonicTime) -> Bool {
+        if program.hasInput, exchange.wantsProgramInput || program.isReset {
+            program.take { exchange.receiveFromProgram($0, at: now) }
+        } else if program.hasReceivedEnd, !program.hasInput, !hasProgramEnded {
+            hasProgramEnded = true
+            exchange.programEnded()
+        } else if caller.hasInput, exchange.wantsCallerInput || caller.isReset {
+            caller.take { exchange.receiveFromCaller($0, at: now) }
+        } else {
+            return false
+        }
+        return true
+    }
+
+    private func flush(isLast: Bool = false) {
+        if exchange.programEnding == .reset { program.abort() }
+        if isLast || !program.isCongested {
+            program.write(&exchange.toProgram)
+            if exchange.programEnding == .finish { program.finish() }
+        }
+        if isLast || !caller.isCongested {
+            caller.write(&exchange.toCaller)
+            if exchange.callerEnding == .finish { caller.finish() }
+        }
+    }
+
+    private func reportEvents() {
+        guard !exchange.events.isEmpty else { return }
+        for event in exchange.events { inspection.report(event) }
+        exchange.events.removeAll(keepingCapacity: exchange.events.capacity <= 8)
+    }
+}

@@ -1,0 +1,105 @@
+import NIOCore
+import NIOHPACK
+import NIOHTTP2
+import Primitives
+import SidecarProtocol
+import Workloads
+
+/// One HTTP/2 request and its response.
+final class HTTP2Call {
+    /// A request for as long as it may be sent again.
+    struct Replay {
+        let headers: HPACKHeaders
+        let isBodiless: Bool
+        var body = ByteBuffer()
+        var ending: HTTP2Stream.Ending?
+    }
+
+    /// The stream from the caller. Its counterpart is on `upstream`.
+    let stream: HTTP2Stream
+    let startedAt: MonotonicTime
+    private(set) var method: String = ""
+    private(set) var target: [UInt8] = []
+    private(set) var isGRPC: Bool = false
+    private var isOriginValid: Bool = true
+    var upstream: Upstream?
+    var ticket: RequestBalancer.Ticket?
+    var replay: Replay?
+    var moveCount: Int = 0
+    /// The label for the metrics; nil once the request is counted.
+    var rule: String? = RequestDecision.noRule
+    /// Nil until the final response starts.
+    var response: (outcome: RequestOutcome, latency: MonotonicTime.Duration)?
+    var isResponseComplete: Bool = false
+
+    init(_ stream: HTTP2Stream, _ headers: HPACKHeaders, at now: MonotonicTime) {
+        self.stream = stream
+        startedAt = now
+        for (name, value, _) in headers {
+            switch name {
+            case ":method": method = value
+            // SwiftNIO replaces bytes that aren't UTF-8, so such a path can't be forwarded unchanged.
+            case ":path" where !value.unicodeScalars.contains("\u{FFFD}"): target = Array(value.utf8)
+            // A server that joins these with the path into a URL would find another path in them.
+            case ":scheme", ":authority", "host":
+                isOriginValid = isOriginValid && !value.utf8.contains(where: "/\\?#".utf8.contains)
+            case "content-type":
+                isGRPC =
+                    value.utf8.starts(with: "application/grpc".utf8)
+                    && !value.utf8.starts(with: "application/grpc-".utf8)
+            default: break
+            }
+        }
+    }
+
+    var isValid: Bool {
+        isOriginValid && RequestRule.methods.contains(method) && target.allSatisfy { $0 > 0x20 && $0 != 0x7F }
+            && (target.first == UInt8(ascii: "/") || target == [UInt8(ascii: "*")])
+    }
+
+    /// Whether the request may be sent again although a program may have processed it.
+    var isRepeatable: Bool { replay?.isBodiless == true && (method == "GET" || method == "HEAD") }
+}
+
+extension HPACKHeaders {
+    /// The fields that the program gets. The caller's name follows the pseudo-headers; trailers have neither.
+    func forwarded(from caller: String?) -> HPACKHeaders {
+        var (fields, caller): (HPACKHeaders, String?) = (HPACKHeaders(), caller)
+        fields.reserveCapacity(count + 1)
+        for (var name, value, indexing) in self where name.withUTF8(FieldRole.init) != .removed {
+            if name.utf8.first != UInt8(ascii: ":"), let caller = caller.take() {
+                fields.add(name: "mesh-caller", value: caller)
+            }
+            fields.add(name: name, value: value, indexing: indexing)
+        }
+        if let caller { fields.add(name: "mesh-caller", value: caller) }
+        return fields
+    }
+
+    /// The class of the gRPC status in these fields, if they have one.
+    var grpcOutcome: RequestOutcome? {
+        // The server's errors are UNKNOWN, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE and DATA_LOSS.
+        first(name: "grpc-status").map {
+            $0 == "0" ? .success : ["2", "4", "13", "14", "15"].contains($0) ? .serverError : .clientError
+        }
+    }
+}
+
+extension LocalResponse {
+    var grpcTrailers: HPACKHeaders {
+        let status: String =
+            switch self {
+            case .refused(.noRule, _), .refused(.policy, _): "7"
+            case .oversized: "8"
+            case .refused(.ambiguousPath, _), .malformed, .timeout: "13"
+            case .badResponse, .unavailable: "14"
+            }
+        return [
+            "grpc-status": status,
+            "grpc-message": "mesh: " + content.text.flatMap { $0 == "%" ? "%25" : "\($0)" },
+        ]
+    }
+
+    /// For a response that has started. gRPC reads INADEQUATE_SECURITY as PERMISSION_DENIED.
+    var resetCode: HTTP2ErrorCode { if case .refused = self { .inadequateSecurity } else { .internalError } }
+}

@@ -1,0 +1,192 @@
+import NIOCore
+import NIOEmbedded
+import NIOHPACK
+import NIOHTTP2
+import Primitives
+
+/// Runs SwiftNIO's HTTP/2 state machine on buffers instead of a socket.
+final class HTTP2Codec {
+    enum Event {
+        case received(HTTP2Frame)
+        /// The frame has passed flow control, and is in `output`.
+        case sent(HTTP2Frame)
+        case closed(HTTP2StreamID, HTTP2ErrorCode?)
+        /// SwiftNIO has refused to send a frame of this stream.
+        case unsendable(HTTP2StreamID)
+    }
+
+    // The owner removes what it has sent or handled.
+    var output = ByteBuffer()
+    var events: [Event] = []
+    /// Set once the peer has broken the protocol.
+    private(set) var failure: HTTP2ErrorCode?
+
+    private let channel = EmbeddedChannel()
+    private var adapter: HTTP2FrameAdapter
+    private var lastStream: Int32 = -1
+    /// The bytes that the peer may still send on all streams together.
+    private var window: Int = Limits.http2StreamWindowBytes
+
+    /// The streams' windows bound the memory. A limit for the connection would let stalled streams block the others.
+    private static let connectionWindowBytes: Int = 1 << 30
+
+    init(_ mode: NIOHTTP2Handler.ParserMode) {
+        adapter = HTTP2FrameAdapter(isServer: mode == .server)
+        var connection = NIOHTTP2Handler.ConnectionConfiguration()
+        var stream = NIOHTTP2Handler.StreamConfiguration()
+        connection.initialSettings =
+            mode == .server
+            ? [
+                .init(parameter: .maxConcurrentStreams, value: Limits.http2StreamsMaximum),
+                .init(parameter: .maxHeaderListSize, value: Limits.requestHeadBytesMaximum),
+            ]
+            : [
+                .init(parameter: .enablePush, value: 0),
+                .init(parameter: .maxHeaderListSize, value: Limits.responseHeadBytesMaximum),
+            ]
+        connection.maximumSequentialContinuationFrames = 64
+        // The defaults end ordinary gRPC connections: each missed deadline is a reset, and bandwidth estimation sends pings.
+        connection.maximumSequentialEmptyDataFrames = .max
+        connection.maximumRecentlyResetStreams = 4 * Limits.http2StreamsMaximum
+        connection.controlFrameRateLimit.maximumCount = Limits.http2StreamsMaximum
+        connection.controlFrameRateLimit.windowLength = .milliseconds(50)
+        stream.streamResetFrameRateLimit.maximumCount = 4 * Limits.http2StreamsMaximum
+        stream.streamResetFrameRateLimit.windowLength = .milliseconds(100)
+        let reader = FrameReader(self)
+        let handler = NIOHTTP2Handler(
+            mode: mode, frameDelegate: reader, connectionConfiguration: connection,
+            streamConfiguration: stream)
+        do { try channel.pipeline.syncOperations.addHandlers(ByteWriter(self), handler, reader) } catch {
+            failure = .internalError
+        }
+        channel.pipeline.syncOperations.fireChannelActive()
+    }
+
+    func receive(_ input: UnsafeRawBufferPointer) {
+        guard failure == nil else { return }
+        guard let bytes = adapter.adapt(input, ignoredStream: makeIgnoredStream) else {
+            failure = .protocolError
+            return
+        }
+        channel.pipeline.syncOperations.fireChannelRead(NIOAny(bytes))
+        channel.pipeline.syncOperations.fireChannelReadComplete()
+    }
+
+    /// The ID of a client's next request.
+    func nextStream() -> HTTP2StreamID {
+        lastStream += 2
+        return HTTP2StreamID(lastStream)
+    }
+
+    /// Opens and resets a stream without telling the peer. Its headers are all in HPACK's static table, so the peer misses nothing.
+    private func makeIgnoredStream() -> UInt32? {
+        guard lastStream < 1 << 30 else { return nil }
+        let (stream, outputEnd, eventCount): (HTTP2StreamID, Int, Int) = (
+            nextStream(), output.writerIndex, events.count
+        )
+        send(.headers(.init(headers: [":method": "GET", ":scheme": "http", ":path": "/"])), on: stream)
+        let isOpen: Bool = output.writerIndex > outputEnd
+        send(.rstStream(.cancel), on: stream)
+        output.moveWriterIndex(to: outputEnd)
+        events.removeSubrange(eventCount...)
+        return isOpen ? UInt32(lastStream) : nil
+    }
+
+    /// SwiftNIO accepts this only after the peer's preface.
+    func widenConnectionWindow() {
+        guard window < Self.connectionWindowBytes / 2 else { return }
+        send(.windowUpdate(windowSizeIncrement: Self.connectionWindowBytes - window), on: .rootStream)
+    }
+
+    func send(_ payload: HTTP2Frame.FramePayload, on stream: HTTP2StreamID) {
+        guard failure == nil else { return }
+        channel.pipeline.syncOperations.write(
+            NIOAny(HTTP2Frame(streamID: stream, payload: payload)), promise: nil)
+    }
+
+    /// Data must be sent with this method, because SwiftNIO doesn't know the peer's real frame size.
+    func send(data: ByteBuffer, isEnd: Bool, on stream: HTTP2StreamID) {
+        var rest: ByteBuffer = data
+        while rest.readableBytes > HTTP2FrameAdapter.payloadBytesMaximum,
+            let part = rest.readSlice(length: HTTP2FrameAdapter.payloadBytesMaximum)
+        {
+            send(.data(.init(data: .byteBuffer(part))), on: stream)
+        }
+        send(.data(.init(data: .byteBuffer(rest), endStream: isEnd)), on: stream)
+    }
+
+    func flush() { channel.pipeline.syncOperations.flush() }
+
+    /// Bypasses SwiftNIO, which after its own GOAWAY takes the data of a stream that crossed it for a connection error.
+    func sendGoAway(lastStream: HTTP2StreamID, _ code: HTTP2ErrorCode) {
+        HTTP2FrameAdapter.writeHeader(.goAway, length: 8, to: &output)
+        output.writeMultipleIntegers(Int32(lastStream), UInt32(code.networkCode))
+    }
+
+    /// Must be called before the codec is released, because the channel and its pipeline refer to each other.
+    func close() {
+        failure = failure ?? .noError
+        channel.close(promise: nil)
+        channel.embeddedEventLoop.run()
+    }
+
+    private final class ByteWriter: ChannelOutboundHandler {
+        typealias OutboundIn = IOData
+
+        private unowned let codec: HTTP2Codec
+
+        init(_ codec: HTTP2Codec) { self.codec = codec }
+
+        func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
+            if codec.failure == nil, case .byteBuffer(let bytes) = unwrapOutboundIn(data) {
+                HTTP2FrameAdapter.write(bytes, to: &codec.output)
+            }
+            promise?.succeed()
+        }
+
+        func flush(context: ChannelHandlerContext) {}
+    }
+
+    private final class FrameReader: ChannelInboundHandler, NIOHTTP2FrameDelegate {
+        typealias InboundIn = HTTP2Frame
+
+        private unowned let codec: HTTP2Codec
+
+        init(_ codec: HTTP2Codec) { self.codec = codec }
+
+        func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+            codec.events.append(.received(unwrapInboundIn(data)))
+        }
+
+        func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+            if let update = event as? NIOHTTP2WindowUpdatedEvent {
+                if update.streamID == .rootStream, let size = update.inboundWindowSize { codec.window = size }
+            } else if let closed = event as? StreamClosedEvent {
+                codec.events.append(.closed(closed.streamID, closed.reason))
+            }
+        }
+
+        /// The peer's errors appear as the GOAWAY or RST_STREAM that SwiftNIO sends for them.
+        func errorCaught(context: ChannelHandlerContext, error: any Error) {
+            if let error = error as? NIOHTTP2Errors.StreamError {
+                codec.events.append(.unsendable(error.streamID))
+            }
+        }
+
+        /// SwiftNIO's own GOAWAY is dropped, because it may claim that no stream was processed, and so cause unsafe retries.
+        func wroteFrame(_ frame: HTTP2Frame) {
+            if case .goAway(_, let code, _) = frame.payload {
+                codec.failure = code
+            } else {
+                codec.events.append(.sent(frame))
+            }
+        }
+    }
+}
+
+extension Limits {
+    /// The concurrent streams of one HTTP/2 connection.
+    static let http2StreamsMaximum: Int = 1_024
+    /// HTTP/2's initial window.
+    static let http2StreamWindowBytes: Int = 65_535
+}

@@ -1,0 +1,324 @@
+// One HTTP/2 connection of the HTTP process, with the buffers and the flow control of its streams.
+//
+// A stream gets more window only as its counterpart passes the bytes on, so a stalled reader holds back its own stream and no other.
+
+import NIOCore
+import NIOHPACK
+import NIOHTTP2
+import Primitives
+
+final class HTTP2Stream {
+    enum Ending {
+        case plain
+        case trailers(HPACKHeaders)
+    }
+
+    // The relay sets these, and clears them when the stream closes.
+    var call: HTTP2Call?
+    var counterpart: HTTP2Stream?
+
+    /// The root stream's ID while a request waits to be sent.
+    fileprivate(set) var id: HTTP2StreamID
+    fileprivate(set) var isClosed: Bool = false
+    fileprivate var head: (headers: HPACKHeaders, isEnd: Bool)?
+    fileprivate var pending = ByteBuffer()
+    fileprivate var ending: Ending?
+    /// The bytes that wait in SwiftNIO for the peer's window.
+    fileprivate var blockedByteCount: Int = 0
+    fileprivate var window: Int = Limits.http2StreamWindowBytes
+    fileprivate var hasReceivedEnd: Bool = false
+    fileprivate var hasSentEnd: Bool = false
+    fileprivate var stopsInputAfterEnd: Bool = false
+    fileprivate var isQueued: Bool = false
+    fileprivate var needsWindow: Bool = false
+
+    fileprivate init(_ id: HTTP2StreamID) { self.id = id }
+
+    var isStarted: Bool { id != .rootStream }
+    var unsentByteCount: Int { pending.readableBytes + blockedByteCount }
+}
+
+final class HTTP2Endpoint {
+    enum Closure: Equatable {
+        case finished
+        /// The server states that it hasn't processed the request, or the request was never sent.
+        case unprocessed
+        case reset(HTTP2ErrorCode)
+        case connectionLost
+        case notHTTP2
+    }
+
+    enum Event {
+        case headers(HTTP2Stream, HPACKHeaders, isEnd: Bool)
+        case data(HTTP2Stream, ByteBuffer, isEnd: Bool)
+        case closed(HTTP2Stream, Closure)
+        /// SwiftNIO has refused a request or the connection.
+        case invalid
+    }
+
+    private(set) var streams: [HTTP2StreamID: HTTP2Stream] = [:]
+    private var isLost: Bool = false
+
+    private let pipe: HTTPPipe
+    private let codec: HTTP2Codec
+    private let isServer: Bool
+    private var events = CircularBuffer<Event>(initialCapacity: 4)
+    /// The requests that wait for the server's settings, its stream limit, or room in the pipe.
+    private var unstarted = CircularBuffer<HTTP2Stream>(initialCapacity: 2)
+    private var sending: [HTTP2Stream] = []
+    private var receiving: [HTTP2Stream] = []
+    private var hasReceivedBytes: Bool = false
+    /// Nil until the peer's settings arrive. No request is sent before, because an HTTP/1 server might find another request in it.
+    private var streamsMaximum: Int?
+    private var lastStream: HTTP2StreamID = .rootStream
+    /// The last stream of a GOAWAY that this server has sent, or this client has received.
+    private var goAway: (lastStream: HTTP2StreamID, code: HTTP2ErrorCode)?
+
+    /// A client that doesn't read must not make responses pile up. A client of ours always reads, so that two endpoints can't deadlock.
+    private static let pausingOutputBytes: Int = 1 << 20
+    /// Flow control keeps data below this, so only a flood of other frames reaches it.
+    private static let outputBytesMaximum: Int = 128 << 20
+
+    init(_ mode: NIOHTTP2Handler.ParserMode, pipe: HTTPPipe) {
+        self.pipe = pipe
+        codec = HTTP2Codec(mode)
+        isServer = mode == .server
+    }
+
+    var isIdle: Bool { streams.isEmpty && unstarted.isEmpty && events.isEmpty }
+    var isClosing: Bool { isLost || goAway != nil }
+    var takesStreams: Bool { !isClosing && Int32(lastStream) < 1 << 30 }
+    var unsentByteCount: Int { streams.values.reduce(0) { $0 + $1.unsentByteCount } }
+    var isNotHTTP2: Bool { isLost && hasReceivedBytes && streamsMaximum == nil }
+    var hasEvents: Bool { !events.isEmpty }
+
+    // MARK: Receiving
+
+    func nextEvent() -> Event? {
+        while events.isEmpty, !isLost, read() {}
+        return events.popFirst()
+    }
+
+    private func read() -> Bool {
+        if let code = codec.failure {
+            if goAway == nil, isServer || streamsMaximum != nil {
+                codec.sendGoAway(lastStream: isServer ? lastStream : .rootStream, code)
+            }
+            if isServer { events.append(.invalid) }
+            lose()
+        } else if pipe.unsentByteCount > Self.outputBytesMaximum {
+            pipe.abort()
+            lose()
+        } else if !pipe.hasInput {
+            guard pipe.hasEnded else { return false }
+            lose()
+        } else {
+            guard !isServer || pipe.unsentByteCount + codec.output.readableBytes < Self.pausingOutputBytes
+            else { return false }
+            hasReceivedBytes = true
+            pipe.take(codec.receive)
+            handleCodecEvents()
+        }
+        return true
+    }
+
+    private func handleCodecEvents() {
+        var index: Int = 0
+        while index < codec.events.count {
+            let event: HTTP2Codec.Event = codec.events[index]
+            index += 1
+            switch event {
+            case .received(let frame): receive(frame)
+            case .sent(let frame): noteSent(frame)
+            case .closed(let id, let code):
+                if let stream = streams[id] { close(stream, closure(of: id, code)) }
+            case .unsendable(let id): if let stream = streams[id] { reset(stream, .internalError) }
+            }
+        }
+        codec.events.removeAll(keepingCapacity: codec.events.capacity <= 256)
+    }
+
+    private func receive(_ frame: HTTP2Frame) {
+        let id: HTTP2StreamID = frame.streamID
+        switch frame.payload {
+        case .headers(let content):
+            if isServer, id > lastStream { (streams[id], lastStream) = (HTTP2Stream(id), id) }
+            guard let stream = streams[id] else { return }
+            if isServer, let goAway, id > goAway.lastStream { return reset(stream, .refusedStream) }
+            stream.hasReceivedEnd = content.endStream
+            events.append(.headers(stream, content.headers, isEnd: content.endStream))
+        case .data(let content):
+            guard let stream = streams[id], case .byteBuffer(let bytes) = content.data else { return }
+            stream.hasReceivedEnd = content.endStream
+            stream.window -= bytes.readableBytes + (content.paddingBytes.map { $0 + 1 } ?? 0)
+            events.append(.data(stream, bytes, isEnd: content.endStream))
+            guard !stream.needsWindow, !content.endStream else { return }
+            stream.needsWindow = true
+            receiving.append(stream)
+        case .settings(.settings(let settings)):
+            streamsMaximum =
+                settings.last { $0.parameter == .maxConcurrentStreams }?.value ?? streamsMaximum
+        case .goAway(let last, let code, _) where !isServer:
+            goAway = (last, code)
+            while let stream = unstarted.popFirst() { close(stream, .unprocessed) }
+        default: break
+        }
+    }
+
+    private func noteSent(_ frame: HTTP2Frame) {
+        switch frame.payload {
+        case .data(let content):
+            guard let stream = streams[frame.streamID] else { return }
+            stream.blockedByteCount -= content.data.readableBytes
+            stream.hasSentEnd = content.endStream
+        case .headers(let content): if content.endStream { streams[frame.streamID]?.hasSentEnd = true }
+        case .rstStream: if isServer, frame.streamID > lastStream { events.append(.invalid) }
+        default: break
+        }
+    }
+
+    /// A GOAWAY with an error proves nothing, because some servers then name stream 0.
+    private func closure(of id: HTTP2StreamID, _ code: HTTP2ErrorCode?) -> Closure {
+        if let goAway, id > goAway.lastStream {
+            return goAway.code == .noError ? .unprocessed : .connectionLost
+        }
+        return code.map { $0 == .refusedStream ? .unprocessed : .reset($0) } ?? .finished
+    }
+
+    // MARK: Sending
+
+    func open(_ headers: HPACKHeaders, isEnd: Bool) -> HTTP2Stream {
+        let stream = HTTP2Stream(.rootStream)
+        stream.head = (headers, isEnd)
+        unstarted.append(stream)
+        return stream
+    }
+
+    func respond(_ headers: HPACKHeaders, isEnd: Bool, on stream: HTTP2Stream) {
+        if !stream.isClosed { codec.send(.headers(.init(headers: headers, endStream: isEnd)), on: stream.id) }
+    }
+
+    func send(_ bytes: ByteBuffer, ending: HTTP2Stream.Ending?, on stream: HTTP2Stream) {
+        guard !stream.isClosed else { return }
+        if bytes.readableBytes > 0 { stream.pending.writeImmutableBuffer(bytes) }
+        stream.ending = ending
+        enqueue(stream)
+    }
+
+    /// Tells the client to stop sending, once it has the whole response.
+    func stopInput(of stream: HTTP2Stream) {
+        guard !stream.hasReceivedEnd else { return }
+        stream.stopsInputAfterEnd = true
+        enqueue(stream)
+    }
+
+    private func enqueue(_ stream: HTTP2Stream) {
+        if !stream.isQueued { sending.append(stream) }
+        stream.isQueued = true
+    }
+
+    /// Sends the requests and the data that have room.
+    func sendQueued() {
+        while streams.count < streamsMaximum ?? 0, !pipe.isCongested, let stream = unstarted.popFirst() {
+            guard let head = stream.head.take() else { continue }
+            lastStream = codec.nextStream()
+            stream.id = lastStream
+            streams[stream.id] = stream
+            codec.send(.headers(.init(headers: head.headers, endStream: head.isEnd)), on: stream.id)
+        }
+        guard !sending.isEmpty || !codec.events.isEmpty else { return }
+        for stream in sending where !pipe.isCongested { sendPending(of: stream) }
+        codec.flush()
+        handleCodecEvents()
+        for stream in sending {
+            if stream.stopsInputAfterEnd, stream.hasSentEnd { reset(stream, .noError) }
+            stream.isQueued =
+                !stream.isClosed
+                && (stream.pending.readableBytes > 0 || stream.ending != nil || stream.stopsInputAfterEnd)
+        }
+        sending.removeAll { !$0.isQueued }
+    }
+
+    /// SwiftNIO gets one buffer of a stream at a time, so that many tiny frames can't take more memory than their bytes.
+    private func sendPending(of stream: HTTP2Stream) {
+        guard stream.isStarted, !stream.isClosed, stream.blockedByteCount == 0 else { return }
+        let ending: HTTP2Stream.Ending? = stream.ending.take()
+        let isEnd: Bool = if case .plain? = ending { true } else { false }
+        if stream.pending.readableBytes > 0 || isEnd {
+            stream.blockedByteCount = stream.pending.readableBytes
+            codec.send(data: stream.pending, isEnd: isEnd, on: stream.id)
+            stream.pending = ByteBuffer()
+        }
+        if case .trailers(let trailers)? = ending {
+            codec.send(.headers(.init(headers: trailers, endStream: true)), on: stream.id)
+        }
+    }
+
+    /// Widens the windows of the streams whose counterparts have room, and writes all output to the pipe.
+    func flush() {
+        // A few streams get large windows, and many get the initial one.
+        let target: Int = min(max((4 << 20) / max(1, streams.count), Limits.http2StreamWindowBytes), 1 << 20)
+        receiving.removeAll { stream in
+            stream.needsWindow = !stream.isClosed && !stream.hasReceivedEnd && stream.window < target / 2
+            guard stream.needsWindow, let counterpart = stream.counterpart, counterpart.isStarted else {
+                return !stream.needsWindow
+            }
+            let increment: Int = target - stream.window - counterpart.unsentByteCount
+            guard increment >= target / 4 else { return false }
+            stream.window += increment
+            codec.send(.windowUpdate(windowSizeIncrement: increment), on: stream.id)
+            return false
+        }
+        if streamsMaximum != nil, !isLost { codec.widenConnectionWindow() }
+        handleCodecEvents()
+        pipe.write(&codec.output)
+    }
+
+    // MARK: Ending
+
+    /// - Parameter afterData: whether to send the data that has room first.
+    func reset(_ stream: HTTP2Stream, _ code: HTTP2ErrorCode, afterData: Bool = false) {
+        guard !stream.isClosed else { return }
+        if afterData {
+            sendPending(of: stream)
+            codec.flush()
+        }
+        if stream.isStarted {
+            codec.send(.rstStream(code), on: stream.id)
+        } else if let index = unstarted.firstIndex(where: { $0 === stream }) {
+            unstarted.remove(at: index)
+        }
+        close(stream, .reset(code))
+    }
+
+    private func close(_ stream: HTTP2Stream, _ closure: Closure) {
+        (stream.isClosed, stream.head, stream.pending, stream.blockedByteCount) = (true, nil, ByteBuffer(), 0)
+        streams[stream.id] = nil
+        events.append(.closed(stream, closure))
+    }
+
+    /// Asks the client to send further requests on a new connection.
+    ///
+    /// - Parameter declined: unprocessed streams. The GOAWAY covers the latest of them, because some clients retry only those.
+    func refuseNewStreams(including declined: [HTTP2Stream]) {
+        guard !isClosing else { return }
+        let ids: Set<HTTP2StreamID> = Set(declined.map(\.id))
+        var last: HTTP2StreamID = lastStream
+        while ids.contains(last) { last = last == 1 ? .rootStream : last.advanced(by: -2) }
+        goAway = (last, .noError)
+        codec.sendGoAway(lastStream: last, .noError)
+    }
+
+    private func lose() {
+        isLost = true
+        for stream in streams.values.sorted(by: { $0.id < $1.id }) { close(stream, .connectionLost) }
+        while let stream = unstarted.popFirst() {
+            close(stream, isNotHTTP2 ? .notHTTP2 : .unprocessed)
+        }
+    }
+
+    func close() {
+        pipe.write(&codec.output)
+        codec.close()
+    }
+}

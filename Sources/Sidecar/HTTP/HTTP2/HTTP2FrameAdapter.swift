@@ -1,0 +1,149 @@
+// Adjusts the frames that pass between a peer and SwiftNIO, in the cases in which SwiftNIO is stricter than common peers.
+// It reads only frame headers. SwiftNIO still validates everything that it gets.
+//
+//   A server that states no stream limit has none, but SwiftNIO would stop at 100.   The first SETTINGS gets a default.
+//   SwiftNIO applies its own limits only once they are acknowledged.                 The acknowledgement is moved forward.
+//   SwiftNIO can't send headers that exceed one frame.                               It gets the largest frame size, and they are split here.
+//   gRPC resets calls that it never started, which would end the connection.         Those resets are dropped.
+//   gRPC may send a status twice at a deadline, which would end the connection.      It moves to a stream that SwiftNIO ignores.
+
+import NIOCore
+import Primitives
+
+struct HTTP2FrameAdapter {
+    enum Kind: UInt8 {
+        case headers = 1
+        case reset = 3
+        case settings = 4
+        case goAway = 7
+        case continuation = 9
+    }
+
+    /// The largest payload that every peer accepts.
+    static let payloadBytesMaximum: Int = 16_384
+
+    private static let headerBytes: Int = 9
+    private static let acknowledgement: UInt8 = 1
+    private static let endStream: UInt8 = 1
+    private static let endHeaders: UInt8 = 4
+
+    private let isServer: Bool
+    private var header = ByteBuffer()
+    /// The bytes that are left of the current payload, or of a client's preface.
+    private var remaining: Int
+    private var isDropping: Bool = false
+    /// The bytes to insert after the current payload.
+    private var suffix: ByteBuffer?
+    private var hasSettings: Bool = false
+    private var hasAcknowledgement: Bool = false
+    private var lastStream: UInt32 = 0
+    /// The streams that a server has ended recently, in two generations.
+    private var ended: (new: Set<UInt32>, old: Set<UInt32>) = ([], [])
+    /// The stream that the current header block is moved to. The block can't be dropped, because it may change HPACK's table.
+    private var substitute: UInt32?
+
+    init(isServer: Bool) {
+        self.isServer = isServer
+        remaining = isServer ? 24 : 0
+    }
+
+    /// Returns the input for SwiftNIO; nil if the peer's first frame isn't SETTINGS.
+    ///
+    /// - Parameter ignoredStream: returns a stream whose headers SwiftNIO decodes and discards.
+    mutating func adapt(_ bytes: UnsafeRawBufferPointer, ignoredStream: () -> UInt32?) -> ByteBuffer? {
+        var output: ByteBuffer = ByteBufferAllocator().buffer(capacity: bytes.count)
+        var offset: Int = 0
+        while offset < bytes.count {
+            let count: Int = min(
+                bytes.count - offset, remaining > 0 ? remaining : Self.headerBytes - header.readableBytes)
+            let part = UnsafeRawBufferPointer(rebasing: bytes[offset..<offset + count])
+            offset += count
+            if remaining > 0 {
+                remaining -= count
+                if !isDropping { output.writeBytes(part) }
+            } else {
+                header.writeBytes(part)
+                guard
+                    let (word, flags, stream) = header.readMultipleIntegers(as: (UInt32, UInt8, UInt32).self)
+                else { continue }
+                header.clear()
+                if !isServer {
+                    moveLateHeaders(
+                        Kind(rawValue: UInt8(truncatingIfNeeded: word)), flags: flags, stream: stream,
+                        to: ignoredStream)
+                }
+                startFrame(word, flags: flags, stream: substitute ?? stream, in: &output)
+                guard hasSettings else { return nil }
+            }
+            if remaining == 0, let suffix = suffix.take() { output.writeImmutableBuffer(suffix) }
+        }
+        return output
+    }
+
+    private mutating func moveLateHeaders(
+        _ kind: Kind?, flags: UInt8, stream: UInt32, to ignoredStream: () -> UInt32?
+    ) {
+        guard kind != .continuation else { return }
+        substitute =
+            kind == .headers && (ended.new.contains(stream) || ended.old.contains(stream))
+            ? ignoredStream() : nil
+        guard kind == .reset || kind == .headers && flags & Self.endStream != 0 else { return }
+        if ended.new.count >= Limits.http2StreamsMaximum { ended = ([], ended.new) }
+        ended.new.insert(stream)
+    }
+
+    /// - Parameter word: the frame's length and type.
+    private mutating func startFrame(
+        _ word: UInt32, flags: UInt8, stream: UInt32, in output: inout ByteBuffer
+    ) {
+        (remaining, isDropping) = (Int(word >> 8), false)
+        switch Kind(rawValue: UInt8(truncatingIfNeeded: word)) {
+        case .headers: lastStream = max(lastStream, stream)
+        case .reset: isDropping = isServer && stream > lastStream
+        case .settings where flags & Self.acknowledgement != 0:
+            (isDropping, hasAcknowledgement) = (!hasAcknowledgement, true)
+        case .settings where remaining <= Self.payloadBytesMaximum:
+            // The last value of a setting wins. 3 is MAX_CONCURRENT_STREAMS, and 5 is MAX_FRAME_SIZE.
+            Self.writeHeader(
+                .settings, length: remaining + (hasSettings ? 6 : 12), stream: stream, to: &output)
+            var last = ByteBuffer()
+            last.writeMultipleIntegers(UInt16(5), UInt32(1 << 24 - 1))
+            if !hasSettings {
+                output.writeMultipleIntegers(UInt16(3), UInt32(Limits.http2StreamsMaximum))
+                Self.writeHeader(.settings, length: 0, flags: Self.acknowledgement, to: &last)
+            }
+            (suffix, hasSettings) = (last, true)
+            return
+        default: break
+        }
+        if !isDropping { output.writeMultipleIntegers(word, flags, stream) }
+    }
+
+    /// Writes one of SwiftNIO's buffers. Data is sent in small frames, so a larger buffer is a HEADERS frame.
+    static func write(_ buffer: ByteBuffer, to output: inout ByteBuffer) {
+        var rest: ByteBuffer = buffer
+        guard rest.readableBytes > headerBytes + payloadBytesMaximum,
+            case (_, var flags, let stream)? = rest.readMultipleIntegers(as: (UInt32, UInt8, UInt32).self)
+        else {
+            output.writeBuffer(&rest)
+            return
+        }
+        var kind: Kind = .headers
+        while rest.readableBytes > 0,
+            let part = rest.readSlice(length: min(rest.readableBytes, payloadBytesMaximum))
+        {
+            writeHeader(
+                kind, length: part.readableBytes,
+                flags: rest.readableBytes == 0 ? endHeaders : flags & ~endHeaders, stream: stream, to: &output
+            )
+            output.writeImmutableBuffer(part)
+            (kind, flags) = (.continuation, 0)
+        }
+    }
+
+    static func writeHeader(
+        _ kind: Kind, length: Int, flags: UInt8 = 0, stream: UInt32 = 0, to output: inout ByteBuffer
+    ) {
+        output.writeMultipleIntegers(UInt32(length) << 8 | UInt32(kind.rawValue), flags, stream)
+    }
+}

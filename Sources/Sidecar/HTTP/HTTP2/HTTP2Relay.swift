@@ -1,0 +1,286 @@
+// Relays HTTP/2 stream for stream. At the callee it checks each request, and at the caller it chooses an instance for each.
+
+import NIOCore
+import NIOHPACK
+import NIOHTTP2
+import Primitives
+import SidecarProtocol
+
+final class HTTP2Relay: HTTPRelay {
+    private let pool: UpstreamPool
+    private let caller: HTTP2Endpoint
+    /// Nil at the caller.
+    private var inspection: Inspection?
+    /// The streams to refuse at the end of this run.
+    private var declined: [HTTP2Stream] = []
+    private var now = MonotonicTime(nanoseconds: 0)
+
+    /// Set if the program doesn't speak HTTP/2. Until then, requests get an answer that says so.
+    private(set) var deadline: MonotonicTime?
+
+    /// How often a request moves before any byte of it is sent.
+    private static let movesMaximum: Int = 3
+
+    init(_ pool: UpstreamPool, inspection: Inspection?) {
+        self.pool = pool
+        self.inspection = inspection
+        caller = HTTP2Endpoint(.server, pipe: pool.caller)
+    }
+
+    var heldByteCount: Int {
+        inspection != nil
+            ? caller.unsentByteCount : pool.upstreams.reduce(0) { $0 + ($1.endpoint?.unsentByteCount ?? 0) }
+    }
+
+    private func endpoint(of upstream: Upstream) -> HTTP2Endpoint {
+        let endpoint: HTTP2Endpoint = upstream.endpoint ?? HTTP2Endpoint(.client, pipe: upstream.pipe)
+        upstream.endpoint = endpoint
+        return endpoint
+    }
+
+    func run(at now: MonotonicTime) -> Bool {
+        self.now = now
+        repeat {
+            for upstream in pool.upstreams {
+                while let event = endpoint(of: upstream).nextEvent() { handleResponse(event) }
+                if inspection != nil, upstream.endpoint?.isNotHTTP2 == true { deadline = now + .seconds(10) }
+                if pool.isStranded(upstream) { repeatRequests(on: upstream) }
+            }
+            while let event = caller.nextEvent() { handleRequest(event) }
+            caller.sendQueued()
+            for upstream in pool.upstreams { upstream.endpoint?.sendQueued() }
+            for upstream in pool.upstreams { upstream.endpoint?.flush() }
+            pool.closeUnused()
+            if !takesRequests { caller.refuseNewStreams(including: declined) }
+            while let stream = declined.popLast() { caller.reset(stream, .refusedStream) }
+            caller.flush()
+        } while caller.hasEvents || pool.upstreams.contains { $0.endpoint?.hasEvents == true }
+        guard caller.isIdle, caller.isClosing else { return true }
+        caller.close()
+        return false
+    }
+
+    // MARK: Requests
+
+    private var takesRequests: Bool {
+        guard inspection != nil else { return !pool.isExpired }
+        return deadline.map { now < $0 } ?? (pool.upstreams.first?.endpoint?.takesStreams == true)
+    }
+
+    private func handleRequest(_ event: HTTP2Endpoint.Event) {
+        switch event {
+        case .invalid: inspection?.report(.counted(rule: RequestDecision.noRule, .invalid, latency: nil))
+        case .headers(let stream, let fields, let isEnd):
+            guard let call = stream.call else { return start(stream, fields, isEnd: isEnd) }
+            guard inspection != nil else { return forward(ByteBuffer(), ending: .trailers(fields), of: call) }
+            guard fields.count <= Limits.requestFieldsMaximum else { return fail(call, .oversized) }
+            forward(ByteBuffer(), ending: .trailers(fields.forwarded(from: nil)), of: call)
+        case .data(let stream, let bytes, let isEnd):
+            if let call = stream.call { forward(bytes, ending: isEnd ? .plain : nil, of: call) }
+        case .closed(let stream, let closure):
+            guard let call = stream.call.take() else { return }
+            count(call, call.response?.outcome ?? .aborted)
+            // After an early response, the end of the request may still be on its way to the program.
+            detach(call, resetting: closure != .finished)
+        }
+    }
+
+    private func start(_ stream: HTTP2Stream, _ fields: HPACKHeaders, isEnd: Bool) {
+        let call = HTTP2Call(stream, fields, at: now)
+        stream.call = call
+        guard let inspection else {
+            let request = HTTP2Call.Replay(headers: fields, isBodiless: isEnd)
+            call.replay = request
+            return send(request, of: call)
+        }
+        guard call.isValid else { return fail(call, .malformed) }
+        guard fields.count <= Limits.requestFieldsMaximum else { return fail(call, .oversized) }
+        switch inspection.grant.decide(call.method, call.target) {
+        case .refused(let refusal): refuse(call, refusal, inspection)
+        case .allowed(let rule, let objection):
+            call.rule = rule
+            if let objection {
+                inspection.report(RequestEvent(objection, of: call.method, call.target, isEnforced: false))
+            }
+            send(
+                HTTP2Call.Replay(headers: fields.forwarded(from: inspection.grant.caller), isBodiless: isEnd),
+                of: call)
+        }
+    }
+
+    private func send(_ request: HTTP2Call.Replay, of call: HTTP2Call, insteadOf failed: Upstream? = nil) {
+        // A server announces the end of an idle connection with GOAWAY, so any request survives it.
+        guard let (upstream, ticket) = pool.choose(insteadOf: failed, isRepeatable: true) else {
+            return deadline == nil ? decline(call) : fail(call, .badResponse)
+        }
+        let endpoint: HTTP2Endpoint = endpoint(of: upstream)
+        let stream: HTTP2Stream = endpoint.open(request.headers, isEnd: request.isBodiless)
+        (call.upstream, call.ticket, call.stream.counterpart) = (upstream, ticket, stream)
+        (stream.call, stream.counterpart) = (call, call.stream)
+        if failed != nil { endpoint.send(request.body, ending: request.ending, on: stream) }
+    }
+
+    private func forward(_ bytes: ByteBuffer, ending: HTTP2Stream.Ending?, of call: HTTP2Call) {
+        guard let stream = call.stream.counterpart else { return }
+        call.upstream?.endpoint?.send(bytes, ending: ending, on: stream)
+        if (call.replay?.body.readableBytes ?? 0) + bytes.readableBytes > Limits.replayBytesMaximum {
+            call.replay = nil
+        }
+        call.replay?.body.writeImmutableBuffer(bytes)
+        call.replay?.ending = ending
+    }
+
+    /// Separates a call from its upstream stream, whose further events are then ignored.
+    private func detach(_ call: HTTP2Call, resetting: Bool = true) {
+        pool.settle(&call.ticket, .cancelled)
+        guard let stream = call.stream.counterpart.take(), let upstream = call.upstream.take() else { return }
+        (stream.call, stream.counterpart) = (nil, nil)
+        if resetting { upstream.endpoint?.reset(stream, .cancel) }
+    }
+
+    // MARK: Responses
+
+    private func handleResponse(_ event: HTTP2Endpoint.Event) {
+        switch event {
+        case .invalid: break
+        case .headers(let stream, let fields, let isEnd):
+            guard let call = stream.call else { return }
+            call.replay = nil
+            if call.response != nil {
+                caller.send(ByteBuffer(), ending: .trailers(fields), on: call.stream)
+            } else {
+                caller.respond(fields, isEnd: isEnd, on: call.stream)
+                let status: Int = fields.first(name: ":status").flatMap { Int($0) } ?? 0
+                if !(100..<200).contains(status) {
+                    call.response = (RequestOutcome(status: status), now - call.startedAt)
+                }
+            }
+            if isEnd, let outcome = fields.grpcOutcome { call.response?.outcome = outcome }
+            if isEnd || !call.isGRPC { noteAnswer(to: call, isEnd: isEnd) }
+        case .data(let stream, let bytes, let isEnd):
+            guard let call = stream.call else { return }
+            caller.send(bytes, ending: isEnd ? .plain : nil, on: call.stream)
+            noteAnswer(to: call, isEnd: isEnd)
+        case .closed(let stream, let closure):
+            if let call = stream.call { upstreamClosed(of: call, closure, wasSent: stream.isStarted) }
+        }
+    }
+
+    /// A gRPC call is answered by its first message or its status, and counted by its status.
+    private func noteAnswer(to call: HTTP2Call, isEnd: Bool) {
+        guard let outcome = call.response?.outcome else { return }
+        call.isResponseComplete = isEnd
+        pool.settle(&call.ticket, outcome == .serverError ? .failed : .succeeded)
+        if isEnd || !call.isGRPC { count(call, outcome) }
+    }
+
+    private func upstreamClosed(of call: HTTP2Call, _ closure: HTTP2Endpoint.Closure, wasSent: Bool) {
+        guard let upstream = call.upstream else { return }
+        // A server that only renews its connection hasn't failed.
+        pool.settle(
+            &call.ticket, closure == .unprocessed || closure == .reset(.cancel) ? .cancelled : .failed)
+        detach(call)
+        if call.isResponseComplete { return caller.stopInput(of: call.stream) }
+        // The callee's sidecar reports a lost connection to its program as INTERNAL_ERROR.
+        let isUnanswered: Bool = closure == .connectionLost || closure == .reset(.internalError)
+        if let request = call.replay, call.moveCount < Self.movesMaximum,
+            closure == .unprocessed && upstream.pipe.isOpened
+                || isUnanswered && call.isRepeatable && pool.isWorthRetrying(after: upstream)
+        {
+            call.moveCount += 1
+            if wasSent {
+                call.replay = nil
+                pool.countRetry()
+            }
+            return send(request, of: call, insteadOf: upstream)
+        }
+        switch closure {
+        case .unprocessed where call.response == nil: decline(call)
+        case .reset(let code): caller.reset(call.stream, code, afterData: true)
+        case .notHTTP2: fail(call, .badResponse)
+        case .unprocessed, .connectionLost, .finished:
+            if call.isGRPC {
+                fail(call, .unavailable)
+            } else {
+                caller.reset(call.stream, .internalError, afterData: true)
+            }
+        }
+    }
+
+    private func repeatRequests(on upstream: Upstream) {
+        for call in caller.streams.values.compactMap(\.call) where call.upstream === upstream {
+            if call.stream.counterpart?.isStarted == false {
+                upstreamClosed(of: call, .unprocessed, wasSent: false)
+            } else if call.isRepeatable {
+                upstreamClosed(of: call, .connectionLost, wasSent: true)
+            }
+        }
+    }
+
+    // MARK: Refusals
+
+    func adopt(_ grant: RequestGrant) {
+        inspection?.grant = grant
+        guard let inspection else { return }
+        for call in caller.streams.values.compactMap(\.call)
+        where call.upstream != nil || call.response != nil {
+            if case .refused(let refusal) = grant.decide(call.method, call.target) {
+                refuse(call, refusal, inspection)
+            }
+        }
+    }
+
+    private func refuse(_ call: HTTP2Call, _ refusal: RequestRefusal, _ inspection: Inspection) {
+        inspection.report(RequestEvent(refusal, of: call.method, call.target))
+        if call.rule != nil { call.rule = RequestDecision.noRule }
+        fail(call, .refused(refusal, caller: inspection.grant.caller))
+    }
+
+    /// Leaves a request that no program has seen for the caller to send again, and doesn't count it.
+    private func decline(_ call: HTTP2Call) {
+        call.rule = nil
+        declined.append(call.stream)
+    }
+
+    /// Answers in place of the program, or ends the response that has started.
+    private func fail(_ call: HTTP2Call, _ response: LocalResponse) {
+        let stream: HTTP2Stream = call.stream
+        detach(call)
+        count(call, response.outcome)
+        defer { call.isResponseComplete = true }
+        if call.response != nil || call.isResponseComplete {
+            // Data that has lost its rule isn't delivered.
+            guard call.isGRPC, !call.isResponseComplete,
+                stream.unsentByteCount == 0 || response.outcome == .aborted
+            else {
+                return caller.reset(stream, response.resetCode)
+            }
+            caller.send(ByteBuffer(), ending: .trailers(response.grpcTrailers), on: stream)
+        } else if call.isGRPC {
+            var fields: HPACKHeaders = [":status": "200", "content-type": "application/grpc"]
+            fields.add(contentsOf: response.grpcTrailers)
+            caller.respond(fields, isEnd: true, on: stream)
+        } else {
+            let hasBody: Bool = call.method != "HEAD"
+            caller.respond(
+                [":status": String(response.content.status.prefix(3)), "content-type": "text/plain"],
+                isEnd: !hasBody, on: stream)
+            if hasBody {
+                caller.send(
+                    ByteBuffer(string: "mesh: \(response.content.text)\n"), ending: .plain, on: stream)
+            }
+        }
+        caller.stopInput(of: stream)
+    }
+
+    private func count(_ call: HTTP2Call, _ outcome: RequestOutcome) {
+        if let rule = call.rule.take() {
+            inspection?.report(.counted(rule: rule, outcome, latency: call.response?.latency))
+        }
+    }
+}
+
+extension Limits {
+    /// The largest request body that is kept for a retry.
+    static let replayBytesMaximum: Int = 64 << 10
+}

@@ -1,0 +1,85 @@
+import NIOCore
+import Primitives
+import SidecarProtocol
+
+/// A frame between the sidecar and its HTTP process: a kind, a stream, a number, and for some kinds that many bytes.
+///
+/// A stream stands for a connection. It is over after a reset, or an end in both directions. The sidecar's streams are odd.
+enum HTTPFrame {
+    /// An `HTTPCommand` or an `HTTPReport`.
+    case message([UInt8])
+    /// The bytes are valid only during the call that gets the frame.
+    case data(UInt32, UnsafeRawBufferPointer)
+    /// The receiver has passed on this many bytes of the stream.
+    case credit(UInt32, Int)
+    case end(UInt32)
+    /// The earlier bytes are dropped, unless the reason `allowsDelivery`.
+    case reset(UInt32, CloseReason)
+
+    struct Malformed: Error {}
+
+    private static let headerBytes: Int = 9
+
+    func write(to output: inout ByteBuffer) {
+        func header(_ kind: UInt8, _ stream: UInt32, _ number: Int) {
+            output.writeMultipleIntegers(kind, stream, UInt32(number))
+        }
+        switch self {
+        case .message(let bytes):
+            header(0, 0, bytes.count)
+            output.writeBytes(bytes)
+        case .data(let stream, let bytes):
+            header(1, stream, bytes.count)
+            output.writeBytes(bytes)
+        case .credit(let stream, let count): header(2, stream, count)
+        case .end(let stream): header(3, stream, 0)
+        case .reset(let stream, let reason): header(4, stream, Int(reason.rawValue))
+        }
+    }
+
+    /// Consumes the next frame; nil if it is incomplete.
+    static func read(from input: inout UnsafeRawBufferPointer) throws(Malformed) -> HTTPFrame? {
+        guard input.count >= headerBytes else { return nil }
+        let kind: UInt8 = input[0]
+        let stream = UInt32(bigEndian: input.loadUnaligned(fromByteOffset: 1, as: UInt32.self))
+        let number = Int(UInt32(bigEndian: input.loadUnaligned(fromByteOffset: 5, as: UInt32.self)))
+        guard kind <= 4, number <= Limits.httpFrameBytesMaximum else { throw Malformed() }
+        let end: Int = headerBytes + (kind <= 1 ? number : 0)
+        guard end <= input.count else { return nil }
+        let bytes = UnsafeRawBufferPointer(rebasing: input[headerBytes..<end])
+        input = UnsafeRawBufferPointer(rebasing: input[end...])
+        switch kind {
+        case 0: return .message(Array(bytes))
+        case 1: return .data(stream, bytes)
+        case 2: return .credit(stream, number)
+        case 3: return .end(stream)
+        default:
+            guard let reason = UInt8(exactly: number).flatMap(CloseReason.init) else { throw Malformed() }
+            return .reset(stream, reason)
+        }
+    }
+}
+
+protocol HTTPFrameSink: AnyObject {
+    func send(_ frame: HTTPFrame)
+}
+
+extension ByteBuffer {
+    /// Reclaims the bytes that were read. An empty buffer keeps little memory, because most connections are idle.
+    mutating func compact(keeping capacityMaximum: Int = 4_096) {
+        if readableBytes > 0 {
+            if readerIndex > readableBytes { discardReadBytes() }
+        } else if capacity > capacityMaximum {
+            self = ByteBuffer()
+        } else if writerIndex > 0 {
+            clear()
+        }
+    }
+}
+
+extension Limits {
+    /// The bytes of a stream that may be sent without credit.
+    static let httpWindowBytes: Int = 256 << 10
+    /// A grant with the rules of several policies is the largest frame.
+    static let httpFrameBytesMaximum: Int = 64 << 20
+}

@@ -1,0 +1,119 @@
+import Identity
+import NIOCore
+import Primitives
+import SidecarProtocol
+import Transport
+
+/// The sidecar's end of the streams to its HTTP process. A flow uses it like a session with a peer.
+final class HTTPLink: StreamLink {
+    private final class Stream {
+        let end: any StreamEnd
+        var window: Int = Limits.httpWindowBytes
+        /// The consumed bytes for which the process has no credit yet.
+        var consumed: Int = 0
+        var hasSentEnd: Bool = false
+        var hasReceivedEnd: Bool = false
+
+        init(_ end: any StreamEnd) { self.end = end }
+    }
+
+    private let channel: any HTTPFrameSink
+    private var streams: [HTTPStreamKey: Stream] = [:]
+    /// The streams that have received bytes in the current read.
+    private var receivers: [Stream] = []
+    private var lastStream: UInt32 = .max
+
+    init(_ channel: any HTTPFrameSink) { self.channel = channel }
+
+    func nextStream() -> StreamID {
+        repeat { lastStream &+= 2 } while streams[HTTPStreamKey(lastStream)] != nil
+        return StreamID(number: lastStream)
+    }
+
+    func attach(_ end: any StreamEnd, to id: StreamID) { streams[HTTPStreamKey(id.number)] = Stream(end) }
+
+    func has(_ id: StreamID) -> Bool { streams[HTTPStreamKey(id.number)] != nil }
+
+    // MARK: To the process
+
+    func write(_ bytes: ByteBuffer, on id: StreamID) -> Bool {
+        guard let stream = streams[HTTPStreamKey(id.number)] else { return false }
+        bytes.withUnsafeReadableBytes { channel.send(.data(id.number, $0)) }
+        stream.window -= bytes.readableBytes
+        return stream.window > 0
+    }
+
+    func finish(_ id: StreamID) {
+        guard let stream = streams[HTTPStreamKey(id.number)], !stream.hasSentEnd else { return }
+        stream.hasSentEnd = true
+        channel.send(.end(id.number))
+        if stream.hasReceivedEnd { streams[HTTPStreamKey(id.number)] = nil }
+    }
+
+    func reset(_ id: StreamID, _ reason: CloseReason) {
+        if streams.removeValue(forKey: HTTPStreamKey(id.number)) != nil {
+            channel.send(.reset(id.number, reason))
+        }
+    }
+
+    func consumed(_ count: Int, on id: StreamID) {
+        guard let stream = streams[HTTPStreamKey(id.number)] else { return }
+        stream.consumed += count
+        guard stream.consumed >= Limits.httpWindowBytes / 4 else { return }
+        channel.send(.credit(id.number, stream.consumed))
+        stream.consumed = 0
+    }
+
+    // The channel delivers all frames in order, and carries only connections.
+    var finishesStreams: Bool { true }
+    func isAccepted(_ id: StreamID) -> Bool { true }
+    func queuedByteCount(on id: StreamID) -> Int { 0 }
+    func writeDatagram(_ bytes: ByteBuffer, on id: StreamID, port: UInt16?) {}
+    func send(_ frame: ControlFrame) {}
+
+    // MARK: From the process
+
+    func receive(_ frame: HTTPFrame) {
+        switch frame {
+        case .message: break
+        case .data(let id, let bytes):
+            guard let stream = streams[HTTPStreamKey(id)], !stream.hasReceivedEnd else { return }
+            var copy: ByteBuffer = ByteBufferAllocator().buffer(capacity: bytes.count)
+            copy.writeBytes(bytes)
+            stream.end.receive(copy)
+            if receivers.last !== stream { receivers.append(stream) }
+        case .credit(let id, let count):
+            guard let stream = streams[HTTPStreamKey(id)] else { return }
+            let wasBlocked: Bool = stream.window <= 0
+            stream.window = min(stream.window + count, Limits.httpWindowBytes)
+            if wasBlocked, stream.window > 0 { stream.end.becameSendable() }
+        case .end(let id):
+            guard let stream = streams[HTTPStreamKey(id)] else { return }
+            stream.hasReceivedEnd = true
+            if stream.hasSentEnd { streams[HTTPStreamKey(id)] = nil }
+            stream.end.receiveEnd()
+        case .reset(let id, let reason):
+            streams.removeValue(forKey: HTTPStreamKey(id))?.end.receiveReset(
+                reason == .workloadReset ? reason : .protocolError)
+        }
+    }
+
+    func receiveComplete() {
+        for stream in receivers { stream.end.receiveComplete() }
+        receivers.removeAll(keepingCapacity: receivers.capacity <= 256)
+    }
+
+    /// Resets all streams, because the process has exited.
+    func close() {
+        let open: [Stream] = Array(streams.values)
+        streams = [:]
+        for stream in open { stream.end.receiveReset(.protocolError) }
+    }
+}
+
+/// A stream's number with a cheap hash, because every frame needs a lookup.
+struct HTTPStreamKey: CountedName {
+    let number: UInt64
+
+    init(_ stream: UInt32) { number = UInt64(stream) }
+}

@@ -1,0 +1,152 @@
+import Identity
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Transport
+import Workloads
+
+/// Routes each connection to the program's HTTP ports through the HTTP process, and keeps that process's grants current.
+final class InspectedPorts {
+    private struct Subject: Hashable {
+        let peer: PolicySubject
+        let port: ServicePort
+    }
+
+    /// Nil until the workload's network exists.
+    private(set) var pairs: LoopbackPairs?
+    private(set) var metrics = RequestMetrics()
+    let sockets: InspectedSockets
+
+    private let driver: Driver
+    private unowned let service: HTTPService
+    /// The grants that the current process has, by their numbers.
+    private var grants: [(subject: Subject, grant: RequestGrant)] = []
+    private var numbers: [Subject: Int] = [:]
+    private var grantsEpoch: DecisionEpoch?
+
+    init(_ driver: Driver, _ service: HTTPService) {
+        self.driver = driver
+        self.service = service
+        sockets = InspectedSockets(events: driver.socketEvents)
+    }
+
+    func attach(_ network: SidecarNetwork) {
+        do {
+            pairs = try LoopbackPairs(
+                sockets: driver.sockets, kind: network.datapath == .veth ? .meshTCP : .workloadTCP)
+        } catch {
+            driver.fail("cannot serve http ports: \(error)")
+        }
+    }
+
+    // MARK: Connections
+
+    /// Takes a flow's connection to the program, and returns the flow's local end; nil if the flow must be refused.
+    func bridge(_ program: Int32, of flow: FlowHandle) -> BridgedFlow? {
+        inspect(program, of: flow).map {
+            BridgedFlow(
+                $0.caller, of: $0.link, handle: flow, owner: driver.router, events: driver.socketEvents)
+        }
+    }
+
+    /// Like `bridge`, for a lent connection, which can only be spliced onto a socket.
+    func socket(inPlaceOf program: Int32, of flow: FlowHandle) -> Int32? {
+        guard let pair = pairs?.make() else { return refuse([program]) }
+        guard let (link, caller) = inspect(program, of: flow) else {
+            return refuse([pair.caller, pair.inspected])
+        }
+        sockets.add(pair.inspected, of: .flow(flow.number), isProgram: false, to: link, caller)
+        return pair.caller
+    }
+
+    func handle(_ event: PortProxyHTTP.Event) {
+        switch event {
+        case .cut(let number): sockets.abort(.published(number))
+        case .connected(let number, let client, let target, let socket, let program):
+            guard let port = driver.core.configuration.httpPort(leadingTo: target) else {
+                return [socket, program].forEach(Socket.abort)
+            }
+            guard
+                let (link, caller) = inspect(
+                    program, .published(number), Subject(peer: .outside, port: port), from: client)
+            else { return Socket.abort(socket) }
+            sockets.add(socket, of: .published(number), isProgram: false, to: link, caller)
+        }
+    }
+
+    private func inspect(_ program: Int32, of flow: FlowHandle) -> (link: HTTPLink, caller: StreamID)? {
+        guard let origin = driver.core.origin(of: flow) else { return refuse([program]) }
+        return inspect(
+            program, .flow(flow.number), Subject(peer: origin.peer, port: origin.port), from: origin.source)
+    }
+
+    /// Returns the stream for the caller's bytes. Resets the socket and returns nil if the process is down.
+    private func inspect(_ program: Int32, _ id: HTTPConnectionID, _ subject: Subject, from source: Endpoint)
+        -> (link: HTTPLink, caller: StreamID)?
+    {
+        guard let link = service.link else {
+            driver.counters.refusedConnections += 1
+            return refuse([program])
+        }
+        let number: Int = numbers[subject] ?? grants.count
+        if number == grants.count {
+            numbers[subject] = number
+            grants.append((subject, grant(for: subject)))
+            service.send(.grant(number, grants[number].grant))
+        }
+        let (caller, stream): (StreamID, StreamID) = (link.nextStream(), link.nextStream())
+        service.send(
+            .inspect(
+                HTTPOrigin(id: id, grant: number, source: source), caller: caller.number,
+                program: stream.number))
+        sockets.add(program, of: id, isProgram: true, to: link, stream)
+        return (link, caller)
+    }
+
+    private func refuse<Result>(_ descriptors: [Int32]) -> Result? {
+        descriptors.forEach(Socket.abort)
+        return nil
+    }
+
+    // MARK: Grants
+
+    private func grant(for subject: Subject) -> RequestGrant {
+        driver.core.grant(for: subject.peer, port: subject.port, at: .current())
+    }
+
+    /// Sends the grants that a new decision epoch has changed. The channel's order makes them apply to all later bytes.
+    func updateGrants() {
+        guard grantsEpoch != driver.core.decisionEpoch else { return }
+        grantsEpoch = driver.core.decisionEpoch
+        for number in grants.indices {
+            let grant: RequestGrant = grant(for: grants[number].subject)
+            guard grant != grants[number].grant else { continue }
+            grants[number].grant = grant
+            service.send(.grant(number, grant))
+        }
+    }
+
+    func forgetGrants() { (grants, numbers) = ([], [:]) }
+
+    // MARK: Reports
+
+    func add(_ counts: RequestCounts, grant number: Int, rule: String) throws(HTTPFrame.Malformed) {
+        guard grants.indices.contains(number) else { throw HTTPFrame.Malformed() }
+        metrics.add(
+            counts, peer: grants[number].grant.caller, port: grants[number].subject.port.port, rule: rule)
+    }
+
+    func record(_ refusal: RequestRefusal, of request: String, from origin: HTTPOrigin, isEnforced: Bool)
+        throws(HTTPFrame.Malformed)
+    {
+        guard grants.indices.contains(origin.grant) else { throw HTTPFrame.Malformed() }
+        let subject: Subject = grants[origin.grant].subject
+        let refused = RefusedRequest(
+            peer: subject.peer.workload, source: origin.source, port: subject.port, request: request,
+            refusal: refusal, isEnforced: isEnforced)
+        let flow: FlowHandle? =
+            if case .flow(let number) = origin.id { FlowHandle(number: number) } else { nil }
+        driver.feed(.requestRefused(refused, on: flow))
+    }
+}

@@ -1,0 +1,55 @@
+import Identity
+import SidecarProtocol
+import Transport
+
+/// Owns the sockets of inspected connections: the one to the program, and a loopback pair's end if the caller arrives as a socket.
+final class InspectedSockets: FlowOwner {
+    private struct Entry {
+        let socket: FlowSocket
+        let link: HTTPLink
+        let stream: StreamID
+        let isProgram: Bool
+    }
+
+    private let events: SocketEvents
+    private var connections: [HTTPConnectionID: [Entry]] = [:]
+    private var owners: [FlowHandle: HTTPConnectionID] = [:]
+    private var lastHandle: UInt64 = 0
+
+    init(events: SocketEvents) { self.events = events }
+
+    /// The program's bytes that the HTTP process doesn't have yet.
+    var undeliveredByteCount: Int {
+        connections.values.joined().reduce(0) { $0 + ($1.isProgram ? $1.socket.undeliveredByteCount : 0) }
+    }
+
+    func add(
+        _ descriptor: Int32, of id: HTTPConnectionID, isProgram: Bool, to link: HTTPLink, _ stream: StreamID
+    ) {
+        lastHandle += 1
+        let socket = FlowSocket(
+            descriptor, handle: FlowHandle(number: lastHandle), owner: self, events: events, isOutbound: false
+        )
+        connections[id, default: []].append(
+            Entry(socket: socket, link: link, stream: stream, isProgram: isProgram))
+        owners[socket.handle] = id
+        link.attach(socket, to: stream)
+        socket.join(link, stream)
+        socket.begin()
+    }
+
+    /// Resets a connection that has lost its authorization, without relying on the HTTP process.
+    func abort(_ id: HTTPConnectionID) {
+        for entry in connections.removeValue(forKey: id) ?? [] {
+            owners[entry.socket.handle] = nil
+            entry.socket.cut(.policy)
+            entry.link.reset(entry.stream, .policy)
+        }
+    }
+
+    func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) {
+        guard let id = owners.removeValue(forKey: flow.handle) else { return }
+        connections[id]?.removeAll { $0.socket === flow }
+        if connections[id]?.isEmpty == true { connections[id] = nil }
+    }
+}

@@ -1,0 +1,75 @@
+import NIOCore
+import Primitives
+import SidecarProtocol
+
+/// Moves the messages of one HTTP version between a caller's pipe and its upstreams.
+protocol HTTPRelay: AnyObject {
+    /// Does all work that is possible now. Returns false once the connection is over; the pipes that are left are then closed.
+    func run(at now: MonotonicTime) -> Bool
+    /// Applies new rules, also to the requests in progress. `run` follows.
+    func adopt(_ grant: RequestGrant)
+    var deadline: MonotonicTime? { get }
+    /// The program's bytes that are in neither pipe.
+    var heldByteCount: Int { get }
+}
+
+/// A caller's connection in the HTTP process. Its first bytes select the relay; in both versions the client sends first.
+final class HTTPConnection {
+    let pool: UpstreamPool
+    /// Nil for a connection that is balanced.
+    private(set) var inspection: Inspection?
+    private(set) var isOver: Bool = false
+    var isScheduled: Bool = false
+    private var relay: (any HTTPRelay)?
+    /// Input that is still ambiguous at this time counts as HTTP/1, whose own timeout then applies.
+    private var selectionDeadline: MonotonicTime?
+
+    private static let http2Prefix: [UInt8] = Array("PRI ".utf8)
+
+    init(_ pool: UpstreamPool, inspection: Inspection?) {
+        self.pool = pool
+        self.inspection = inspection
+        pool.caller.connection = self
+        for upstream in pool.upstreams { upstream.pipe.connection = self }
+    }
+
+    var deadline: MonotonicTime? { relay?.deadline ?? selectionDeadline ?? pool.deadline }
+
+    /// The program's bytes that haven't returned to the sidecar yet.
+    var undeliveredByteCount: Int {
+        let piped: Int =
+            inspection == nil
+            ? pool.upstreams.reduce(pool.caller.input.readableBytes) { $0 + $1.pipe.unsentByteCount }
+            : pool.upstreams.reduce(pool.caller.unsentByteCount) { $0 + $1.pipe.input.readableBytes }
+        return piped + (relay?.heldByteCount ?? 0)
+    }
+
+    func adopt(_ grant: RequestGrant) {
+        inspection?.grant = grant
+        relay?.adopt(grant)
+    }
+
+    func run(at now: MonotonicTime) {
+        guard !isOver else { return }
+        if relay == nil {
+            pool.start()
+            relay = selectRelay(at: now)
+            if relay != nil { selectionDeadline = nil }
+        }
+        guard !(relay?.run(at: now) ?? (inspection != nil || pool.keepsIdleCaller())) else { return }
+        (isOver, relay) = (true, nil)
+        pool.close()
+    }
+
+    private func selectRelay(at now: MonotonicTime) -> (any HTTPRelay)? {
+        let start: ByteBufferView = pool.caller.input.readableBytesView
+        if start.starts(with: Self.http2Prefix) { return HTTP2Relay(pool, inspection: inspection) }
+        let program: HTTPPipe? = inspection == nil ? nil : pool.upstreams.first?.pipe
+        if Self.http2Prefix.starts(with: start), !pool.caller.hasEnded, program?.hasEnded != true {
+            if !start.isEmpty { selectionDeadline = selectionDeadline ?? now + .seconds(1) }
+            guard let selectionDeadline, selectionDeadline <= now else { return nil }
+        }
+        guard let inspection, let program else { return HTTP1Balancer(pool) }
+        return HTTP1Inspector(caller: pool.caller, program: program, inspection)
+    }
+}

@@ -1,0 +1,177 @@
+import Identity
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+
+/// The HTTP process's end of one stream, which behaves like a non-blocking socket.
+final class HTTPPipe {
+    let id: UInt32
+    /// The connection to run when something arrives; nil after `close`.
+    var connection: HTTPConnection?
+    /// For an upstream: the preferred instance until `isOpened`, and then the one that was reached.
+    var link: LinkID?
+    var isOpened: Bool = false
+    private(set) var input = ByteBuffer()
+    private(set) var hasReceivedEnd: Bool = false
+    /// The other end has failed. The input that preceded the failure can still be read.
+    private(set) var isReset: Bool = false
+    /// The stream is over, so no frame is sent or received.
+    private(set) var isGone: Bool = false
+
+    private unowned let worker: HTTPWorker
+    private var output = ByteBuffer()
+    private var window: Int = Limits.httpWindowBytes
+    private var consumed: Int = 0
+    private var isFinished: Bool = false
+    private var hasSentEnd: Bool = false
+    private var closedAt: MonotonicTime?
+
+    /// A reset could destroy the last response, so input after `close` is discarded for this long first.
+    private static let lingerTimeout: MonotonicTime.Duration = .seconds(10)
+
+    init(_ id: UInt32, worker: HTTPWorker) {
+        self.id = id
+        self.worker = worker
+    }
+
+    var hasInput: Bool { input.readableBytes > 0 }
+    /// Whether no more input will arrive.
+    var hasEnded: Bool { hasReceivedEnd || isReset }
+    var isAtEnd: Bool { hasEnded && !hasInput }
+    var unsentByteCount: Int { output.readableBytes }
+    var isCongested: Bool { output.readableBytes > 0 }
+
+    // MARK: Reading
+
+    /// Passes the next input, which may be empty, to `body`. The bytes that it leaves in its argument remain unread.
+    func read<Result>(_ body: (inout UnsafeRawBufferPointer) -> Result) -> Result {
+        let (result, count): (Result, Int) = input.withUnsafeReadableBytes { bytes in
+            let offered: Int = min(bytes.count, Limits.httpReadBytes)
+            var rest = UnsafeRawBufferPointer(start: bytes.baseAddress, count: offered)
+            return (body(&rest), offered - rest.count)
+        }
+        consume(count)
+        return result
+    }
+
+    /// Like `read`, for a `body` that takes all bytes.
+    func take(_ body: (UnsafeRawBufferPointer) -> Void) {
+        read {
+            body($0)
+            $0 = UnsafeRawBufferPointer(start: nil, count: 0)
+        }
+    }
+
+    private func consume(_ count: Int) {
+        input.moveReaderIndex(forwardBy: count)
+        input.compact()
+        consumed += count
+        guard consumed >= Limits.httpWindowBytes / 4, !isGone else { return }
+        worker.channel.send(.credit(id, consumed))
+        consumed = 0
+    }
+
+    // MARK: Writing
+
+    /// Takes all bytes. The caller should stop writing while the pipe `isCongested`.
+    func write(_ bytes: UnsafeRawBufferPointer) {
+        guard !bytes.isEmpty, !isFinished else { return }
+        guard !isGone else {
+            // As in TCP, writing to a peer that has closed its socket causes a reset.
+            if !isReset { worker.schedule(connection) }
+            isReset = true
+            return
+        }
+        let sent: Int = isCongested ? 0 : send(bytes)
+        if sent < bytes.count { output.writeBytes(UnsafeRawBufferPointer(rebasing: bytes[sent...])) }
+    }
+
+    func write(_ buffer: inout ByteBuffer) {
+        guard buffer.readableBytes > 0 else { return }
+        buffer.withUnsafeReadableBytes(write)
+        buffer.moveReaderIndex(to: buffer.writerIndex)
+        buffer.compact()
+    }
+
+    private func send(_ bytes: UnsafeRawBufferPointer) -> Int {
+        let count: Int = min(bytes.count, window)
+        if count > 0 { worker.channel.send(.data(id, UnsafeRawBufferPointer(rebasing: bytes[..<count]))) }
+        window -= count
+        return count
+    }
+
+    private func flush() {
+        guard !isGone else { return }
+        output.readWithUnsafeReadableBytes(send)
+        output.compact()
+        guard isFinished, !hasSentEnd, !isCongested else { return }
+        hasSentEnd = true
+        worker.channel.send(.end(id))
+        if hasReceivedEnd { remove() }
+    }
+
+    // MARK: Ending
+
+    /// Sends a FIN after the output.
+    func finish() {
+        isFinished = true
+        flush()
+    }
+
+    /// Like `finish`, and discards all input.
+    func close() {
+        connection = nil
+        closedAt = closedAt ?? worker.now
+        consume(input.readableBytes)
+        finish()
+    }
+
+    /// Sends a reset after the output.
+    func reset() {
+        while isCongested {
+            window = Limits.httpWindowBytes
+            flush()
+        }
+        end(.workloadReset)
+    }
+
+    /// Resets immediately, and drops all bytes that are on their way.
+    func abort() { end(.protocolError) }
+
+    private func end(_ reason: CloseReason) {
+        if !isGone { worker.channel.send(.reset(id, reason)) }
+        (connection, input, isFinished) = (nil, ByteBuffer(), true)
+        remove()
+    }
+
+    private func remove() {
+        guard !isGone else { return }
+        (isGone, output) = (true, ByteBuffer())
+        worker.remove(self)
+    }
+
+    // MARK: From the sidecar
+
+    func receive(_ frame: HTTPFrame) {
+        worker.schedule(connection)
+        switch frame {
+        case .message: break
+        case .data(_, let bytes):
+            input.writeBytes(bytes)
+            guard let closedAt else { return }
+            if worker.now - closedAt > Self.lingerTimeout { reset() } else { consume(bytes.count) }
+        case .credit(_, let count):
+            window += count
+            flush()
+        case .end:
+            hasReceivedEnd = true
+            if hasSentEnd { remove() }
+        case .reset(_, let reason):
+            if !reason.allowsDelivery { (input, hasReceivedEnd) = (ByteBuffer(), false) }
+            // A peer that has ended its stream and exited hasn't failed.
+            isReset = !hasReceivedEnd || reason == .workloadReset
+            remove()
+        }
+    }
+}

@@ -1,0 +1,113 @@
+// The process `mesh-sidecar http`, which parses requests and responses. It has no keys, no files, and no socket but its channel.
+
+import CLinuxShims
+import Glibc
+import NIOCore
+import NIOPosix
+import Primitives
+import SystemIO
+import Transport
+import Workloads
+
+final class HTTPProcess: HTTPChannelDelegate {
+    private let events: SocketEvents
+    private let idleMemory: IdleMemory
+    private var channel: HTTPChannel!
+    private var worker: HTTPWorker!
+    private var isTickScheduled: Bool = false
+
+    /// Serves until the sidecar closes the channel.
+    static func run() -> Never {
+        signal(SIGPIPE, SIG_IGN)
+        // A service manager may signal all processes at once, and the program's last responses must still be delivered.
+        signal(SIGTERM, SIG_IGN)
+        mesh_set_parent_death_signal(0)
+        mesh_tune_allocator()
+        _ = mesh_close_range(UInt32(HTTPLaunch.channelDescriptor) + 1, .max)
+        MultiThreadedEventLoopGroup.withCurrentThreadAsEventLoop { loop in
+            do throws(SystemError) {
+                let process = try HTTPProcess(SocketEvents(eventLoop: loop))
+                try confine()
+                // The object lives until the process exits.
+                _ = Unmanaged.passRetained(process)
+                process.worker.send(.started(version: HTTPReport.version, process: getpid()))
+                process.idleMemory.worked()
+            } catch {
+                var output = ByteBuffer()
+                HTTPFrame.message(HTTPReport.failed("\(error)").encoded).write(to: &output)
+                _ = output.withUnsafeReadableBytes {
+                    write(HTTPLaunch.channelDescriptor, $0.baseAddress, $0.count)
+                }
+                _exit(125)
+            }
+        }
+        _exit(0)
+    }
+
+    private init(_ events: SocketEvents) throws(SystemError) {
+        self.events = events
+        idleMemory = IdleMemory(eventLoop: events.eventLoop)
+        channel = try HTTPChannel(HTTPLaunch.channelDescriptor, events: events, delegate: self)
+        worker = HTTPWorker(channel, at: .current())
+    }
+
+    private static func confine() throws(SystemError) {
+        var listener: Int32 = -1
+        var step: UnsafePointer<CChar>?
+        guard mesh_sandbox(64, nil, &listener, &step) == 0 else {
+            throw SystemError("cannot \(step.map { String(cString: $0) } ?? "enter the sandbox")")
+        }
+        if let failure = Confinement.enterAsHTTP().first { throw failure }
+    }
+
+    func receive(_ frame: HTTPFrame) throws { try worker.receive(frame) }
+
+    func receiveComplete() {
+        worker.run(at: .current())
+        scheduleTick()
+    }
+
+    func channelEnded() { _exit(0) }
+
+    private func scheduleTick() {
+        guard !isTickScheduled else { return }
+        isTickScheduled = true
+        events.later(after: .milliseconds(250)) { [self] in
+            isTickScheduled = false
+            channel.trim()
+            idleMemory.worked()
+            if worker.tick(at: .current()) { scheduleTick() }
+        }
+    }
+}
+
+extension Confinement {
+    package static let httpCalls: [SystemCall] = SystemCalls.bareRuntime + SystemCalls.http
+
+    package static func enterAsHTTP() -> [SystemError] { enter(keeping: 0, httpCalls) }
+}
+
+extension SystemCalls {
+
+    fileprivate static let http: [SystemCall] =
+        [
+            SystemCall("epoll_ctl", SYS_epoll_ctl, because: "the event loop"),
+            SystemCall("epoll_pwait", SYS_epoll_pwait, because: "the event loop"),
+            SystemCall("timerfd_settime", SYS_timerfd_settime, because: "the event loop"),
+            SystemCall("read", SYS_read, because: "the event loop"),
+            SystemCall("write", SYS_write, because: "the event loop"),
+            SystemCall("writev", SYS_writev, because: "the text of a crash"),
+            SystemCall("recvfrom", SYS_recvfrom, because: "the channel to the sidecar"),
+            SystemCall("sendto", SYS_sendto, because: "the channel to the sidecar"),
+            SystemCall("close", SYS_close, because: "descriptors"),
+        ] + oldHTTPCalls
+
+    #if arch(x86_64)
+        private static let oldHTTPCalls: [SystemCall] = [
+            SystemCall("epoll_wait", SYS_epoll_wait, because: "the event loop")
+
+        ]
+    #else
+        private static let oldHTTPCalls: [SystemCall] = []
+    #endif
+}

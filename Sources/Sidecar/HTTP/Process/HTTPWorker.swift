@@ -1,0 +1,188 @@
+import Identity
+import NIOCore
+import Primitives
+import SidecarProtocol
+
+/// The state of the HTTP process: it follows the sidecar's frames, runs the connections, and reports. It performs no I/O.
+final class HTTPWorker {
+    private struct Series: Hashable {
+        let grant: Int
+        let rule: String
+    }
+
+    let channel: any HTTPFrameSink
+    private(set) var now: MonotonicTime
+    /// The retries that the sidecar doesn't have yet.
+    var retries: UInt64 = 0
+    private var grants: [Int: RequestGrant] = [:]
+    private var routes: [Int: BalancedRoute] = [:]
+    private var pipes: [HTTPStreamKey: HTTPPipe] = [:]
+    private var lastStream: UInt32 = 0
+    private var connections: [ObjectIdentifier: HTTPConnection] = [:]
+    private var scheduled: [HTTPConnection] = []
+    /// The connections that have, or recently had, a deadline.
+    private var timed: [ObjectIdentifier: HTTPConnection] = [:]
+    /// For each unanswered `sync`, whether it asks for the backlog.
+    private var syncs: [Bool] = []
+    /// The counts that the sidecar doesn't have yet.
+    private var counts: [Series: RequestCounts] = [:]
+    /// The refusals that were reported since `refusalsSince`, by grant.
+    private var refusals: [Int: Int] = [:]
+    private var refusalsSince: MonotonicTime
+
+    init(_ channel: any HTTPFrameSink, at now: MonotonicTime) {
+        self.channel = channel
+        self.now = now
+        refusalsSince = now
+    }
+
+    var isEmpty: Bool { connections.isEmpty && pipes.isEmpty }
+
+    func send(_ report: HTTPReport) { channel.send(.message(report.encoded)) }
+
+    // MARK: From the sidecar
+
+    func receive(_ frame: HTTPFrame) throws {
+        switch frame {
+        case .message(let bytes): try perform(HTTPCommand(bytes))
+        case .data(let id, _), .credit(let id, _), .end(let id), .reset(let id, _):
+            pipes[HTTPStreamKey(id)]?.receive(frame)
+        }
+    }
+
+    private func perform(_ command: HTTPCommand) throws(HTTPFrame.Malformed) {
+        switch command {
+        case .grant(let number, let grant):
+            guard grants.updateValue(grant, forKey: number) != nil else { return }
+            for connection in connections.values where connection.inspection?.origin.grant == number {
+                connection.adopt(grant)
+                schedule(connection)
+            }
+        case .inspect(let origin, let caller, let program):
+            guard let grant = grants[origin.grant] else { throw HTTPFrame.Malformed() }
+            let pool = UpstreamPool(for: makePipe(caller), program: makePipe(program), worker: self)
+            add(HTTPConnection(pool, inspection: Inspection(origin: origin, grant: grant, worker: self)))
+        case .route(let number, nil): routes[number] = nil
+        case .route(let number, let route?):
+            guard let known = routes[number] else {
+                routes[number] = BalancedRoute(route)
+                return
+            }
+            known.balancer.adopt(route)
+            for connection in connections.values where connection.pool.route === known {
+                schedule(connection)
+            }
+        case .balance(let stream, let number):
+            guard let route = routes[number] else { throw HTTPFrame.Malformed() }
+            add(
+                HTTPConnection(
+                    UpstreamPool(for: makePipe(stream), route: route, worker: self), inspection: nil))
+        case .opened(let stream, let link):
+            guard let pipe = pipes[HTTPStreamKey(stream)] else { return }
+            (pipe.link, pipe.isOpened) = (link, true)
+        case .sync(let measuresBacklog): syncs.append(measuresBacklog)
+        }
+    }
+
+    private func add(_ connection: HTTPConnection) {
+        connections[ObjectIdentifier(connection)] = connection
+        schedule(connection)
+    }
+
+    // MARK: Running
+
+    func schedule(_ connection: HTTPConnection?) {
+        guard let connection, !connection.isScheduled else { return }
+        connection.isScheduled = true
+        scheduled.append(connection)
+    }
+
+    /// Runs the connections that the last frames have affected.
+    func run(at now: MonotonicTime) {
+        self.now = now
+        var index: Int = 0
+        while index < scheduled.count {
+            let connection: HTTPConnection = scheduled[index]
+            index += 1
+            connection.isScheduled = false
+            connection.run(at: now)
+            if connection.isOver {
+                connections[ObjectIdentifier(connection)] = nil
+            } else if connection.deadline != nil {
+                timed[ObjectIdentifier(connection)] = connection
+            }
+        }
+        scheduled.removeAll(keepingCapacity: scheduled.capacity <= 256)
+        while !syncs.isEmpty {
+            sendCounts()
+            send(.synced(backlog: syncs.removeFirst() ? UInt32(clamping: backlog) : 0))
+        }
+    }
+
+    /// Handles deadlines, and reports. Returns whether it must be called again even if no frame arrives.
+    func tick(at now: MonotonicTime) -> Bool {
+        for connection in timed.values where connection.deadline.map({ $0 <= now }) == true {
+            schedule(connection)
+        }
+        run(at: now)
+        timed = timed.filter { !$0.value.isOver && $0.value.deadline != nil }
+        sendCounts()
+        return !timed.isEmpty
+    }
+
+    /// The program's bytes that haven't returned to the sidecar yet, including those of closed pipes.
+    private var backlog: Int {
+        connections.values.reduce(0) { $0 + $1.undeliveredByteCount }
+            + pipes.values.reduce(0) { $0 + ($1.connection == nil ? $1.unsentByteCount : 0) }
+    }
+
+    // MARK: Pipes
+
+    private func makePipe(_ id: UInt32) -> HTTPPipe {
+        let pipe = HTTPPipe(id, worker: self)
+        pipes[HTTPStreamKey(id)] = pipe
+        return pipe
+    }
+
+    func openUpstream(for caller: HTTPPipe, preferred: LinkID?) -> HTTPPipe {
+        repeat { lastStream &+= 2 } while pipes[HTTPStreamKey(lastStream)] != nil
+        let pipe: HTTPPipe = makePipe(lastStream)
+        (pipe.connection, pipe.link) = (caller.connection, preferred)
+        send(.open(pipe.id, connection: caller.id, preferred: preferred))
+        return pipe
+    }
+
+    func remove(_ pipe: HTTPPipe) { pipes[HTTPStreamKey(pipe.id)] = nil }
+
+    // MARK: Reports
+
+    func handle(_ event: RequestEvent, from origin: HTTPOrigin) {
+        switch event {
+        case .counted(let rule, let outcome, let latency):
+            counts[Series(grant: origin.grant, rule: rule), default: RequestCounts()].add(
+                outcome, latency: latency)
+        case .refused(let request, let refusal, let isEnforced):
+            if refusals.isEmpty || now - refusalsSince >= Limits.requestRecordsPeriod {
+                (refusals, refusalsSince) = ([:], now)
+            }
+            refusals[origin.grant, default: 0] += 1
+            guard refusals[origin.grant, default: 0] <= Limits.requestRecordsMaximum else { return }
+            send(.refused(origin, request: request, refusal, isEnforced: isEnforced))
+        }
+    }
+
+    private func sendCounts() {
+        for (series, counts) in counts { send(.counted(grant: series.grant, rule: series.rule, counts)) }
+        for (number, route) in routes {
+            for summary in route.balancer.takeSummaries(at: now) { send(.summary(summary, route: number)) }
+        }
+        if retries > 0 { send(.retried(retries)) }
+        (counts, retries) = ([:], 0)
+    }
+}
+
+extension Limits {
+    /// The refusals of one caller at one port that are recorded in each period. A scanner must not displace all other records.
+    static let requestRecordsMaximum: Int = 100
+    static let requestRecordsPeriod: MonotonicTime.Duration = .seconds(10)
+}

@@ -1,0 +1,166 @@
+// The choice of an instance for each request. Pure: the time is an argument.
+//
+// Theory of operation
+//
+//   left out? ─▶ versions by their shares ─▶ a trial ─▶ the nearest that are neither busy nor slow ─▶ the one whose turn it is
+//
+//   The first three steps are those of `InstanceChoice`. Its comparison of average latencies doesn't suit requests: their duration
+//   depends more on the request than on the instance, and one slow request would starve an instance for minutes.
+
+import Identity
+import Primitives
+import Workloads
+
+package struct RequestBalancer {
+    /// A request that waits for its answer.
+    package struct Ticket {
+        fileprivate let link: LinkID
+        fileprivate let number: FlowHandle
+        fileprivate let startedAt: MonotonicTime
+    }
+
+    package enum Result { case succeeded, failed, cancelled }
+
+    private struct Member {
+        var state: RequestRoute.State
+        var candidate: InstanceChoice.Candidate
+        var turn: UInt64 = 0
+        /// A slow instance is skipped until then, and can recover with its next answer.
+        var slowUntil = MonotonicTime(nanoseconds: 0)
+        /// In nanoseconds. It falls with one fast answer, and rises only with many slow answers in a row.
+        var latency: UInt64 = 0
+        var lastDuration: UInt64?
+        /// Nil if nothing has happened since the last summary.
+        var summary: RequestSummary?
+
+        var load: Int { candidate.experience.open }
+
+    }
+
+    private var members: [Member] = []
+    private var shares: VersionShares?
+    private var spread: FlowSpread
+    private var sequence: UInt64 = 0
+
+    package init(_ route: RequestRoute) {
+        spread = FlowSpread(at: route.point)
+        adopt(route)
+    }
+
+    package mutating func adopt(_ route: RequestRoute) {
+        shares = route.split.map(VersionShares.init)
+        members = route.instances.map { instance in
+            var member: Member =
+                index(of: instance.link).map { members[$0] }
+                ?? Member(
+                    state: instance.state,
+                    candidate: .init(link: instance.link, version: VersionPrefix(stated: instance.version)))
+            member.state = instance.state
+            member.candidate.locality = instance.locality
+            return member
+        }
+    }
+
+    private func index(of link: LinkID?) -> Int? { members.firstIndex { $0.candidate.link == link } }
+
+    /// Nil if the route doesn't list the instance.
+    package func state(of link: LinkID?) -> RequestRoute.State? { index(of: link).map { members[$0].state } }
+
+    package func hasOpenInstance(besides link: LinkID?) -> Bool {
+        members.contains { $0.state == .open && $0.candidate.link != link }
+    }
+
+    // MARK: Choosing
+
+    /// Returns nil if no instance is open.
+    package mutating func choose(avoiding avoided: LinkID? = nil, at now: MonotonicTime) -> LinkID? {
+        if members.count == 1 { return hasOpenInstance(besides: avoided) ? members[0].candidate.link : nil }
+        var eligible: [InstanceChoice.Candidate] = InstanceChoice.healthy(
+            members.compactMap { $0.state == .open && $0.candidate.link != avoided ? $0.candidate : nil },
+            at: now)
+        if let shares { eligible = InstanceChoice.ofVersion(eligible, shares, spread.next()) }
+        let trial: Int? = eligible.first { $0.experience.wantsTrial(at: now) }.flatMap { index(of: $0.link) }
+        guard let chosen = trial ?? next(among: eligible.compactMap { index(of: $0.link) }, at: now) else {
+            return nil
+        }
+        sequence += 1
+        members[chosen].turn = sequence
+        return members[chosen].candidate.link
+    }
+
+    private func next(among eligible: [Int], at now: MonotonicTime) -> Int? {
+        guard
+            let idlest = eligible.min(by: {
+                (members[$0].load, members[$0].turn) < (members[$1].load, members[$1].turn)
+            })
+        else { return nil }
+        for locality in Locality.allCases {
+            let tier: [Int] = eligible.filter { members[$0].candidate.locality == locality }
+            guard let least = tier.lazy.map({ members[$0].load }).min(),
+                least <= 4 * members[idlest].load + 100
+            else { continue }
+            let ready: [Int] = tier.filter {
+                members[$0].load <= 2 * least + 8
+                    && now >= members[$0].slowUntil
+            }
+            if let next = ready.min(by: { members[$0].turn < members[$1].turn }) { return next }
+        }
+        return idlest
+    }
+
+    // MARK: Results
+
+    package mutating func start(on link: LinkID?, at now: MonotonicTime) -> Ticket? {
+        guard let link, let index = index(of: link) else { return nil }
+        sequence += 1
+        let ticket = Ticket(link: link, number: FlowHandle(number: sequence), startedAt: now)
+        members[index].candidate.experience.begin(ticket.number, at: now)
+        summarize(index) { $0.requests += 1 }
+        return ticket
+    }
+
+    package mutating func finish(_ ticket: Ticket, _ result: Result, at now: MonotonicTime) {
+        // An instance that has left the route and returned doesn't know its earlier requests.
+        guard let index = index(of: ticket.link), members[index].load > 0 else { return }
+        let duration: MonotonicTime.Duration = now - ticket.startedAt
+        if result == .succeeded {
+            members[index].candidate.experience.succeeded()
+            measure(index, duration, at: now)
+        } else if result == .failed || duration >= Limits.answerTimeout {
+            _ = members[index].candidate.experience.failed(ticket.number, RequestSummary.pauseReason, at: now)
+            summarize(index) { $0.failures += 1 }
+        }
+        members[index].candidate.experience.end(ticket.number)
+    }
+
+    /// An instance is judged only when it answers, because an old latency may stem from requests that were slow everywhere.
+    private mutating func measure(_ index: Int, _ duration: MonotonicTime.Duration, at now: MonotonicTime) {
+        let latency: UInt64 = min(duration.nanoseconds, members[index].latency * 5 / 4 + 100_000)
+        (members[index].latency, members[index].lastDuration) = (latency, duration.nanoseconds)
+        let isSlow: Bool =
+            latency > 10_000_000
+            && members.contains { other in
+                other.state == .open && other.lastDuration.map { latency > 3 * $0 + 10_000_000 } == true
+            }
+        members[index].slowUntil = isSlow ? now + min(.init(nanoseconds: 10 * latency), .seconds(10)) : now
+    }
+
+    private mutating func summarize(_ index: Int, _ change: (inout RequestSummary) -> Void) {
+        var summary: RequestSummary =
+            members[index].summary ?? RequestSummary(link: members[index].candidate.link)
+        change(&summary)
+        members[index].summary = summary
+    }
+
+    package mutating func takeSummaries(at now: MonotonicTime) -> [RequestSummary] {
+        members.indices.compactMap { index in
+            var summary: RequestSummary? = members[index].summary.take()
+            summary?.hasUnanswered = members[index].load > 0
+            // The only instance is never left out.
+            if members.count > 1, let end = members[index].candidate.experience.pause?.end, now < end {
+                summary?.pause = end - now
+            }
+            return summary
+        }
+    }
+}
