@@ -37,7 +37,7 @@ struct ExplainedRequest: CustomStringConvertible {
 }
 
 extension RequestGrant {
-    /// One line for each list of rules that restricts the caller.
+    /// A line for each list of rules that restricts the caller.
     var notes: [String] {
         func list(_ rules: [RequestRule]) -> String { rules.map(\.description).joined(separator: ", ") }
         var notes: [String] = rules.map { ["only these requests are allowed: \(list($0))"] } ?? []

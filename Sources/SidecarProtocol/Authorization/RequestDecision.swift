@@ -10,7 +10,7 @@ package struct RequestGrant: Hashable, Sendable {
     package let caller: String
     /// Nil for any request.
     package let rules: [RequestRule]?
-    /// One for each policy in force that restricts this caller.
+    /// The rules of each policy in force that restricts this caller.
     package let restrictions: [RequestRestriction]
 
     package init(caller: String, rules: [RequestRule]?, restrictions: [RequestRestriction] = []) {

@@ -5,7 +5,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// One HTTP/2 request and its response.
+/// An HTTP/2 request and its response.
 final class HTTP2Call {
     /// A request for as long as it may be sent again.
     struct Replay {

@@ -1,4 +1,4 @@
-// One HTTP/2 connection of the HTTP process, with the buffers and the flow control of its streams.
+// An HTTP/2 connection of the HTTP process, with the buffers and the flow control of its streams.
 //
 // A stream gets more window only as its counterpart passes the bytes on, so a stalled reader holds back its own stream and no other.
 
