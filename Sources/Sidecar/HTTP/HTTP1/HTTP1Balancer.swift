@@ -3,8 +3,8 @@
 // Theory of operation
 //
 //   Requests and responses pass byte for byte, and are parsed only to find where they end. One request is in progress at a time.
-//   Whatever isn't an ordinary exchange turns the connection into a tunnel to its current instance: a WebSocket, a last response, an
-//   error of syntax, a failure. The callee then answers as it would without balancing, so this relay has no responses of its own.
+//   Any other case turns the connection into a tunnel to its current instance: a WebSocket, a last response, a
+//   syntax error or a failure. The callee then answers as it would without balancing, so this relay has no responses of its own.
 
 import NIOCore
 import Primitives

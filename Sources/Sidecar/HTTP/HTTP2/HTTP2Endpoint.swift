@@ -74,7 +74,7 @@ final class HTTP2Endpoint {
     /// The last stream of a GOAWAY that this server has sent, or this client has received.
     private var goAway: (lastStream: HTTP2StreamID, code: HTTP2ErrorCode)?
 
-    /// A client that doesn't read must not make responses pile up. A client of ours always reads, so that two endpoints can't deadlock.
+    /// A client that doesn't read must not make responses pile up. Only servers pause, so that two endpoints can't deadlock.
     private static let pausingOutputBytes: Int = 1 << 20
     /// Flow control keeps data below this, so only a flood of other frames reaches it.
     private static let outputBytesMaximum: Int = 128 << 20

@@ -1,11 +1,10 @@
-// Adjusts the frames that pass between a peer and SwiftNIO, in the cases in which SwiftNIO is stricter than common peers.
-// It reads only frame headers. SwiftNIO still validates everything that it gets.
+// Works around the cases in which SwiftNIO is stricter than common HTTP/2 peers. The adapter reads only frame headers.
 //
-//   A server that states no stream limit has none, but SwiftNIO would stop at 100.   The first SETTINGS gets a default.
-//   SwiftNIO applies its own limits only once they are acknowledged.                 The acknowledgement is moved forward.
-//   SwiftNIO can't send headers that exceed one frame.                               It gets the largest frame size, and they are split here.
-//   gRPC resets calls that it never started, which would end the connection.         Those resets are dropped.
-//   gRPC may send a status twice at a deadline, which would end the connection.      It moves to a stream that SwiftNIO ignores.
+//   - SwiftNIO opens at most 100 streams if a server sets no limit. The adapter adds a higher default to the first SETTINGS frame.
+//   - SwiftNIO applies its own limits only after the peer acknowledges them. The adapter inserts that acknowledgement early.
+//   - SwiftNIO can't send headers that exceed one frame. The adapter raises SwiftNIO's frame size, and splits the headers itself.
+//   - gRPC resets calls that it never started, which SwiftNIO treats as a connection error. The adapter drops those resets.
+//   - gRPC may send a status twice, which is also a connection error. The adapter moves the duplicate to an ignored stream.
 
 import NIOCore
 import Primitives

@@ -15,7 +15,7 @@ final class HTTP2Relay: HTTPRelay {
     private var declined: [HTTP2Stream] = []
     private var now = MonotonicTime(nanoseconds: 0)
 
-    /// Set if the program doesn't speak HTTP/2. Until then, requests get an answer that says so.
+    /// Set if the program doesn't speak HTTP/2. Requests get an error response until this time.
     private(set) var deadline: MonotonicTime?
 
     /// How often a request moves before any byte of it is sent.
