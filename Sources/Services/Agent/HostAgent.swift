@@ -158,15 +158,16 @@ final class HostAgent {
 
     private func reconcile() throws {
         let paths: MeshPaths = paths
-        let groups = try VolumeGroup.known(paths)
+        let ownName = ImageHost.ownName(paths)
+        // The domain is looked up once. If it appeared between two lookups, the snapshots of its groups would seem unused.
+        let domain: DomainHosts? = ownName == nil ? nil : DomainHosts.ofVolumes(paths)
+        let groups: [VolumeGroup] = try VolumeGroup.local(paths) + (domain?.groups() ?? [])
         let hasSites = SiteAgent.isNeeded(paths)
         if hasSites { start("sites", retry: .seconds(0)) { try SiteAgent(paths).run() } }
         // Exit if there is no work, because the agent's queries would keep an idle runner alive.
         if !hasSites, DomainHosts.running(paths) == nil, groups.allSatisfy(\.backups.isEmpty) {
             exit(0)
         }
-        let ownName = ImageHost.ownName(paths)
-        let domain: DomainHosts? = ownName == nil ? nil : DomainHosts.ofVolumes(paths)
         let view: VolumeView? = try domain?.volumeView()
         for job in volumes.desiredJobs(for: groups, domain, view) { start(job) }
         host = ownName ?? ""

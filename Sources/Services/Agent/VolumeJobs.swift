@@ -12,6 +12,7 @@ import Workloads
 package struct VolumeJobs {
     private let paths: MeshPaths
     package private(set) var controller = VolumeController()
+    private var unusedSnapshots = UnusedSnapshots()
 
     package init(_ paths: MeshPaths) { self.paths = paths }
 
@@ -41,19 +42,22 @@ package struct VolumeJobs {
     }
 
     /// Finishes interrupted transfers, and removes the snapshots that no group needs.
-    private func cleanupJobs(keeping groups: [VolumeGroup]) -> [AgentJob] {
+    private mutating func cleanupJobs(keeping groups: [VolumeGroup]) -> [AgentJob] {
         let copies: [VolumeRecord] = VolumeRecords(paths: paths).all.filter(\.isCopy)
         var jobs: [AgentJob] = copies.filter { HeldCopy.isUnfinished($0, paths) }.map { record in
-            AgentJob("the copy of \(record.volumes[0])") { _ = try HeldCopy(of: record.volumes, paths) }
+            AgentJob("the copy of \(record.volumes[0])") { [paths] in
+                _ = try HeldCopy(of: record.volumes, paths)
+            }
         }
         let unfinished: [String] = HeldCopy.abandoned(besides: copies, paths)
         if !unfinished.isEmpty {
             jobs.append(AgentJob("unfinished copies") { HeldCopy.remove(abandoned: unfinished) })
         }
         let used: [String] = groups.map { SnapshotStore.directory(.own, of: $0.volumes, in: paths) }
-        let unused: [String] = FileBytes.names(in: paths.snapshotsDirectory)
+        let candidates: [String] = FileBytes.names(in: paths.snapshotsDirectory)
             .filter { $0.hasPrefix("own-") && !$0.hasSuffix(".lock") }
             .map { "\(paths.snapshotsDirectory)/\($0)" }.filter { !used.contains($0) }
+        let unused: [String] = unusedSnapshots.removable(among: candidates, at: .current())
         if !unused.isEmpty {
             jobs.append(AgentJob("old snapshots") { for path in unused { _ = try? removeTree(path) } })
         }

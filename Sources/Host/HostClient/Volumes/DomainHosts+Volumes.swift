@@ -16,8 +16,12 @@ extension VolumeGroup {
 
     /// The groups of this host's own orders, which have no home, and those of the domain.
     package static func known(_ paths: MeshPaths) throws -> [VolumeGroup] {
-        guard let runner = try RunnerClient(paths) else { return [] }
-        return try DomainHosts(own: runner).groups() + (DomainHosts.ofVolumes(paths)?.groups() ?? [])
+        try local(paths) + (DomainHosts.ofVolumes(paths)?.groups() ?? [])
+    }
+
+    /// The groups of this host's own orders.
+    package static func local(_ paths: MeshPaths) throws -> [VolumeGroup] {
+        try RunnerClient(paths).map { try DomainHosts(own: $0).groups() } ?? []
     }
 
     /// Gives all members another home, in an epoch above all that any host has seen.

@@ -44,7 +44,7 @@ package enum FormerHome {
     private static func unchangedVolumes(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String] {
         let directory: String = SnapshotStore.directory(.own, of: group.volumes, in: paths)
         guard let sent = SentSnapshot(to: group.home, in: directory), !sent.lineages.isEmpty,
-            let there = try? HostInventory.lineages(on: group.home, paths),
+            let there = try lineagesAtHome(of: group, paths),
             let before = try? SnapshotStore.index(directory + "/index"),
             let sender = try? CopySender(ofFormer: group, paths), !sender.isDraft,
             let after = try? SnapshotStore.index(sender.snapshot.store.directory + "/index")
@@ -61,18 +61,19 @@ package enum FormerHome {
         guard let receipt = try? FileContent.read(CopySender.receipt(group, paths), atMost: 1_024),
             receipt == (try? CopySender(ofFormer: group, paths))?.receipt(from: group.home)
         else { return false }
-        // A home of an earlier release has no lineage to ask for.
-        guard let hosts = try DomainHosts.ofVolumes(paths)?.all() else { return false }
+        guard let there = try lineagesAtHome(of: group, paths) else { return true }
+        return CopyRules.mayDelete(LineageRecords(paths: paths).lineages(of: group.volumes), beside: there)
+    }
+
+    /// Returns nil for a home of an earlier release, which has no lineages. Throws if the home doesn't answer, so that the job is retried.
+    private static func lineagesAtHome(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String: Lineage]?
+    {
+        guard let hosts = try DomainHosts.ofVolumes(paths)?.all() else { return [:] }
         guard
             hosts.contains(where: {
                 $0.hostStatus.host == group.home && $0.hostStatus.details.lineages != nil
             })
-        else {
-            return true
-        }
-        let there: [String: Lineage] = try CommandError.at(group.home) {
-            try HostInventory.lineages(on: group.home, paths)
-        }
-        return CopyRules.mayDelete(LineageRecords(paths: paths).lineages(of: group.volumes), beside: there)
+        else { return nil }
+        return try CommandError.at(group.home) { try HostInventory.lineages(on: group.home, paths) }
     }
 }

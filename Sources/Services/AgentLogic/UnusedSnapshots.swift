@@ -1,0 +1,19 @@
+import Primitives
+
+/// Decides when a snapshot that belongs to no volume group may be removed.
+///
+/// The orders of a group's services arrive one at a time, so the group appears split for a moment when its home changes. The former
+/// home still needs the snapshot to find out which volumes have later writes.
+package struct UnusedSnapshots {
+    private static let gracePeriod: MonotonicTime.Duration = .seconds(10)
+
+    private var unusedSince: [String: MonotonicTime] = [:]
+
+    package init() {}
+
+    /// - Parameter unused: all snapshots that no group uses now.
+    package mutating func removable(among unused: [String], at now: MonotonicTime) -> [String] {
+        unusedSince = Dictionary(unused.map { ($0, unusedSince[$0] ?? now) }, uniquingKeysWith: min)
+        return unused.filter { now - (unusedSince[$0] ?? now) >= Self.gracePeriod }
+    }
+}
