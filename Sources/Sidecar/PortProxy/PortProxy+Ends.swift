@@ -28,18 +28,11 @@ extension PortProxy {
     ///
     /// - Parameter error: the errno that was taken from the socket, or 0.
     func fail(_ connection: UnsafeMutablePointer<PortProxyConnection>, isClient: Bool, error: Int32) -> Bool {
-        var hasEnd: Bool = false
-        if !connection.pointee[hasEnded: isClient] {
-            let rest = Socket.readRemainder(of: connection.pointee[socket: isClient], after: error)
-            rest.bytes.withUnsafeBytes { connection.pointee[unsent: !isClient].append($0) }
-            connection.pointee.count(rest.bytes.count, isFromClient: isClient)
-            hasEnd = rest.hasEnd
-        }
         connection.pointee.stage = .resetting
         resets.append(
             PendingReset(
                 connection: connection, number: connection.pointee.number, isToClient: !isClient,
-                hasEnd: hasEnd,
+                error: error, hasInput: !connection.pointee[hasEnded: isClient],
                 deadline: .beforeReset(at: .current())))
         return false
     }
@@ -52,12 +45,11 @@ extension PortProxy {
             let connection: UnsafeMutablePointer<PortProxyConnection> = reset.connection
             let sink: Int32 = connection.pointee[socket: reset.isToClient]
             let isAlive: Bool =
-                connection.pointee[unsent: reset.isToClient].send(to: sink) && !Socket.hasFailed(sink)
-            let unsent: Int = connection.pointee[unsent: reset.isToClient].count
-            if unsent == 0, reset.hasEnd {
-                reset.hasEnd = false
-                shutdown(sink, Int32(SHUT_WR))
-            }
+                forwardRemainder(of: &reset) && !Socket.hasFailed(sink)
+            let unsent: Int =
+                connection.pointee[unsent: reset.isToClient].count
+                + (reset.hasInput
+                    ? Socket.unreadByteCount(of: connection.pointee[socket: !reset.isToClient]) : 0)
             let left: Int = unsent + Socket.unacknowledgedByteCount(of: sink)
             if isAlive, left > 0, reset.deadline.check(left, at: now) == nil {
                 resets.append(reset)
@@ -65,6 +57,26 @@ extension PortProxy {
                 end(connection, .workloadReset, isReset: true)
             }
         }
+    }
+
+    /// The failed socket may hold megabytes, so it is read only as fast as the other side takes them. Returns false if that side has failed.
+    private func forwardRemainder(of reset: inout PendingReset) -> Bool {
+        let connection: UnsafeMutablePointer<PortProxyConnection> = reset.connection
+        let source: Int32 = connection.pointee[socket: !reset.isToClient]
+        let sink: Int32 = connection.pointee[socket: reset.isToClient]
+        while connection.pointee[unsent: reset.isToClient].send(to: sink) {
+            guard reset.hasInput, connection.pointee[unsent: reset.isToClient].isEmpty else { return true }
+            let count: Int = recv(source, scratch.baseAddress, scratch.count, Int32(MSG_DONTWAIT))
+            reset.hasInput = count > 0 || count < 0 && errno == EINTR
+            if count > 0 {
+                connection.pointee[unsent: reset.isToClient].append(
+                    UnsafeRawBufferPointer(rebasing: scratch[..<count]))
+                connection.pointee.count(count, isFromClient: !reset.isToClient)
+            } else if count == 0, Socket.isEndClean(after: reset.error) {
+                shutdown(sink, Int32(SHUT_WR))
+            }
+        }
+        return false
     }
 
     // MARK: After the program's exit
@@ -125,7 +137,9 @@ struct PendingReset {
     let connection: UnsafeMutablePointer<PortProxyConnection>
     let number: UInt64
     let isToClient: Bool
-    /// Whether a FIN is still to be passed on.
-    var hasEnd: Bool
+    /// The errno that was taken from the failed socket, or 0.
+    let error: Int32
+    /// Whether the failed socket may still have bytes or a FIN to pass on.
+    var hasInput: Bool
     var deadline: ProgressDeadline
 }

@@ -3,6 +3,7 @@
 import os
 import random
 import re
+import select
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -106,15 +107,18 @@ def check_large_tunnel(scene: Scene) -> None:
 
 @mesh_only
 def check_waiting_bytes(scene: Scene) -> None:
-    """A client keeps sending behind a request that has no response yet."""
-    memory = Memory(scene)
+    """A client keeps sending behind a request that has no response yet, and then resets its connection."""
+    memory, pairs = Memory(scene), []
     for fields in ((), UPGRADE):
-        client, _, _ = scene.begin(request("GET /open/", *fields))
+        client, program, _ = scene.begin(request("GET /open/", *fields))
+        pairs.append((client, program))
         client.fill(request() * 1000, 1 << 26)
         memory.sample()
-    # The resets come last, because a sidecar then takes over the bytes that its kernel has buffered.
-    for end in scene.ends:
-        end.reset()
+    for client, _ in pairs:
+        client.reset()
+    for _, program in pairs:
+        assert select.select([program.socket], [], [], TIMEOUT)[0], "the reset didn't reach the program"
+    memory.sample()
 
 
 @mesh_only
