@@ -51,6 +51,10 @@ struct PolicyApply: Command {
         }
         notes += draft.notes
         let rollout = try PolicyRollout(try draft.signed(), paths, within: within)
+        // A sidecar may have been silent during the first check, or may have started since.
+        if let problem = try RequestRuleSupport.problem(with: file.rules, paths) {
+            throw CommandError("\(source.file) is signed, but \(problem)", fix: RequestRuleSupport.fix)
+        }
         return rollout.answer("\(source.file) is signed", notes: notes, json: options.json)
     }
 }

@@ -10,13 +10,18 @@ enum RequestRuleSupport {
     static let fix: String = "run mesh upgrade, or remove the rules with requests"
 
     /// Names the hosts and local sidecars that would ignore these rules; nil if there are none.
-    static func problem(with rules: [PolicyRule], _ paths: MeshPaths) throws(CommandError) -> String? {
+    static func problem(with rules: [PolicyRule], _ paths: MeshPaths, instances: [Instance]? = nil)
+        throws(CommandError) -> String?
+    {
         guard rules.contains(where: { $0.kind == .requests }) else { return nil }
-        let hosts: [String] = KnownHosts.saved(paths).values.filter { !$0.enforcesRequestRules && !$0.isOwn }
-            .map {
-                "host \($0.name)"
-            }
-        let sidecars: [String] = try Instance.all(in: paths).filter {
+        let hosts: [String] = try KnownHosts.read(paths).values.filter {
+            !$0.enforcesRequestRules && !$0.isOwn
+        }
+        .map {
+            "host \($0.name)"
+        }
+        let local: [Instance] = if let instances { instances } else { try Instance.all(in: paths) }
+        let sidecars: [String] = local.filter {
             (try? $0.status.get()) != nil && $0.report["enforces_request_rules"].bool != true
         }.map { "the sidecar of \($0.workload)" }
         let names: [String] = Set(hosts + sidecars).sorted()

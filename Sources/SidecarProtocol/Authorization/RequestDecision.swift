@@ -88,7 +88,19 @@ extension Authorizer {
             // The policy knows a workload's own published port by the program's port.
             let named: ServicePort =
                 peer.workload == .outsideClients ? configuration.programPort(of: port) : port
-            let question: PolicyQuestion = .flow(from: peer, to: standing.subject, named)
+            var question: PolicyQuestion = .flow(from: peer, to: standing.subject, named)
+            // A denial must also hold on the other ports that lead to the same port of the program.
+            let target: ServicePort = configuration.programPort(of: port)
+            let aliases: [ServicePort] = ([target] + configuration.targets.keys).filter {
+                $0 != named && configuration.programPort(of: $0) == target
+            }
+            for name in [question] + question.beside {
+                for alias in aliases {
+                    var other = PolicyQuestion(from: name.from, to: name.to, port: alias)
+                    other.mayAllow = false
+                    question.beside.append(other)
+                }
+            }
             restrictions = policy.policies.compactMap {
                 $0.requestRestriction(question, at: policy.time(at: now))
             }

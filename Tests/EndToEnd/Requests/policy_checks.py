@@ -217,6 +217,9 @@ def policy_old_host(_):
         expect(done.returncode != 0, f"the rules aren't refused: {done}")
         expect_words(done.stderr, old.name, "upgrade")
         expect("no-admin" not in domain.other.run("mesh policy show"), "the refused policy is in force")
+        Path(f"{domain.other.name}/state/node/hosts").write_bytes(b"")
+        done = attempt(f"{domain.other.prefix} mesh policy apply {policy_file(deny('GET /items/admin/*'))}")
+        expect(done.returncode != 0, f"the rules are accepted without a list of the hosts: {done}")
         domain.other.run(f"mesh hosts remove {old.name}")
         sign(domain, deny("GET /items/admin/*"))
 

@@ -4,6 +4,7 @@ import HostSupport
 import Identity
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 package struct NodeQuery: ~Copyable {
@@ -82,7 +83,18 @@ package struct NodeQuery: ~Copyable {
 extension KnownHosts {
     /// The hosts that this host's node has saved, by name.
     package static func saved(_ paths: MeshPaths) -> [String: KnownHost] {
-        let bytes = try? FileContent.read(paths.knownHostsFile, atMost: Limits.hostsFileBytesMaximum)
-        return bytes.flatMap { try? KnownHosts(canonical: $0) }?.hosts ?? [:]
+        (try? read(paths)) ?? [:]
+    }
+
+    /// Like `saved`, but fails if the file exists and can't be read.
+    package static func read(_ paths: MeshPaths) throws(CommandError) -> [String: KnownHost] {
+        guard FileStatus(paths.knownHostsFile) != nil else { return [:] }
+        let bytes: [UInt8] = try FileContent.read(paths.knownHostsFile, atMost: Limits.hostsFileBytesMaximum)
+        guard let known = try? KnownHosts(canonical: bytes) else {
+            throw CommandError(
+                "the list of hosts in \(paths.knownHostsFile) is damaged",
+                fix: "check the versions in mesh hosts, and then remove the file")
+        }
+        return known.hosts
     }
 }

@@ -55,6 +55,33 @@ import Workloads
         #expect(vault.portRelay.description == "mesh/shop-vault")
     }
 
+    @Test(
+        "a denied request is denied on every port that leads to the same port of the program",
+        arguments: [80, 81, 8080] as [UInt16])
+    func requestAliases(denied: UInt16) throws {
+        var own = WorkloadConfiguration(workload: vault)
+        own.serves = [80, 81, 8080, 90].map { ServicePort($0, .tcp) }
+        own.targets = [own.serves[0]: 8080, own.serves[1]: 8080]
+        own.accepts = [.init(from: PolicyFixture.pattern("shop/web"), ports: [])]
+        func allowed(by action: PolicyRule.Action, from caller: WorkloadName) throws -> [UInt16] {
+            var rule = PolicyFixture.rule(action, ports: [denied])
+            rule.requests = try RequestRule.list(["GET /a"])
+            var document = fixture.document(unmatched: action == .deny ? .configs : .deny)
+            document.allRules = [rule]
+            var callee = end(own, [], .configs)
+            callee.policy = CompiledPolicy(document, head: PolicyFixture.head)
+            return own.serves.filter {
+                DecisionPreview.requests(callee, from: PolicySubject(caller), port: $0, at: now).decide(
+                    "GET", Array("/a".utf8)) == .allowed(rule: "any")
+            }.map(\.port)
+        }
+        let peer = try WorkloadName(namespace: "shop", name: "web")
+        for caller in [peer, .gateway, .outsideClients] {
+            #expect(try allowed(by: .deny, from: caller) == [90])
+        }
+        #expect(try allowed(by: .allow, from: peer) == [denied])
+    }
+
     private var gateway: WorkloadConfiguration {
         var gateway = portRelay.withoutRelay
         gateway.workload = .gateway
