@@ -42,6 +42,9 @@ package struct RequestBalancer {
     private var spread: FlowSpread
     private var sequence: UInt64 = 0
 
+    /// In nanoseconds. A busy host's scheduler delays single programs by tens of milliseconds, which says nothing about an instance.
+    private static let slowMargin: UInt64 = 50_000_000
+
     package init(_ route: RequestRoute) {
         spread = FlowSpread(at: route.point)
         adopt(route)
@@ -138,9 +141,9 @@ package struct RequestBalancer {
         let latency: UInt64 = min(duration.nanoseconds, members[index].latency * 5 / 4 + 100_000)
         (members[index].latency, members[index].lastDuration) = (latency, duration.nanoseconds)
         let isSlow: Bool =
-            latency > 10_000_000
+            latency > Self.slowMargin
             && members.contains { other in
-                other.state == .open && other.lastDuration.map { latency > 3 * $0 + 10_000_000 } == true
+                other.state == .open && other.lastDuration.map { latency > 3 * $0 + Self.slowMargin } == true
             }
         members[index].slowUntil = isSlow ? now + min(.init(nanoseconds: 10 * latency), .seconds(10)) : now
     }

@@ -31,7 +31,7 @@ struct RequestBalancerTests {
     func even() {
         #expect(counts { ($1 % 10 == 0 ? 2_000 : UInt64(1 + $0), .succeeded) } == [100, 100, 100])
         #expect(counts { ($1 < 150 ? 100 : 1, .succeeded) } == [100, 100, 100])
-
+        #expect(counts { instance, _ in (instance == 0 ? 30 : 1, .succeeded) } == [100, 100, 100])
     }
 
     @Test("a slow, hanging or failing instance gets few requests")
