@@ -89,6 +89,9 @@ extension Confinement {
 
 extension SystemCalls {
 
+    /// With MSG_FASTOPEN, sending could connect an inherited socket to another address.
+    private static let fastOpen: Int32 = 0x2000_0000
+
     fileprivate static let http: [SystemCall] =
         [
             SystemCall("epoll_ctl", SYS_epoll_ctl, because: "the event loop"),
@@ -98,7 +101,9 @@ extension SystemCalls {
             SystemCall("write", SYS_write, because: "the event loop"),
             SystemCall("writev", SYS_writev, because: "the text of a crash"),
             SystemCall("recvfrom", SYS_recvfrom, because: "the channel to the sidecar"),
-            SystemCall("sendto", SYS_sendto, because: "the channel to the sidecar"),
+            SystemCall(
+                "sendto", SYS_sendto, .lacks(3, fastOpen), only: "not MSG_FASTOPEN",
+                because: "the channel to the sidecar"),
             SystemCall("close", SYS_close, because: "descriptors"),
         ] + oldHTTPCalls
 
