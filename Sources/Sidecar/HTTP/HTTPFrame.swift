@@ -21,19 +21,25 @@ enum HTTPFrame {
     private static let headerBytes: Int = 9
 
     func write(to output: inout ByteBuffer) {
-        func header(_ kind: UInt8, _ stream: UInt32, _ number: Int) {
-            output.writeMultipleIntegers(kind, stream, UInt32(number))
+        // The header and the bytes share one access to the buffer, because each access has a noticeable cost.
+        func append(_ kind: UInt8, _ stream: UInt32, _ number: Int, _ bytes: UnsafeRawBufferPointer? = nil) {
+            let size: Int = Self.headerBytes + (bytes?.count ?? 0)
+            output.writeWithUnsafeMutableBytes(minimumWritableBytes: size) { room in
+                room[0] = kind
+                room.storeBytes(of: stream.bigEndian, toByteOffset: 1, as: UInt32.self)
+                room.storeBytes(of: UInt32(number).bigEndian, toByteOffset: 5, as: UInt32.self)
+                if let bytes {
+                    UnsafeMutableRawBufferPointer(rebasing: room[Self.headerBytes...]).copyMemory(from: bytes)
+                }
+                return size
+            }
         }
         switch self {
-        case .message(let bytes):
-            header(0, 0, bytes.count)
-            output.writeBytes(bytes)
-        case .data(let stream, let bytes):
-            header(1, stream, bytes.count)
-            output.writeBytes(bytes)
-        case .credit(let stream, let count): header(2, stream, count)
-        case .end(let stream): header(3, stream, 0)
-        case .reset(let stream, let reason): header(4, stream, Int(reason.rawValue))
+        case .message(let bytes): bytes.withUnsafeBytes { append(0, 0, $0.count, $0) }
+        case .data(let stream, let bytes): append(1, stream, bytes.count, bytes)
+        case .credit(let stream, let count): append(2, stream, count)
+        case .end(let stream): append(3, stream, 0)
+        case .reset(let stream, let reason): append(4, stream, Int(reason.rawValue))
         }
     }
 

@@ -19,8 +19,8 @@ final class HTTPLink: StreamLink {
 
     private let channel: any HTTPFrameSink
     private var streams: [HTTPStreamKey: Stream] = [:]
-    /// The streams that have received bytes in the current read.
-    private var receivers: [Stream] = []
+    /// The stream of the latest data frames. They are passed on together, before another stream's frame needs a buffer.
+    private var receiver: (id: UInt32, end: any StreamEnd)?
     private var lastStream: UInt32 = .max
 
     init(_ channel: any HTTPFrameSink) { self.channel = channel }
@@ -77,11 +77,12 @@ final class HTTPLink: StreamLink {
         switch frame {
         case .message: break
         case .data(let id, let bytes):
+            if receiver?.id != id { receiveComplete() }
             guard let stream = streams[HTTPStreamKey(id)], !stream.hasReceivedEnd else { return }
             var copy: ByteBuffer = ByteBufferAllocator().buffer(capacity: bytes.count)
             copy.writeBytes(bytes)
             stream.end.receive(copy)
-            if receivers.last !== stream { receivers.append(stream) }
+            receiver = (id, stream.end)
         case .credit(let id, let count):
             guard let stream = streams[HTTPStreamKey(id)] else { return }
             let wasBlocked: Bool = stream.window <= 0
@@ -98,10 +99,7 @@ final class HTTPLink: StreamLink {
         }
     }
 
-    func receiveComplete() {
-        for stream in receivers { stream.end.receiveComplete() }
-        receivers.removeAll(keepingCapacity: receivers.capacity <= 256)
-    }
+    func receiveComplete() { receiver.take()?.end.receiveComplete() }
 
     /// Resets all streams, because the process has exited.
     func close() {

@@ -61,8 +61,10 @@ extension SidecarCore {
 
     // MARK: Connections
 
-    var flowsAndBalancedConnections: [FlowHandle: Flow] {
-        flows.merging(balancing.connections) { flow, _ in flow }
+    func flowsAndBalancedConnections(where isIncluded: (Flow) -> Bool) -> [FlowHandle: Flow] {
+        flows.filter { isIncluded($0.value) }.merging(balancing.connections.filter { isIncluded($0.value) }) {
+            flow, _ in flow
+        }
     }
 
     /// The connection that an upstream flow belongs to.
@@ -178,10 +180,6 @@ extension SidecarCore {
         return RequestRoute.Instance(
             link: id, state: state, locality: locality(of: id),
             version: links[id]?.peer?.subject.version ?? "")
-    }
-
-    private mutating func verdict(_ port: ServicePort, on id: LinkID) -> Verdicts.Port? {
-        links[id]?.verdicts?.ports.first { $0.port == port }
     }
 
     private mutating func add(_ summary: RequestSummary, route number: Int) {

@@ -271,8 +271,8 @@ extension SidecarCore {
     }
 
     mutating func cutCalls(to name: WorkloadName, _ port: UInt16?) {
-        let open = flowsAndBalancedConnections.filter {
-            $1.direction == .outbound && $1.workload == name && $1.port.port == port ?? $1.port.port
+        let open = flowsAndBalancedConnections {
+            $0.direction == .outbound && $0.workload == name && $0.port.port == port ?? $0.port.port
         }
         for id in open.keys.sorted() { cut(id, .policy, notifyPeer: true) }
     }
@@ -309,7 +309,7 @@ extension SidecarCore {
         switch direction {
         case .inbound: return authorizer.mayAccept(peer, port: port, at: now)
         case .outbound:
-            guard let verdict = links[link]?.verdicts?.ports.first(where: { $0.port == port }) else {
+            guard let verdict = verdict(port, on: link) else {
                 return .deny("callee doesn't list this port")
             }
             switch verdict.verdict {

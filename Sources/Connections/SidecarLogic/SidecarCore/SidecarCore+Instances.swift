@@ -33,11 +33,15 @@ extension SidecarCore {
         static func < (left: Availability, right: Availability) -> Bool { left.rawValue < right.rawValue }
     }
 
+    func verdict(_ port: ServicePort, on id: LinkID) -> Verdicts.Port? {
+        links[id]?.verdicts?.ports.first { $0.port == port }
+    }
+
     /// Returns nil if the instance has sent no verdicts yet, or the two ends have never agreed on a policy.
     func availability(_ port: ServicePort, on id: LinkID) -> Availability? {
-        guard let link = links[id], let peer = link.peer, peer.hasAgreed, let verdicts = link.verdicts
+        guard let link = links[id], let peer = link.peer, peer.hasAgreed, link.verdicts != nil
         else { return nil }
-        guard let stated = verdicts.ports.first(where: { $0.port == port }),
+        guard let stated = verdict(port, on: id),
             decide(.outbound, peer.workload, port, on: id).isAllowed
         else { return .denied }
         switch stated.verdict {

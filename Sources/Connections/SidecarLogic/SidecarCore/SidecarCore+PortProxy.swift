@@ -19,7 +19,7 @@ extension SidecarCore {
             }, own: ownAddress)
         guard rules != portProxyRules else { return }
         portProxyRules = rules
-        for (id, flow) in flowsAndBalancedConnections.filter({ $0.value.publication != nil }).sorted(by: {
+        for (id, flow) in flowsAndBalancedConnections(where: { $0.publication != nil }).sorted(by: {
             $0.key < $1.key
         }) {
             guard let line = flow.publication else { continue }

@@ -200,7 +200,9 @@ final class HTTPReader {
         }
         // llhttp also accepts the protocols RTSP and ICE.
         settings.pointee.on_protocol = {
-            UnsafeRawBufferPointer(start: $1, count: $2).allSatisfy("HTP".utf8.contains) ? 0 : -1
+            UnsafeRawBufferPointer(start: $1, count: $2).allSatisfy {
+                $0 == UInt8(ascii: "H") || $0 == UInt8(ascii: "T") || $0 == UInt8(ascii: "P")
+            } ? 0 : -1
         }
         settings.pointee.on_url = {
             HTTPReader.of($0).target.append(contentsOf: UnsafeRawBufferPointer(start: $1, count: $2))
