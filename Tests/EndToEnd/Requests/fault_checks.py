@@ -24,6 +24,7 @@ from clients import (
     summary,
 )
 from domain import config, kill, peer, published, separate, write
+from policy_checks import deny, sign
 from rollout_checks import expect_no_loss
 from spread_checks import expect_spread, expect_thirds
 from world import BIN, Unavailable, expect, run, until
@@ -208,6 +209,9 @@ def user_spread_and_rollout(_):
     with separate(2, as_user) as domain:
         expect_spread(domain, "spread", [domain.home])
         expect_no_loss(domain, "rolled", domain.hosts, 3, 2)
+        with domain.workload("api", **replicas([domain.home], 1)):
+            sign(domain, deny("GET /items/admin/*"))
+            peer(domain.other, "api").wait().expect({"GET /items/admin/7": 403})
 
 
 ALL = [

@@ -5,7 +5,7 @@ from collections import Counter
 
 from callers import Way
 from clients import BOTH, PORTS, Client, Figures, clients, is_unbroken, replicas, summary
-from domain import config, peer, separate
+from domain import config, peer, published, separate
 from world import start, until
 
 
@@ -79,14 +79,15 @@ def expect_split(domain, figures, client):
 
 def spread_split(domain):
     """The smaller share belongs to the nearer instance, and the split changes under an open connection."""
-    keys = replicas([domain.other], 1, BOTH, "2") | {"publish": []}
+    keys = replicas([domain.other], 1, BOTH, "2") | {"publish": [], "accepts": ["client", "mesh/gateway"]}
     with domain.workload("split", **replicas([domain.home], 2, BOTH)), Figures() as figures:
         file = config("canary", workload="split", **keys)
         canary = start("canary", f"{domain.other.prefix} mesh-launch --join --config {file}")
         try:
-            for protocol, (port, _) in PORTS.items():
-                with Client(peer(domain.other, "split", port), protocol) as client:
-                    expect_split(domain, figures, client)
+            for protocol, (port, public) in PORTS.items():
+                for way in (peer(domain.other, "split", port), published(domain.other, public)):
+                    with Client(way, protocol) as client:
+                        expect_split(domain, figures, client)
         finally:
             canary.terminate()
             canary.wait()
