@@ -68,7 +68,7 @@ package enum FormerHome {
     /// Returns nil for a home of an earlier release, which has no lineages. Throws if the home doesn't answer, so that the job is retried.
     private static func lineagesAtHome(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String: Lineage]?
     {
-        guard let hosts = try DomainHosts.ofVolumes(paths)?.all() else { return [:] }
+        guard let hosts = try DomainHosts.ofVolumes(paths)?.all() else { throw CommandError.silence }
         guard
             hosts.contains(where: {
                 $0.hostStatus.host == group.home && $0.hostStatus.details.lineages != nil
