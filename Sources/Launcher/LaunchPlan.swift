@@ -15,10 +15,10 @@ struct LaunchPlan {
     var paths: MeshPaths
     var identity: IdentityPlan
     var ownAddress: OwnAddress
-    var masks: MaskPlan
+    @Boxed var masks: MaskPlan
     var instance: InstanceID
     /// The file that the command's first word resolves to.
-    var executable: ExecutableImage
+    @Boxed var executable: ExecutableImage
     /// The program's digests. Root takes them early for another user; else they are taken while the sidecar loads.
     var digest: GrantedExecutable?
     var sidecar: String
@@ -53,7 +53,7 @@ struct LaunchPlan {
     var logsToStandardError: Bool
     var notify: NotifyPlan?
     /// Set on a guest.
-    var guest: GuestRenewal?
+    @Boxed var guest: GuestRenewal?
     /// The command line's overrides of the config file.
     var flags = LaunchFlags()
 

@@ -12,10 +12,11 @@
 
 import CLinuxShims
 import Glibc
+import Primitives
 import Workloads
 
 struct ImageMounts {
-    let image: ImagePlan
+    @Boxed private(set) var image: ImagePlan
     let mounts: WorkloadMounts
 
     private var plan: LaunchPlan { mounts.plan }

@@ -12,7 +12,7 @@ import Workloads
 /// A program of the workload, with the plan of its own image.
 struct ImagePart {
     let name: String
-    let image: ImagePlan
+    @Boxed private(set) var image: ImagePlan
     let command: [SystemText]
     let environment: [SystemText]
 }

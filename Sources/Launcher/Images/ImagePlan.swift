@@ -1,9 +1,10 @@
 // The plan for the image whose files a launch's program sees.
 
+import Primitives
 import Workloads
 
 struct ImagePlan {
-    let stored: StoredImage
+    @Boxed private(set) var stored: StoredImage
     let program: ImageProgram
     let hostName: String
     var rights: ImageRights

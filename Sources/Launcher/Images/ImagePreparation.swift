@@ -25,7 +25,7 @@ struct ImagePreparation {
     private var transfer: FileTransfer? { keepsChanges ? FileTransfer.ofLaunch : nil }
 
     struct Prepared {
-        let image: ImagePlan
+        @Boxed private(set) var image: ImagePlan
         let identity: IdentityPlan
         let executable: ExecutableImage
         let command: [SystemText]

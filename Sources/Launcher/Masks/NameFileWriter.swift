@@ -1,13 +1,14 @@
 // Writes a workload's resolv.conf and hosts into its instance's directory, and keeps them in line with the host's.
 
 import Glibc
+import Primitives
 import SystemIO
 import Workloads
 
 struct NameFileWriter {
     private static let sources: [String] = ["/etc/resolv.conf", "/etc/hosts"]
 
-    private let plan: LaunchPlan
+    @Boxed private var plan: LaunchPlan
     private var stamps: [FileStamp?] = NameFileWriter.currentStamps()
 
     init(_ plan: LaunchPlan) { self.plan = plan }

@@ -11,10 +11,11 @@
 
 import CLinuxShims
 import Glibc
+import Primitives
 import Workloads
 
 struct Builder {
-    let plan: LaunchPlan
+    @Boxed private(set) var plan: LaunchPlan
     let signals: InheritedSignals
     /// The socket to the launcher.
     let channel: Int32

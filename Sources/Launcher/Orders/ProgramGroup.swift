@@ -25,7 +25,7 @@ struct ProgramGroup {
 
     private var programs: ProgramSet
     private var members: [Member] = []
-    private let plan: LaunchPlan
+    @Boxed private var plan: LaunchPlan
     private let channel: Int32
     private let standingsFile: String
     private var hasComplained = false

@@ -13,11 +13,12 @@
 
 import CLinuxShims
 import Glibc
+import Primitives
 import SystemIO
 import Workloads
 
 struct InitialProcess {
-    let plan: LaunchPlan
+    @Boxed private(set) var plan: LaunchPlan
     let signals: InheritedSignals
     /// The socket to the launcher, for sending reports and receiving commands.
     let channel: Int32

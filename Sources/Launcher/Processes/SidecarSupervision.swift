@@ -43,7 +43,7 @@ struct SidecarSupervision {
     private var protocolLevel: UInt64 = 0
     private var retained = RetainedSockets()
 
-    private let plan: LaunchPlan
+    @Boxed private var plan: LaunchPlan
     private let log: Int32?
     private let digest: GrantedExecutable?
     private var incarnation: UInt64 = 1

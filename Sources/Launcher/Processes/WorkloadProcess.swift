@@ -2,11 +2,12 @@
 
 import CLinuxShims
 import Glibc
+import Primitives
 import SystemIO
 import Workloads
 
 struct WorkloadProcess {
-    let plan: LaunchPlan
+    @Boxed private(set) var plan: LaunchPlan
     let signals: InheritedSignals
     let channel: Int32
     /// Yields a byte when init has written B's maps.

@@ -19,7 +19,7 @@ struct AppliedFiles {
     /// Files of a directory that hold no workload, and look as if they might.
     private(set) var skipped: [String] = []
     /// The compose project among them, where there is one.
-    private(set) var compose: AppliedCompose?
+    @Boxed private(set) var compose: AppliedCompose?
     /// Kubernetes' manifests among them, where there are any.
     private(set) var manifests: AppliedManifests?
 

@@ -14,7 +14,7 @@ struct ServiceContainer {
     enum State: String { case created, running, restarting, exited, dead }
 
     let service: ProjectOutline.Service
-    let spec: WorkloadSpec
+    @Boxed private(set) var spec: WorkloadSpec
     /// From 0 on.
     let number: UInt32
     let state: State

@@ -111,7 +111,7 @@ struct Eject: Command {
 private struct Ejection {
     private(set) var steps: [(kind: String, name: String, outcome: String)] = []
     private(set) var notes: [String] = []
-    private let project: EjectedProject
+    @Boxed private var project: EjectedProject
     private let engine: DockerVolumes
     private let directories: MeshDirectories
     private var paths: MeshPaths { directories.paths }

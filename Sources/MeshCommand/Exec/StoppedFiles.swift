@@ -8,11 +8,12 @@ import Identity
 import Inspection
 import Orders
 import Placement
+import Primitives
 import Workloads
 
 struct StoppedFiles {
     private let slot: Slot
-    private let spec: WorkloadSpec
+    @Boxed private var spec: WorkloadSpec
     private let paths: MeshPaths
 
     /// Nil if the name isn't that of a managed workload, or if an instance of that name runs on this host.
@@ -22,7 +23,8 @@ struct StoppedFiles {
         let names: [WorkloadName] = ManagedNames.called(
             MeshNames.dashed(text.prefix { $0 != "." }.description), among: Array(specs.keys))
         guard names.count == 1, let spec = specs[names[0]] else { return nil }
-        (slot, self.spec, self.paths) = (Slot(names[0], InstanceName(text).number ?? 0), spec, paths)
+        (slot, self.paths) = (Slot(names[0], InstanceName(text).number ?? 0), paths)
+        self.spec = spec
     }
 
     /// The other host that has the instance's files; nil for this one.

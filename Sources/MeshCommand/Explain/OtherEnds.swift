@@ -11,7 +11,7 @@ import Workloads
 struct OtherEnds {
     private let options: ViewOptions
     private let paths: MeshPaths
-    private let policy: CompiledPolicy?
+    @Boxed private var policy: CompiledPolicy?
     private(set) var warning = ""
 
     init(_ options: ViewOptions, _ paths: MeshPaths, _ policy: CompiledPolicy?) {

@@ -18,7 +18,7 @@ struct ProjectRequest {
     /// A flag has no values.
     var options: [RequestOption: [String]] = [:]
     var files: [String] = []
-    var selection = ComposeSelection()
+    @Boxed var selection = ComposeSelection()
     var directories = MeshDirectories()
     var services: [String] = []
     /// The program and arguments of `mesh run`.

@@ -13,14 +13,15 @@ import SystemIO
 struct RemoteProject {
     let host: SSHHost
     let request: ProjectRequest
-    let files: AppliedFiles
+    @Boxed private(set) var files: AppliedFiles
     let sender: ProjectSender
 
     /// - Parameter words: the command's arguments, which only a host of 0.3.0 gets.
     init(_ request: ProjectRequest, to host: SSHHost, words: [String]) throws {
         (self.host, self.request) = (host, request)
-        files = try AppliedFiles(
+        let files = try AppliedFiles(
             request.files, trustDomain: nil, selection: request.fullSelection, isForOtherHost: true)
+        self.files = files
         // A refused service's files wouldn't be sent, and a host of 0.3.0 would delete them before it refused too.
         if request.installsFiles { try files.compose?.refuse(isForOtherHost: true) }
         sender = try ProjectSender(

@@ -6,7 +6,7 @@ import StateFiles
 /// A replica's log, driven by a command: each step is done to its end before the next.
 struct StateLogRun {
     let directory: StateDirectory
-    private var log: StateLog
+    @Boxed private var log: StateLog
     private(set) var opening: StateLogOpening?
     private(set) var isClosed = false
     private var snapshotEnd: String?

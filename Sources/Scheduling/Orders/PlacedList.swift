@@ -13,7 +13,7 @@ package struct PlacedList: Hashable, Sendable {
         package var home: String { placement.home }
         package var version: UInt64 = 0
         /// The count is 0 while the workload is stopped.
-        package var placement = PlacementSettings()
+        @Boxed package var placement = PlacementSettings()
         package var needs: [Need] = []
         /// Named volumes that it has, as `NAMESPACE/NAME`.
         package var volumes: [String] = []

@@ -65,7 +65,7 @@ package struct LossForecast {
     package private(set) var lines: [Line] = []
     private let before: VolumeView
     private let after: VolumeView
-    private let placer: HostPlacer
+    @Boxed private var placer: HostPlacer
 
     /// - Parameter groups: of all workloads with a home. On a host alone they have none, and are all lost with it.
     package init(losing lost: HostStatus, _ groups: [VolumeGroup], _ view: VolumeView) {

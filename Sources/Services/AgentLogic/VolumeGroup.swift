@@ -2,11 +2,12 @@
 
 import Identity
 import Placement
+import Primitives
 import Workloads
 
 package struct VolumeGroup {
     package struct Member {
-        package var spec: WorkloadSpec
+        @Boxed package var spec: WorkloadSpec
         package let isStopped: Bool
         package let turn: UInt64
 

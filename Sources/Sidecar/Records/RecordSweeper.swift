@@ -19,7 +19,7 @@ struct RecordSweeper {
     private let workload: WorkloadName
     private let instance: String
     private let bound: RecordBound
-    private let rights: WorkloadConfiguration?
+    @Boxed private var rights: WorkloadConfiguration?
     private var last: MonotonicTime?
 
     init(

@@ -16,7 +16,7 @@ package enum DecisionPreview {
         /// The workload as its certificate describes it; nil if only its name is known.
         package var subject: PolicySubject?
         /// The signed policy of `standing.head`, where there is one.
-        package var policy: CompiledPolicy?
+        @Boxed package var policy: CompiledPolicy?
 
         package init(
             configuration: WorkloadConfiguration, standing: (notAfter: WallTime, head: PolicyHead)?,

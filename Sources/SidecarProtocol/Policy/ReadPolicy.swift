@@ -4,11 +4,12 @@ import Primitives
 ///
 /// 100,000 rules measured 1.3 s to read and 0.5 s to index, in which an event loop would move nothing.
 package struct ReadPolicy: Sendable {
-    package let signed: SignedPolicy
-    package let compiled: CompiledPolicy
+    @Boxed package private(set) var signed: SignedPolicy
+    @Boxed package private(set) var compiled: CompiledPolicy
 
     package init(canonical bytes: [UInt8]) throws(PolicyError) {
-        signed = try SignedPolicy(canonical: bytes)
+        let signed = try SignedPolicy(canonical: bytes)
+        self.signed = signed
         compiled = CompiledPolicy(signed)
     }
 }

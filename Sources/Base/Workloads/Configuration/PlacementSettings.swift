@@ -55,9 +55,9 @@ package struct PlacementSettings: Hashable, Sendable {
     /// The only host that runs it, where it is exclusive; named when it is applied.
     package var home = ""
     /// The settings for the data in the workload's volumes.
-    package var data = DataSettings()
+    @Boxed package var data = DataSettings()
     /// When the tags of its images are looked up, and followed to newer images.
-    package var update = Schedule()
+    @Boxed package var update = Schedule()
     /// The names by which every host serves it to browsers.
     package var sites: [Site] = []
     /// Since when it has asked for each port and address, by `Claim.key`.

@@ -131,23 +131,23 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var telemetry: TelemetryEndpoint?
     /// How much of the program's output is kept when it has no terminal; nil for none.
     package var log: OutputRetention?
-    package var health: HealthCheck?
+    @Boxed package var health: HealthCheck?
     package var restart = WorkloadSpec.Restart.always
     package var needs: [Need] = []
-    package var schedule = Schedule()
+    @Boxed package var schedule = Schedule()
     /// When callers may find the workload; nil for as soon as it listens.
-    package var readiness: Readiness?
+    @Boxed package var readiness: Readiness?
     /// The workload's image, and the settings that its program starts with.
-    package var image = ImageSettings()
+    @Boxed package var image = ImageSettings()
     /// Whether programs of images run below init, and not as process 1; nil if the file doesn't say.
     package var hasInit: Bool?
     /// Whether each of several instances has an address of its own; nil if the file doesn't say.
     package var hasInstanceAddresses: Bool?
     /// The workload's aliases for others, besides their names in the mesh.
     package var names: [KnownName] = []
-    package var placement = PlacementSettings()
+    @Boxed package var placement = PlacementSettings()
     /// The limits on the workload's use of its host.
-    package var limits = ResourceLimits()
+    @Boxed package var limits = ResourceLimits()
     /// Set by `mesh-launch --beside`: the program shares the sidecar's network, and isn't started by mesh.
     package var isBeside: Bool = false
 

@@ -24,7 +24,7 @@ package struct WorkloadProgram: Hashable, Sendable {
     package var directory: String?
     package var restart = WorkloadSpec.Restart.always
     /// The program's own image settings. Without an image name, it uses the workload's files.
-    package var image = ImageSettings()
+    @Boxed package var image = ImageSettings()
     /// A user of the program's own image.
     package var user = WorkloadConfiguration.User.automatic
     package var needs: [Need] = []

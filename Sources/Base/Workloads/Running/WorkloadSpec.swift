@@ -26,22 +26,22 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var restart = Restart.always
     /// How long the program may take to end once it is asked to.
     package var stopTimeout = Limits.endingDuration
-    package var preparation = Preparation()
+    @Boxed package var preparation = Preparation()
     /// Whether its output has a log though its config names none.
     package var keepsLog = false
-    package var health: HealthCheck?
+    @Boxed package var health: HealthCheck?
     /// The networks of a compose file's service. Only `mesh apply` reads them, and they are no part of its version.
     package var networks: [NetworkMembership] = []
     /// The conditions on other workloads that must hold before this one starts.
     package var needs: [Need] = []
     /// When the workload is started. Without a schedule it is kept running.
-    package var schedule = Schedule()
+    @Boxed package var schedule = Schedule()
     /// When callers are to find it.
-    package var readiness: Readiness?
+    @Boxed package var readiness: Readiness?
     /// The checks of each program that has its own.
     package var checks: [ProgramChecks] = []
     /// How many instances there are, and where.
-    package var placement = PlacementSettings()
+    @Boxed package var placement = PlacementSettings()
     /// The volumes that hold it on its home, as `NAMESPACE/NAME`: named ones, and those that stand for other mounts with data.
     package var volumes: [String] = []
     /// The mounts whose roles its config doesn't tell (`Mount.isStated`). They are no part of its version.

@@ -6,12 +6,12 @@ import Workloads
 /// A workload as a file specifies it.
 package struct AppliedWorkload {
     /// Without the config, until `spec` puts that in.
-    package var spec: WorkloadSpec
-    package var configuration: WorkloadConfiguration
+    @Boxed package var spec: WorkloadSpec
+    @Boxed package var configuration: WorkloadConfiguration
     /// Notes on settings that can't be applied as written, a line each.
     package var notes: [FileNote] = []
     /// The prerequisites for starting a service of a compose file.
-    package var compose: ComposeWorkload?
+    @Boxed package var compose: ComposeWorkload?
     /// Disables health checks, including the image's own.
     package var isUnchecked = false
     /// A secret or config that mesh has written for it has another content than the file gives it now.

@@ -11,9 +11,9 @@ package struct ComposeService {
     let entry: ComposeValue.Entry
     let names: ComposeNames
     let project: ComposeProject
-    let readerContext: ComposeProject.ReaderContext
+    @Boxed private(set) var readerContext: ComposeProject.ReaderContext
     let host: ComposeHost
-    package var workload: ComposeWorkload
+    @Boxed package var workload: ComposeWorkload
     private(set) var findings: [ComposeFinding] = []
     var offers: [FileNote] = []
     var routes: [TraefikLabels.Route] = []

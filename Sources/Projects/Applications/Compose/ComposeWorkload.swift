@@ -89,7 +89,7 @@ package struct ComposeWorkload: Sendable {
     package var sharesVolumes = false
     /// The image volumes that the service shares or takes; known once their images are here.
     package var imageVolumes: [ImageVolume] = []
-    package var build: ComposeBuild?
+    @Boxed package var build: ComposeBuild?
     package var pulling = Pulling.whenMissing
     /// Images that are fetched again at each apply, where they came from a registry.
     package var followedImages: [String] = []

@@ -23,7 +23,7 @@ package struct PodReader {
     let ordinal: Int?
     /// The Pod's name in Kubernetes' terms.
     let podName: String
-    package var workload: ComposeWorkload
+    @Boxed package var workload: ComposeWorkload
     /// Where there is more than one container.
     var programs: [WorkloadProgram] = []
     /// Init containers, in their order.

@@ -20,8 +20,8 @@ package struct MountRoles {
     }
 
     package struct Service {
-        package let spec: WorkloadSpec
-        package let configuration: WorkloadConfiguration
+        @Boxed package private(set) var spec: WorkloadSpec
+        @Boxed package private(set) var configuration: WorkloadConfiguration
         /// The targets of each image's `VOLUME`s, by its name. An image that isn't here has no entry.
         package var declared: [String: [String]] = [:]
         /// The names of the volumes that mesh writes for it.

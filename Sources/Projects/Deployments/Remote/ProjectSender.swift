@@ -19,7 +19,7 @@ package struct ProjectSender {
     package private(set) var project: SentProject
     /// Each file or directory, with the rules that leave some of its files out.
     private var sources: [(part: SentProject.Part, path: String, ignored: IgnoredFiles)] = []
-    private let compose: AppliedCompose?
+    @Boxed private var compose: AppliedCompose?
     private var writable: [String] = []
 
     /// - Parameters:

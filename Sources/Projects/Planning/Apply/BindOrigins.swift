@@ -78,8 +78,9 @@ struct BindOrigins {
 
     /// The origins that no rule has named are the home.
     static func complete(_ spec: inout WorkloadSpec, after former: String = "") {
+        let home = spec.placement.home
         for index in spec.mounts.indices where spec.mounts[index].origin?.host == former {
-            spec.mounts[index].origin?.host = spec.placement.home
+            spec.mounts[index].origin?.host = home
         }
     }
 

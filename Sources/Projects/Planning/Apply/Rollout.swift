@@ -11,7 +11,7 @@ import Workloads
 struct Rollout {
     private struct Step {
         let scope: OrderScope
-        let spec: WorkloadSpec
+        @Boxed private(set) var spec: WorkloadSpec
         let turn: UInt64
         let change: SpecChange
         /// Whether the current order says the same, and its program should be running.

@@ -34,10 +34,12 @@ struct TravellingFiles {
         workload.spec.orderImages()
         var room: Int = Limits.carriedBytesMaximum
         let generated: Set<String>? = applied.generatedVolumes
-        carry(&workload.configuration.image.volumes, generated, of: &workload.spec, &room)
+        var spec: WorkloadSpec = workload.spec
+        carry(&workload.configuration.image.volumes, generated, of: &spec, &room)
         for index in workload.configuration.programs.indices {
-            carry(&workload.configuration.programs[index].image.volumes, generated, of: &workload.spec, &room)
+            carry(&workload.configuration.programs[index].image.volumes, generated, of: &spec, &room)
         }
+        workload.spec = spec
         // Only relative paths depend on the directory.
         let hasRelativePath: Bool = workload.configuration.images.flatMap(\.volumes).contains { volume in
             if case .path(let path) = volume.source { !path.hasPrefix("/") } else { false }

@@ -24,7 +24,7 @@ package struct ChangePlan {
     }
 }
 
-package enum PlannedOperation {
+package indirect enum PlannedOperation {
     /// The earlier operations have changed the facts. The operations after this one are a prediction, and aren't run.
     case planAgain
     case joinDomain
@@ -63,7 +63,7 @@ package enum PlannedOperation {
 }
 
 /// An operation that needs the command's files or its terminal.
-package enum ProjectOperation {
+package indirect enum ProjectOperation {
     /// Moves the files that were sent by ssh into their place.
     case installFiles
     case invite(hosts: Int)

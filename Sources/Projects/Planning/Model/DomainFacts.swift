@@ -51,7 +51,7 @@ package struct ScopeFacts {
     package let view: VolumeView
     /// The orders that name a spec.
     package let orders: [WorkloadName: PlacementOrder]
-    let placer: HostPlacer
+    @Boxed private(set) var placer: HostPlacer
     /// The assignments of each workload on living hosts.
     let assignments: [WorkloadName: [HostStatus.Assignment]]
     /// Workloads that some hosts run by an order of a removed host.

@@ -6,7 +6,7 @@ import Orders
 import Primitives
 import Workloads
 
-package enum Intent {
+package indirect enum Intent {
     /// `mesh apply` and `mesh up`.
     case apply(Project, ApplyOptions)
     /// The current orders of these workloads get newer images.

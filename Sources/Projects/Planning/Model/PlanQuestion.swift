@@ -74,7 +74,7 @@ package struct DirectoryArchive {
     }
 }
 
-package enum PlanAnswer {
+package indirect enum PlanAnswer {
     case archive(DirectoryArchive?)
     case flag(Bool)
     case text(String?)

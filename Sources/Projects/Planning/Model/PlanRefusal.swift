@@ -3,7 +3,7 @@ import Identity
 import Workloads
 
 /// The reason why a command changes nothing.
-package enum PlanRefusal: Error {
+package indirect enum PlanRefusal: Error {
     case invalid(String, fix: String, exitCode: Int32 = 1)
     case noHome(HomeChoice.Refusal, WorkloadSpec)
     /// This host has no operator's key for the subject, which is a workload or a description of the change.

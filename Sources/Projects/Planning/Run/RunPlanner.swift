@@ -14,7 +14,7 @@ package struct PlannedRun {
     /// Nil for this host.
     package let host: String?
     /// Nil if the other host is to run the service as it was applied.
-    package let spec: WorkloadSpec?
+    @Boxed package private(set) var spec: WorkloadSpec?
 
     package init(name: WorkloadName, host: String?, spec: WorkloadSpec?) {
         self.name = name

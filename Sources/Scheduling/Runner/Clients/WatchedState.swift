@@ -14,7 +14,7 @@ struct WatchedState: Equatable {
         let orders: [String: [UInt8]]
         let formerOrders: [String: [UInt8]]
         let works: [WorkloadName: PlacedList.Work]
-        let ownStatus: HostStatus
+        @Boxed private(set) var ownStatus: HostStatus
         let others: [HostPlacer.HostMark]
         let storedStatuses: [String: HostStatus]?
         let earlierHosts: EarlierHosts

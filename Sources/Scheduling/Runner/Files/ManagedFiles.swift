@@ -17,7 +17,7 @@ import Workloads
 struct ManagedFiles {
     /// An instance as the runner finds it on the disk at its start.
     struct Known {
-        var spec: WorkloadSpec
+        @Boxed var spec: WorkloadSpec
         var number: UInt32
         var isWanted: Bool
         /// Nil where an earlier release kept it on this host alone, without an order.

@@ -64,7 +64,7 @@ package struct InstanceSupervisor: Sendable {
 
     package struct Kept: Sendable {
         package internal(set) var slot: Slot
-        package internal(set) var spec: WorkloadSpec
+        @Boxed package internal(set) var spec: WorkloadSpec
         package fileprivate(set) var placement: Placement
         /// False once somebody has stopped it.
         package fileprivate(set) var isWanted: Bool

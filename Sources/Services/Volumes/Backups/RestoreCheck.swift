@@ -18,7 +18,7 @@ import SystemIO
 import Workloads
 
 struct RestoreCheck {
-    private let spec: WorkloadSpec
+    @Boxed private var spec: WorkloadSpec
     private let name: WorkloadName
     private let paths: MeshPaths
 

@@ -9,7 +9,7 @@ import Primitives
 struct StateFetch: Sendable {
     let session: UInt64
     var comparison: RangeComparison
-    var state = StateImport()
+    @Boxed var state = StateImport()
     /// The number of bytes received without a gap.
     var offset: UInt64 = 0
     var asked: UInt64 = 0

@@ -46,7 +46,7 @@ struct StateRanges: Sendable {
     /// A range of at most this many keys is sent rather than compared further.
     static let takenMaximum = 8
 
-    let store: ReplicatedStore
+    @Boxed private(set) var store: ReplicatedStore
     private let keys: [(hash: UInt64, key: ByteString)]
     /// `sums[n]` is the sum of the hashes of the first n keys.
     private let sums: [UInt64]
@@ -162,7 +162,7 @@ struct RangeComparison: Sendable {
 }
 
 struct HeldState: Sendable {
-    let own: ReplicatedStore
+    @Boxed private(set) var own: ReplicatedStore
     /// Sorted, and apart from each other.
     let taken: [KeyRange]
 

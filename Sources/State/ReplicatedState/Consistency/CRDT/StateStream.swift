@@ -14,7 +14,7 @@ import Primitives
 package struct StateExport: Sendable {
     static let version: UInt8 = 2
 
-    private let store: ReplicatedStore
+    @Boxed private var store: ReplicatedStore
     private let keys: [ByteString]
     private var nextKey = 0
     private var ready: [UInt8]
