@@ -272,8 +272,10 @@ let testTargets: [Target] = [
     support("Support/Corpus", []),
     support("Support/Histories", []),
     .executableTarget(name: "EnterHost", path: "Tests/Support/EnterHost"),
+    .systemLibrary(name: "TypeRecords", path: "Tests/Support/TypeRecords"),
 
     tests("Unit/TidyTests", []),
+    tests("Unit/LayoutTests", ["Launcher", "MeshCommand", "Node", "Runner", "Sidecar", "TypeRecords"]),
     tests("Unit/WorkloadsTests", ["Identity", "Primitives", "SeededInput", "Workloads"]),
     tests(
         "Unit/VolumesTests",
