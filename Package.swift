@@ -25,6 +25,11 @@ let optimized: [SwiftSetting] =
 let small: [SwiftSetting] =
     isOptimizedTestBuild ? [] : [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 
+/// For modules that mostly wait for I/O. They compile in a quarter of the time, and are optimized only for the simulator's long runs.
+let unoptimized: [SwiftSetting] =
+    Context.environment["MESH_BUILD_TESTS"] == "DomainWorld"
+    ? [] : [.unsafeFlags(["-Onone"], .when(configuration: .release))]
+
 /// For what runs beside each workload. One call into the standard library's string processing links all of its regular
 /// expressions, whose tables every process then relocates. `Primitives/Search.swift` has the searches.
 let lean: [SwiftSetting] = [
@@ -199,19 +204,19 @@ let productTargets: [Target] = [
         [
             "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostSupport", "Identity", "Orders",
             "Placement", "Primitives", "SidecarProtocol", "SystemIO", "Workloads",
-        ]),
+        ], unoptimized),
     command(
         "Images",
         [
             "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Orders", "Placement",
             "Primitives", "SystemIO", "Workloads",
-        ]),
+        ], unoptimized),
     command(
         "Sites",
         [
             "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Orders", "Placement",
             "Primitives", "SystemIO", "Workloads",
-        ]),
+        ], unoptimized),
     command(
         "Volumes",
         [
@@ -230,19 +235,19 @@ let productTargets: [Target] = [
             "AgentLogic", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Images",
             "Inspection", "Orders", "Placement", "Primitives", "SidecarProtocol", "Sites", "SystemIO",
             "Volumes", "Workloads",
-        ]),
+        ], unoptimized),
     command(
         "DockerAPI",
         [
             "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Images", "Inspection",
             "Orders", "Placement", "Primitives", "SystemIO", "Workloads",
-        ]),
+        ], unoptimized),
     command(
         "StatusPage",
         [
             "HostClient", "HostSupport", "Identity", "Inspection", "Primitives", "SystemIO", "Volumes",
             "Workloads",
-        ]),
+        ], unoptimized),
     command(
         "Deployments",
         [
@@ -257,7 +262,7 @@ let productTargets: [Target] = [
             "HostClient", "HostSupport", "Identity", "Images", "Inspection", "Orders", "Placement",
             "Planning", "Primitives", "ReplicatedState", "SidecarLogic", "SidecarProtocol", "Sites",
             "StateFiles", "StatusPage", "SystemIO", "Volumes", "Workloads", argumentParser,
-        ]),
+        ], unoptimized),
 
     executable("mesh-launch", "Launcher"),
     executable("mesh-sidecar", "Sidecar"),

@@ -20,6 +20,7 @@ class Domain:
 
     # The seconds that one command may take.
     patience = 60
+    executables = BIN
 
     def __init__(self, count, joined=None):
         """Of COUNT hosts the first JOINED are members, or all."""
@@ -50,7 +51,7 @@ class Domain:
     def words(self, host, *words):
         folder = f"{self.folder}/{host}"
         own = [f"MESH_{name.upper()}_DIR={folder}/{name}" for name in ("runtime", "state", "config", "cache")]
-        clean = ["env", "-i", f"HOME={self.folder}", f"PATH={BIN}:/usr/bin:/bin:/usr/sbin:/sbin", *own]
+        clean = ["env", "-i", f"HOME={self.folder}", f"PATH={self.executables}:/usr/bin:/bin:/usr/sbin:/sbin", *own]
         return ["ip", "netns", "exec", f"{self.name}-{host}", *clean, "timeout", str(self.patience), *words]
 
     def run(self, host, *words):
