@@ -16,11 +16,14 @@ demo: build
 	@Scripts/set-up demo
 	@Scripts/demo
 
-# The same demo from an unoptimized build, which is too slow to install or to measure.
+# The same demo from an unoptimized build, which is too slow to install or to measure. Its first part needs only three executables.
 preview:
 	@Scripts/set-up build demo
+	@Scripts/build-debug --launch
+	@MESH_BIN="$(CURDIR)/.build/debug" Scripts/demo launch
+	@echo
 	@Scripts/build-debug
-	@MESH_BIN="$(CURDIR)/.build/debug" Scripts/demo
+	@MESH_BIN="$(CURDIR)/.build/debug" Scripts/demo rest
 	@echo "This build is unoptimized. To use mesh, run: make build"
 
 # For each edit. Here and for `make test`, FILTER=SealTests chooses tests by a regular expression.

@@ -462,6 +462,11 @@ let commandDependencies: Target = .target(
     dependencies: (productTargets.first { $0.name == "MeshCommand" }?.dependencies ?? []) + pinnedProducts,
     path: "Scripts/CommandDependencies")
 
+/// `make preview` builds this target first, because these executables are enough to launch a program.
+let launchExecutables: Target = .target(
+    name: "LaunchExecutables", dependencies: ["mesh-launch", "mesh-node", "mesh-sidecar"],
+    path: "Scripts/LaunchExecutables")
+
 let package = Package(
     name: "mesh",
     products: [
@@ -482,5 +487,5 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-collections", exact: "1.6.0"),
         .package(url: "https://github.com/apple/swift-system", exact: "1.8.1"),
     ],
-    targets: productTargets + [commandDependencies] + chosen(among: testTargets)
+    targets: productTargets + [commandDependencies, launchExecutables] + chosen(among: testTargets)
 )
