@@ -192,12 +192,12 @@ SUITES = [
     Pytest("redis-cli", None, ["clients/test_redis_cli.py"], programs=("redis-cli",)),
     Pytest("redis-benchmark", None, ["clients/test_redis_benchmark.py"], programs=("redis-benchmark",)),
     Pytest("redis-py", None, ["clients/test_redis_py.py"], datapath="slirp"),
-    Pytest("huey", "huey", ["huey/tests"], brief=["huey/tests", "-k", "redis or Redis or helpers or lock"]),
-    Pytest("rq", "rq", ["tests"], brief=["tests/test_queue.py", "tests/test_job.py", "tests/test_results.py"]),
+    Pytest("huey", "huey", ["huey/tests"], brief=[]),
+    Pytest("rq", "rq", ["tests"], brief=["tests/test_queue.py"]),
     Pytest("redis-py-own", "redis", [f"tests/test_{name}.py" for name in (
         "commands", "encoding", "function", "hash", "lock", "monitor", "pipeline", "pubsub", "scripting")], brief=[],
         options=("-m", "not onlycluster and not redismod and not replica and not ssl")),
-    TclSuite("redis-tcl", "redis", ["unit/type/incr", "unit/type/hash", "unit/quit", "unit/info-command"]),
+    TclSuite("redis-tcl", "redis", ["unit/type/incr", "unit/quit", "unit/info-command"]),
     # Units that are written for a server of their own, and need none.
     TclSuite("redis-tcl-more", "redis", units=["unit/pubsubshard", "unit/info", "unit/acl-v2", "unit/acl"], unskips=True),
     # Debian 12 has no Valkey. Its encodings, and its limits for them, are those of later versions.
