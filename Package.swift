@@ -401,9 +401,11 @@ let testTargets: [Target] = [
     .target(
         name: "ConfinementAttack", dependencies: ["CLinuxShims"], path: "Tests/Process/ConfinementAttack"),
 
-    // This target takes longest to compile. It imports no module of the product, so that it can start first.
+    // These targets import no module of the product, so that they can start first. MeshTests takes longest to compile.
+    tests("EndToEnd/Harness", ["EnterHost", "ProgramFiles"]),
+    tests("EndToEnd/PromiseTests", ["Harness"]),
     tests(
-        "EndToEnd/MeshTests", ["EnterHost", "Histories", "ProgramFiles"],
+        "EndToEnd/MeshTests", ["Harness", "Histories"],
         exclude: [
             "OneHost/Control/otlp-collector.py", "OneHost/Control/browse.py",
             "OneHost/Datapaths/probe-client.py",

@@ -16,8 +16,9 @@ CONDITIONS = {
     "image": "the programs run from an image",
     "user": "an ordinary user runs mesh and the programs",
     "remote": "the managed program runs on another host than the gateway",
-    "old-client": "the client's sidecar is that of 0.3.0",
-    "old-server": "the server's sidecar is that of 0.3.0",
+    "old-client": "the client's sidecar is that of the previous release",
+    "old-server": "the server's sidecar is that of the previous release",
+    "0.3.0": "the old sidecar is that of 0.3.0 instead",
 }
 FAULTS = {
     "kill-client": "SIGKILL to the client's sidecar",
@@ -91,6 +92,13 @@ class Case:
         return bool(self.settings & {"old-client", "old-server"})
 
     @property
+    def release(self) -> str | None:
+        """The release of the old sidecar, if the case has one."""
+        if not self.has_old_sidecar:
+            return None
+        return "0.3.0" if "0.3.0" in self.settings else "previous"
+
+    @property
     def on_kernel(self) -> "Case":
         return replace(self, path=KERNEL, datapath="none", settings=self.settings & {"slow", "loss", "ipv6"})
 
@@ -113,6 +121,8 @@ class Case:
         if len(self.settings & FAULTS.keys()) != (1 if self.name in scripts.STREAMS else 0):
             return False
         if self.fault and self.has_old_sidecar:
+            return False
+        if "0.3.0" in self.settings and not self.has_old_sidecar:
             return False
         if self.datapath == "slirp":
             # Peers have no IPv6 address on slirp.

@@ -109,7 +109,7 @@ class Lab:
 
     def executables(self, side: str) -> Path:
         if f"old-{side}" in self.case.settings:
-            return self.stage / "released"
+            return self.stage / f"released-{self.case.release}"
         action, _, target = (self.case.fault or "").partition("-")
         if action == "upgrade" and self.host_of(target) == self.host_of(side):
             return self.directory / "installed"

@@ -92,7 +92,8 @@ def conditions() -> list[Case]:
 
 
 def release() -> list[Case]:
-    return each_kind("old-client", "old-server")
+    sides = ("old-client", "old-server")
+    return each_kind(*sides) + [case for side in sides for case in combine(range(len(KINDS)), [side, "0.3.0"])]
 
 
 LONG = {

@@ -1,7 +1,7 @@
 """The faults that 0.3.0 has with itself, which are therefore accepted beside one of its sidecars.
 
 They are races, so a run of 0.3.0 for comparison would show them only sometimes. This fixed list has every result that
-each of them can give. `run SCRIPT --with old-client old-server` checks the list against 0.3.0 alone.
+each of them can give. `run SCRIPT --with old-client old-server 0.3.0` checks the list against 0.3.0 alone.
 """
 
 from dataclasses import dataclass

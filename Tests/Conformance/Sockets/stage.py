@@ -16,18 +16,20 @@ from lab import EXECUTABLES
 
 HERE = Path(__file__).resolve().parent
 CHECKOUT = HERE.parents[2]
-RELEASE_COMMIT = "0f5d99b9"
 
 
-def release_archive() -> Path:
-    return Path(os.environ["MESH_RELEASES"], RELEASE_COMMIT, "bin.tar.xz").absolute()
+def release_archive(release: str) -> Path:
+    rows = [line.split() for line in (CHECKOUT / "Scripts/releases").read_text().splitlines() if line[:1] != "#"]
+    commits = {version: commit for commit, version in rows} | {"previous": rows[-1][0]}
+    return Path(os.environ["MESH_RELEASES"], commits[release], "bin.tar.xz").absolute()
 
 
-def release_skip_reason() -> str | None:
+def release_skip_reason(release: str) -> str | None:
     advice = "Scripts/build-releases builds the earlier releases"
     if not os.environ.get("MESH_RELEASES"):
         return f"MESH_RELEASES isn't set; {advice}"
-    return None if release_archive().exists() else f"MESH_RELEASES has no {release_archive()}; {advice}"
+    archive = release_archive(release)
+    return None if archive.exists() else f"MESH_RELEASES has no {archive}; {advice}"
 
 
 def fill(stage: Path, executables: Path, cases: list[Case]) -> None:
@@ -38,9 +40,10 @@ def fill(stage: Path, executables: Path, cases: list[Case]) -> None:
     for name in (*EXECUTABLES, *(library.name for library in executables.glob("lib*.so*"))):
         shutil.copy(executables / name, stage / "bin")
     settings = {setting for case in cases for setting in case.settings}
-    if settings & {"old-client", "old-server"}:
-        (stage / "released").mkdir()
-        subprocess.run(["tar", "-xf", release_archive(), "--no-same-owner", "-C", stage / "released"], check=True)
+    for release in {case.release for case in cases if case.release}:
+        directory = stage / f"released-{release}"
+        directory.mkdir()
+        subprocess.run(["tar", "-xf", release_archive(release), "--no-same-owner", "-C", directory], check=True)
     if settings & {"upgrade-client", "upgrade-server"}:
         # An upgrade replaces only sidecars of another build. One more byte makes another build of the same program.
         shutil.copy(stage / "bin/mesh-sidecar", stage / "next-sidecar")

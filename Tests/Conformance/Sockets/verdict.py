@@ -65,7 +65,7 @@ def judge_against(case: Case, kernel: Notes, mesh: Notes, rows: list[Row]) -> Ve
     unlisted = [difference for difference in found if not any(row.permits(case, difference) for row in rows)]
     if not unlisted:
         return Verdict("listed", [str(difference) for difference in found])
-    if case.has_old_sidecar and all(released.has_fault(case, difference) for difference in unlisted):
+    if case.release == "0.3.0" and all(released.has_fault(case, difference) for difference in unlisted):
         return Verdict("as-0.3.0", [str(difference) for difference in found])
     reasons = [f"{harm_of_change(each.kernel, each.mesh) or 'an unlisted difference'}: {each}" for each in unlisted]
     return Verdict("FAILED", reasons)

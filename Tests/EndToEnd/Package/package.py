@@ -10,11 +10,14 @@ from world import Failure, run
 PROJECT = os.path.realpath(os.path.dirname(os.path.abspath(__file__)) + "/../../..")
 BIN = os.path.realpath(os.environ.get("MESH_BIN", PROJECT + "/.build/debug"))
 RELEASES = os.environ.get("MESH_RELEASES")
-RELEASED = os.path.abspath(f"{RELEASES}/d400dae/bin.tar.xz") if RELEASES else ""
+# The release that is upgraded: the previous one, and in a long run the first that had a package.
+with open(PROJECT + "/Scripts/releases") as listed:
+    RELEASED_COMMIT, RELEASED_VERSION = ("d400dae", "0.1.0") if os.environ.get("MESH_TEST_LONG") else listed.read().split()[-2:]
+RELEASED = os.path.abspath(f"{RELEASES}/{RELEASED_COMMIT}/bin.tar.xz") if RELEASES else ""
 
 
 def make_packages(folder):
-    """Of this version; of the next, which differs by its number alone; and of the executables of 0.1.0, if they are there."""
+    """Of this version; of the next, which differs by its number alone; and of the executables of a release, if they are there."""
     said = run([PROJECT + "/Deploy/deb"], env={**os.environ, "MESH_BIN": BIN, "MESH_DEB_COMPRESSION": "none"})
     found = re.match(r"(.*\.deb): ", said.stdout.splitlines()[-1] if said.stdout else "")
     if said.returncode != 0 or not found:
@@ -22,7 +25,7 @@ def make_packages(folder):
     shutil.move(f"{PROJECT}/{found.group(1)}", f"{folder}/mesh.deb")
     repack(folder, "mesh-next.deb", r"\1.1")
     if os.path.exists(RELEASED):
-        repack(folder, "mesh-released.deb", "0.1.0+20261224031811", f"tar -xf '{RELEASED}' -C usr/bin")
+        repack(folder, "mesh-released.deb", RELEASED_VERSION + "+20261224031811", f"tar -xf '{RELEASED}' -C usr/bin")
 
 
 def repack(folder, name, version, script=""):

@@ -6,14 +6,17 @@ import Testing
 struct TierListTests {
     @Test(
         "each line names a test that exists",
-        arguments: ["Tests/EndToEnd/main-promises", "Tests/slow-tests"])
-    func namesExist(list: String) throws {
+        arguments: [
+            ("Tests/EndToEnd/main-promises", "Tests/EndToEnd/PromiseTests/"), ("Tests/slow-tests", "Tests/"),
+        ])
+    func namesExist(list: String, directory: String) throws {
         let lines: [Substring] = try #require(SourceTree.text(of: list)).split(separator: "\n")
         var filesBySuite: [Substring: [SourceTree.File]] = [:]
-        for file in SourceTree.swift where file.path.hasPrefix("Tests/") {
-            for line in file.lines where line.hasSuffix("Tests {") {
-                let words: [Substring] = line.split(separator: " ")
-                filesBySuite[words[words.count - 2], default: []].append(file)
+        for file in SourceTree.swift where file.path.hasPrefix(directory) {
+            for line in file.lines where line.hasSuffix(" {") {
+                let words: [Substring] = line.split { $0 == " " || $0 == ":" }
+                guard let suite = words.first(where: { $0.hasSuffix("Tests") }) else { continue }
+                filesBySuite[suite, default: []].append(file)
             }
         }
         for line in lines where !line.hasPrefix("#") {
@@ -21,7 +24,7 @@ struct TierListTests {
             let exists: Bool = filesBySuite[names[0], default: []].contains { file in
                 names.count == 1 || file.text.contains("func \(names[1])(")
             }
-            #expect(exists, "\(list): there is no test \(line)")
+            #expect(exists, "\(list): \(directory) has no test \(line)")
         }
     }
 }

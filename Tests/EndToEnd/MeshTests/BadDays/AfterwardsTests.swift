@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("After a change or a loss", .scheduled(.medium))
 struct AfterwardsTests {
     private func project(secret: String) -> String {

@@ -6,6 +6,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Real applications", .scheduled(.long, minutes: 30))
 struct ApplicationTests {
     @Test(

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Data in binds and in the volumes of images", .scheduled(.long))
 struct BindTests {
     private static let project = """

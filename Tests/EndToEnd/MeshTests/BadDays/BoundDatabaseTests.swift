@@ -5,6 +5,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Databases on binds", .scheduled(.long, minutes: 30))
 struct BoundDatabaseTests {
     enum Database: CaseIterable {

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Agents with many streams", .scheduled(.medium))
 struct CrowdedAgentTests {
     @Test("followed logs keep neither a shell nor a copy from a host")

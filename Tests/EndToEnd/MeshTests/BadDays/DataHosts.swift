@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 struct DataHosts {
     static let slow = Duration.seconds(120)
     static let idle = "image: box, command: [busybox, sleep, infinity], stop_signal: SIGKILL"

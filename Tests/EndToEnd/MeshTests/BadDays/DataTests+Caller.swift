@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 extension DataTests {
     @Test("an agent's copies share one caller, which is replaced when it dies or the trust changes")
     func sharedCaller() async throws {

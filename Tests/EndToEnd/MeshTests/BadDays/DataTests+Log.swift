@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 /// A database that takes rows without rest, and has a copy on `holder`.
 private struct Bookings {
     /// Small segments, so that a few statements fill and recycle some.

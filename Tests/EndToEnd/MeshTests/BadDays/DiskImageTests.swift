@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("A host that boots from an image", .scheduled(.long))
 struct DiskImageTests {
     private static let slow = Duration.seconds(90)

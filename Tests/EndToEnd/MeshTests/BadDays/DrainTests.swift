@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Data that can't follow its service", .scheduled(.long))
 struct DrainTests {
     private static let slow = Duration.seconds(120)

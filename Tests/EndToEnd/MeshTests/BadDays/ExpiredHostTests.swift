@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("A host whose certificate has expired", .scheduled(.long))
 struct ExpiredHostTests {
     @Test("a new token renews it under its name, and its service goes on with its volume")

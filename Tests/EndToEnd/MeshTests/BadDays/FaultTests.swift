@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct FaultTests {
     /// The caller's sidecar may have 1,024 descriptors, so some 770 flows; 10,000 connections come at once.

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct FloodTests {
     /// Each of several processes, from addresses of its own: first flights of the right form with wrong tags;

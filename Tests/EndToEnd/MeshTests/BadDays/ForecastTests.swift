@@ -4,6 +4,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Before and after a loss", .scheduled(.long))
 struct ForecastTests {
     private static let idle = DataHosts.idle

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Backup of a host", .scheduled(.long))
 struct HostBackupTests {
     @Test(

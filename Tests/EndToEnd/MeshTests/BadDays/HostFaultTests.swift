@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Faults between hosts", .scheduled(.medium))
 struct HostFaultTests {
     private func web(_ host: Host) async throws {

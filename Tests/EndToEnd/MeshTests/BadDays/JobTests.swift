@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Once means once", .scheduled(.long))
 struct JobTests {
     private let out: String

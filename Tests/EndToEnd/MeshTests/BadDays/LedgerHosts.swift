@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 struct LedgerHosts {
     static let slow = Duration.seconds(120)
 

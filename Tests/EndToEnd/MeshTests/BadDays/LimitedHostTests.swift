@@ -1,5 +1,7 @@
 import Testing
 
+@testable import Harness
+
 @Suite("Hosts that may not run a service", .scheduled(.long))
 struct LimitedHostTests {
     @Test("they neither stop it by leaving, nor block a new service")

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Homes that come back with other data", .scheduled(.long))
 struct LineageTests {
     private static let read = "echo $(busybox cat /db/rows)"

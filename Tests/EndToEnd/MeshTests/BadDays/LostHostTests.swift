@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("What must never run twice", .scheduled(.long))
 struct LostHostTests {
     private func succeed(_ host: Host, _ words: String...) async throws -> String {

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Managers", .scheduled(.long))
 struct ManagerTests {
     /// By `mesh apply --invite`, with a program on each host.

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Backups by S3", .scheduled(.medium))
 struct ObjectStoreTests {
     @Test("a wrong key fails with the server's answer, and a backup with the right one is restored")

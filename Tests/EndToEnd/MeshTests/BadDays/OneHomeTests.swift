@@ -1,5 +1,7 @@
 import Testing
 
+@testable import Harness
+
 @Suite("A volume has one home", .scheduled(.long))
 struct OneHomeTests {
     private static func file(one: String = "", two: String = "") -> String {

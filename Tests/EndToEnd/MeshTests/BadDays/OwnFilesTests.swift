@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Data in a container's own files", .scheduled(.long))
 struct OwnFilesTests {
     @Test("it is named, survives a reboot, is set aside by a drain, and goes with mesh down")

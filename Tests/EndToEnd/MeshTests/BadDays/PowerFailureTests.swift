@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(
     .scheduled(.medium),
     .enabled(if: access("/dev/loop-control", W_OK) == 0, "needs loop devices"))

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Hosts under pressure", .scheduled(.medium))
 struct PressureTests {
     /// Joins with its state on a small disk that only this host sees, and fills that once a file is there.

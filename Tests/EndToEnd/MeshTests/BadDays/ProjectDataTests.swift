@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("The data of a whole project", .scheduled(.long))
 struct ProjectDataTests {
     private static func project(_ settings: String, web: String = "") -> String {
@@ -173,7 +175,7 @@ struct ProjectDataTests {
 
     @Test(
         "the separate copies and backups of a release open whole",
-        arguments: Effort.cases(FormerRelease.version3, long: .version2))
+        arguments: [.previous] + Effort.cases(FormerRelease.version3, long: .version2))
     func released(_ release: FormerRelease) async throws {
         try Skip.unlessInstalled("restic")
         try await LocalNetwork.with("a", "b") { hosts in

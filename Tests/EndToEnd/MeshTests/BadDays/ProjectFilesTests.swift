@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Project files", .scheduled(.long))
 struct ProjectFilesTests {
     private static let project = """

@@ -2,6 +2,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Protection never ends silently", .scheduled(.long))
 struct ProtectionTests {
     private static let copied = "x-mesh: {copies: 2}\nvolumes: {data: {}}\nservices:\n  "

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 /// Each image has `/database`, `/server`, `/upload NAME` and `/report`. A report is the number of uploads that the database knows,
 /// and then the content of each of their files, which is its name.
 enum RealApplication: CaseIterable {

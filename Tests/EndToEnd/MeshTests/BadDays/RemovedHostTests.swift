@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("A removed host that comes back", .scheduled(.long))
 struct RemovedHostTests {
     private static let slow = LedgerHosts.slow

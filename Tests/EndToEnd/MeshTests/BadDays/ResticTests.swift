@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Backups by restic", .scheduled(.long))
 struct ResticTests {
     private static let slow = Duration.seconds(180)

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Safeguards", .scheduled(.long))
 struct SafeguardTests {
     private static let idle = "image: box, command: [busybox, sleep, infinity], stop_signal: SIGKILL"

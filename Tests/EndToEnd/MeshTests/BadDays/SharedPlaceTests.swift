@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Places of backups", .scheduled(.long))
 struct SharedPlaceTests {
     private static let slow = Duration.seconds(180)

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("A shop loses no write", .scheduled(.long, minutes: 20))
 struct ShopTests {
     @Test(

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Snapshots that follow change", .scheduled(.medium))
 struct SnapshotTests {
     private static let slow = Duration.seconds(180)

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Takeovers, and moves that break off", .scheduled(.long))
 struct TakeoverTests {
     private static let slow = LedgerHosts.slow

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Directories whose data has moved", .scheduled(.long))
 struct UnusedDirectoryTests {
     private static func project(_ mounts: String = "'./data:/db', './config:/etc/app'", _ more: String = "")

@@ -2,6 +2,8 @@
 
 import Foundation
 
+@testable import Harness
+
 struct WalkShape: Sendable, CustomStringConvertible {
     struct Mount: Sendable {
         /// A path, a volume's name, or empty for an anonymous volume.

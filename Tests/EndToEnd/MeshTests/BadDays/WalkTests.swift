@@ -10,6 +10,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Walks over the data of a compose file", .scheduled(.long))
 struct WalkTests {
     /// The usual walks are short, since each step takes some seconds of both processors.

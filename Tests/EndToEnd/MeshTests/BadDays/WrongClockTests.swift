@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("A host that boots with a wrong clock", .scheduled(.long))
 struct WrongClockTests {
     @Test("a manager is back, and gives orders, once it has the right time", arguments: ["-2h", "+60d"])

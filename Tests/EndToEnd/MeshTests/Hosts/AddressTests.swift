@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled(.medium))
 struct AddressTests {
     private func launch(_ host: Host, _ name: String, _ options: [String], _ command: String...) throws

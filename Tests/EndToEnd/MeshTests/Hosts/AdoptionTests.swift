@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Work of the last release", .scheduled(.long))
 struct AdoptionTests {
     private static let archive = FormerRelease.version1.archive

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 /// A web hook and a mail server, which write down all that they take.
 private struct Inbox {
     static let source = """

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Hosts that don't reach each other", .scheduled(.medium))
 struct DetourTests {
     /// Drops all packets from these addresses, including those that end a connection.

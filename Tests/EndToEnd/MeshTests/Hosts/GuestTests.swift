@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Guests", .scheduled(.medium))
 struct GuestTests {
     /// Echoes on TCP and UDP port 7000 of the loopback address.

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Hosts of one domain", .scheduled(.medium))
 struct HostsListTests {
     private func join(_ hosts: [Host], environment: [String: String] = [:]) async throws {

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Several hosts", .scheduled(.medium))
 struct HostsTests {
     private func web(_ host: Host, _ options: [String] = []) async throws -> Running {

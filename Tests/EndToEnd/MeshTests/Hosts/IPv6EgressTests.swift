@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("IPv6 egress", .scheduled(.medium))
 struct IPv6EgressTests {
     private static let warning: String = "egress lists [fd00:79::3]:80, but only IPv4 leaves the mesh"

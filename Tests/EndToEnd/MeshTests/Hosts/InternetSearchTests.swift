@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Hosts that look for each other on the internet", .scheduled(.medium))
 struct InternetSearchTests {
     private static let hasLibtorrent: Bool = {

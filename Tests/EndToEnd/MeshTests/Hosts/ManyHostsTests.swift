@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("A domain of many hosts", .scheduled(.medium))
 struct ManyHostsTests {
     @Test("each has a few neighbours, and hears through them of all hosts and of what it calls")

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Hosts that move", .scheduled(.medium))
 struct MovingTests {
     private func isSomethingHeard(_ host: Host) async throws -> Bool {

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Networks outside", .scheduled(.medium))
 struct NetworksOutsideTests {
     /// Answers by TCP and UDP, on port 7000 of each address.

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("One controller", .scheduled(.long))
 struct OneControllerTests {
     private static let sleeps = "command: [sleep, infinity]"

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Operating a domain from several hosts", .scheduled(.long))
 struct OperatingTests {
     private func join(_ hosts: [Host], environment: [String: String] = [:]) async throws {

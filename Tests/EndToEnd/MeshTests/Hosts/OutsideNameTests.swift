@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Outside names", .scheduled(.medium))
 struct OutsideNameTests {
     private static let zone: String = """

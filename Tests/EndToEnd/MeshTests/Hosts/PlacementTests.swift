@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Placement", .scheduled(.medium))
 struct PlacementTests {
     private func join(_ hosts: [Host]) async throws {

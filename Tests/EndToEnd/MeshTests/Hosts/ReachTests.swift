@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Hosts behind routers and firewalls", .scheduled(.medium))
 struct ReachTests {
     private func web(_ host: Host, _ name: String = "web") async throws {

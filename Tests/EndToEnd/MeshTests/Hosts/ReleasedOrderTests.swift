@@ -1,6 +1,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Orders that earlier releases have written", .scheduled(.medium))
 struct ReleasedOrderTests {
     private static let file = """
@@ -28,15 +30,13 @@ struct ReleasedOrderTests {
 
     @Test(
         "an unchanged apply after an upgrade restarts nothing",
-        arguments: [
-            (FormerRelease.version2, false), (.version2, true), (.version3, false), (.version3, true),
-        ])
+        arguments: [FormerRelease.version2, .version3, .previous], [false, true])
     func unchanged(_ release: FormerRelease, isDomain: Bool) async throws {
         try await LocalNetwork.with("a", "b") { all in
             let (a, hosts) = (all[0], isDomain ? all : [all[0]])
             for host in hosts { try await host.install(try await host.mesh.unpack(release)) }
             // The hosts of 0.2.0 hear each other only after the first apply.
-            let site = try await DataHosts(hosts, awaitsAll: release == .version3)
+            let site = try await DataHosts(hosts, awaitsAll: release != .version2)
             try await site.shell(a, "mkdir data html; echo 1 >one; echo 2 >html/page")
             try await site.apply(Self.file, on: a)
             // The shell creates the file before the id is written, and grep fails until then.

@@ -5,6 +5,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Addresses of instances", .scheduled(.long, minutes: 20))
 struct ReplicaAddressTests {
     /// Serves its hostname.

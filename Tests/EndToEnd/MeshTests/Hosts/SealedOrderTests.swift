@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Sealed orders", .scheduled(.busy))
 struct SealedOrderTests {
     private static let archive = FormerRelease.version1.archive

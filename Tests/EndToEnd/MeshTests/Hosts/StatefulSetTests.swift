@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("The members of a StatefulSet", .scheduled(.medium))
 struct StatefulSetTests {
     /// Each member writes the moment of its start, and the one at which it becomes ready.

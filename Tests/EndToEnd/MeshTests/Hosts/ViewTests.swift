@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled(.medium))
 struct ViewTests {
     /// `web` serves on b and counts, `client` calls it from c, and a has neither.

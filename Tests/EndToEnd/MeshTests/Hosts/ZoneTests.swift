@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Zones", .scheduled(.medium))
 struct ZoneTests {
     private func serve(_ host: Host, delay seconds: Double = 0) async throws -> Running {

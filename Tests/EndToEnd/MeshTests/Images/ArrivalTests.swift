@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("The way in", .scheduled(.busy))
 struct ArrivalTests {
     private static let sleeper = "image: small, command: [busybox, sleep, \"9999\"], stop_signal: SIGKILL"

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Images that a compose file builds", .scheduled(.medium))
 struct BuildTests {
     @Test(

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Devices", .scheduled(.medium))
 struct DeviceTests {
     /// As NVIDIA's toolkit writes one, with /dev/zero as the GPU.

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 struct DockerEngine {
     let mesh: Mesh
     private let directory: String

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("The way out", .scheduled(.busy))
 struct EjectTests {
     private static let bin = DataTests.postgres + "/bin"

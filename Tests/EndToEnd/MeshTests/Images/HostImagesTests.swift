@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Images of other hosts", .scheduled(.medium))
 struct HostImagesTests {
     /// The digest by which a host has it.

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled(.medium))
 struct ImageKeepingTests {
     private func write(_ mesh: Mesh, _ lines: String...) throws -> String {

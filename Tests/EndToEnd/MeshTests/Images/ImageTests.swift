@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled(.medium))
 struct ImageTests {
     /// A workload's changes to its image's files are removed with the workload.

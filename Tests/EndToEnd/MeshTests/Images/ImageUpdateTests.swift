@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Images that update themselves", .scheduled(.medium))
 struct ImageUpdateTests {
     private static let slow = Duration.seconds(120)

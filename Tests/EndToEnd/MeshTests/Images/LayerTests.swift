@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Layers of images", .scheduled(.medium))
 struct LayerTests {
     @Test(

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 enum Ledger {
     static let programs = ["sh", "sqlite3", "sleep", "cat"]
 

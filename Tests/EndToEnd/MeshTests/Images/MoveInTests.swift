@@ -1,5 +1,7 @@
 import Testing
 
+@testable import Harness
+
 @Suite("--from-docker moves everything or stops nothing", .scheduled(.busy))
 struct MoveInTests {
     private static let idle =

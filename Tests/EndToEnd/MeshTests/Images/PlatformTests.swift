@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Hosts of two processors", .scheduled(.long))
 struct PlatformTests {
     /// Pushes an index with an image for each architecture, whose file /version names both.

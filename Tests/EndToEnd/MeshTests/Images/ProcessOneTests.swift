@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Process 1", .scheduled(.medium))
 struct ProcessOneTests {
     private func addImage(_ mesh: Mesh) async throws {

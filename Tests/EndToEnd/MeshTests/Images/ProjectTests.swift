@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Services that share networks, and their instances", .scheduled(.medium))
 struct ProjectTests {
     /// `say WORD [PORT]` answers each connection with the word, and `ask HOST [PORT]` prints the answer.

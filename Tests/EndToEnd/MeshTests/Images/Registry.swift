@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 struct Registry {
     let mesh: Mesh
     /// The command prefix that enters the network namespace with the registry's loopback.

@@ -1,5 +1,7 @@
 import Testing
 
+@testable import Harness
+
 @Suite("A project by MESH_HOST", .scheduled(.medium))
 struct SentProjectTests {
     private static let idle = ProjectShell.idle

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Updates behind logins and proxies", .scheduled(.medium))
 struct UpdateAccessTests {
     /// Stands before a registry: as a proxy for registry.test, and as a registry with tokens for anna. It prints each request.

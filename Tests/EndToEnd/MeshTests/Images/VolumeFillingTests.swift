@@ -2,6 +2,8 @@
 
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled(.medium))
 struct VolumeFillingTests {
     private static let script = #"""

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 struct Pebble {
     let host: Host
     /// The keys of a site that gets its certificates here.

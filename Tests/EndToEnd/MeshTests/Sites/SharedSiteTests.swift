@@ -5,6 +5,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Sites of several projects", .scheduled(.long, minutes: 60))
 struct SharedSiteTests {
     private static let rounds: Int? = ProcessInfo.processInfo.environment["MESH_SITE_ROUNDS"].flatMap {

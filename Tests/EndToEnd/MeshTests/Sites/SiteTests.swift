@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled(.long, minutes: 20))
 struct SiteTests {
     /// Answers with its version, the path, the client, the person and the size of the body. It also plays two other parts: an

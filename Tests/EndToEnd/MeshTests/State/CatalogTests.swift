@@ -2,6 +2,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Users and functions, at real replicas", .scheduled(.busy))
 struct CatalogTests {
     private static let library = """

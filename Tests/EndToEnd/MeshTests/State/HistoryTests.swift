@@ -3,6 +3,8 @@ import Glibc
 import Histories
 import Testing
 
+@testable import Harness
+
 /// Clients at every replica write down what they see while something breaks, and all of it together has to be linearizable.
 @Suite("Recorded histories of a strong state", .scheduled(.medium))
 struct HistoryTests {

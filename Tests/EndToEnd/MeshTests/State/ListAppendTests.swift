@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("The list-append workload", .scheduled(.busy, minutes: 60))
 struct ListAppendTests {
     private static let tools = URL(filePath: #filePath).deletingLastPathComponent()

@@ -4,6 +4,8 @@ import Foundation
 import Histories
 import Testing
 
+@testable import Harness
+
 /// A program behind one replica. It reads, writes and swaps four registers, one after the other, until its input ends.
 final class RegisterClient {
     private static let source = """

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Replicas whose clocks differ", .scheduled)
 struct ReplicaClockTests {
     private func with(

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Replicas of several trust domains", .scheduled)
 struct ReplicaDomainTests {
     private func nodeLog(_ host: Host) -> String {

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled(.medium))
 struct StateAbuseTests {
     /// A client without a library, so that it can send what none would.

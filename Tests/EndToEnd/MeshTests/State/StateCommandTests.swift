@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct StateCommandTests {
     private func run(_ mesh: Mesh, _ name: String, _ commands: String) async throws -> Outcome {

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("The state's process", .scheduled(.busy))
 struct StateProcessTests {
     private func process(_ name: String, of running: Running) async throws -> Int {

@@ -2,6 +2,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Consumer groups, by real workers", .scheduled(.busy))
 struct StreamWorkerTests {
     /// A worker as redis-py's users write one. `dies` and `hangs` take entries, and never acknowledge them.

@@ -1,6 +1,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("What a strong state bears, and what is said where it can't answer", .scheduled)
 struct StrongTroubleTests {
     @Test(

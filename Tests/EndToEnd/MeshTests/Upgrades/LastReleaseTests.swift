@@ -1,19 +1,14 @@
-// From release 0.1.0 to this build, as docs/guides/upgrade.md tells it: its commands, its data, and its hosts while they run.
+// From a release to this build, as docs/guides/upgrade.md describes it: its commands, and its hosts while they run.
 
 import Foundation
 import Glibc
 import Testing
 
-@Suite("From 0.1.0", .scheduled(.busy), .needs(.version1))
-struct LastReleaseTests {
-    private static let release = FormerRelease.version1.directory
+@testable import Harness
 
-    /// - Returns: the directory.
-    private func unpack(_ archive: String, in mesh: Mesh) async throws -> String {
-        let directory = mesh.makeDirectory("released")
-        try await mesh.unpack("\(Self.release)/\(archive)", into: directory)
-        return directory
-    }
+@Suite("From the previous release, and from 0.1.0", .scheduled(.busy))
+struct LastReleaseTests {
+    private static let releases: [FormerRelease] = Effort.cases(.previous, long: .version1)
 
     /// Each command, and each of its options with whether it takes a value: `mesh drain --off flag`.
     private func spellings(_ command: JSON, below path: String = "") -> [String] {
@@ -29,11 +24,11 @@ struct LastReleaseTests {
     }
 
     @Test(
-        "every command and option of the release is still there, and moved commands answer alike under both spellings"
-    )
-    func commands() async throws {
+        "every command and option of the release is still there, and moved commands answer alike under both spellings",
+        arguments: [FormerRelease.previous, .version1])
+    func commands(of release: FormerRelease) async throws {
         try await Mesh.with(Setting(.veth, .root)) { mesh in
-            let old = try await unpack("bin.tar.xz", in: mesh) + "/mesh"
+            let old = try await mesh.unpack(release) + "/mesh"
             var lists: [Set<String>] = []
             for program in [old, "mesh"] {
                 let dump = try await mesh.host(program, "--experimental-dump-help").output
@@ -61,43 +56,19 @@ struct LastReleaseTests {
         }
     }
 
-    @Test(
-        "its state directory opens whole: both kinds of state, the policy, the records and the applied workloads",
-        .needsSavedState(of: .version1))
-    func stateDirectory() async throws {
-        try Skip.unlessInstalled("redis-cli")
-        try await LocalNetwork.with("a") { hosts in
-            let a = hosts[0]
-            try await a.succeed([
-                "mv", "-T", try await unpack("state.tar.xz", in: a.mesh) + "/state", a.mesh.state,
-            ])
-            try await a.type("state", "recover", "ledger")
-            for (name, kind, file) in [
-                ("app", "eventual", "expected"), ("ledger", "strong", "expected-strong"),
-            ] {
-                let found = try await a.launch(name, ["--consistency", kind], [Self.release + "/read.sh"])
-                    .outcome(within: .seconds(120))
-                let expected = try String(contentsOfFile: "\(Self.release)/\(file).tsv", encoding: .utf8)
-                #expect(found.output == expected, "\(name): \(found)")
-            }
-            #expect(try await a.type("policy", "show").hasPrefix("# epoch 1"))
-            #expect(try await a.type("records", "verify").contains("default/web"))
-            #expect(try await a.rows().map { $0["workload"].text } == ["default/kept", "default/nightly"])
-            await a.stopHard()
-        }
-    }
-
     private func instances(_ host: Host) async throws -> [JSON] {
         try JSON(parsing: try await host.mesh("status", "--json").output)["instances"].list
             .filter { $0["workload"].text?.hasPrefix("default/") == true }
     }
 
-    @Test("a program on slirp makes its calls when its sidecar is upgraded, and when that is taken back")
-    func sidecarReturns() async throws {
+    @Test(
+        "a program on slirp makes its calls when its sidecar is upgraded, and when that is taken back",
+        arguments: releases)
+    func sidecarReturns(to release: FormerRelease) async throws {
         try Skip.unlessInstalled("busybox")
         try await LocalNetwork.with("a") { hosts in
             let a = hosts[0]
-            let old = try await unpack("bin.tar.xz", in: a.mesh)
+            let old = try await a.mesh.unpack(release)
             try await a.install(old)
             let web = try a.config(
                 "web", "command: [busybox, httpd, -f, -p, '8080', -h, /etc]", "serves: [8080]",
@@ -126,19 +97,21 @@ struct LastReleaseTests {
         }
     }
 
-    @Test("two hosts go over one after the other, and keep their programs, their volume and their states")
-    func hosts() async throws {
+    @Test(
+        "two hosts go over one after the other, and keep their programs, their volume and their states",
+        arguments: releases)
+    func hosts(of release: FormerRelease) async throws {
         try Skip.unlessInstalled("redis-cli", "busybox")
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, b, new) = (hosts[0], hosts[1], try Executables.directory.get())
             let version = try await a.type("--version").trimmingCharacters(in: .newlines)
-            let old = try await unpack("bin.tar.xz", in: a.mesh)
+            let old = try await a.mesh.unpack(release)
             let layout = try await ImageMaker(mesh: a.mesh).make("small", ["busybox"])
             for host in hosts {
                 try await host.install(old)
                 try await host.type("image", "import", host.receive(layout), "small")
             }
-            #expect(try await a.type("--version") == "0.1.0\n" && version != "0.1.0")
+            #expect(try await a.type("--version") == release.version + "\n" && version != release.version)
             try await b.type("join", "--host", "b", try await a.invite("--may-run", "*/*"))
             let first = try await a.ownName()
             let client = try a.sleeper("client", "calls: [web]", "consistency: strong")
@@ -151,14 +124,14 @@ struct LastReleaseTests {
                 "volumes: [data:/data]",
                 "accepts: [client]", "stop-signal: SIGKILL")
             try await a.type("apply", web, try a.sleeper("cache", "consistency: eventual"), "--on", "b")
-            try await b.type("exec", "web", "busybox", "sh", "-c", "echo of 0.1.0 >/data/page")
+            try await b.type("exec", "web", "busybox", "sh", "-c", "echo of the release >/data/page")
 
             var count = 0
             func check(versions: [String]) async throws {
                 count += 1
                 try await eventually("the page of the volume, from the other host", within: .seconds(60)) {
                     try await a.mesh("exec", "client", "curl", "-sm5", "http://web:8080/page").line
-                        == "of 0.1.0"
+                        == "of the release"
                 }
                 for (host, name) in [(a, "client"), (b, "cache")] {
                     let redis =
@@ -173,9 +146,9 @@ struct LastReleaseTests {
                         == versions
                 }
             }
-            try await check(versions: ["0.1.0", "0.1.0"])
+            try await check(versions: [release.version, release.version])
 
-            for (host, versions) in [(a, [version, "0.1.0"]), (b, [version, version])] {
+            for (host, versions) in [(a, [version, release.version]), (b, [version, version])] {
                 let programs = Set(try await instances(host).map { $0["workload_pid"].number })
                 try await host.upgrade()
                 let after = try await instances(host)

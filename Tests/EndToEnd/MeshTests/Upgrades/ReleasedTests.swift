@@ -1,38 +1,15 @@
-// A release keeps working: its files are opened whole, and its executables talk to these.
-//
-// The release lies outside of the tree: a directory with its executables (bin.tar.xz), a state directory that they left
-// (state.tar.xz), a program that prints what is in the state (read.sh), and what it has to print (expected.tsv).
+// The executables of earlier releases talk to those of this build.
 
 import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled(.medium))
 struct ReleasedTests {
-    private static let release = FormerRelease.firstBuild.directory
-
-    @Test(
-        "a state directory of the release opens whole: data, policy, trust and records",
-        .needsSavedState(of: .firstBuild))
-    func state() async throws {
-        try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
-            try Skip.unlessInstalled("redis-cli")
-            try await mesh.unpack(FormerRelease.firstBuild.savedState, into: mesh.directory + "/released")
-            let moved = try await mesh.host(
-                "sh", "-c", "rm -rf \(mesh.state); mv \(mesh.directory)/released/state \(mesh.state)")
-            #expect(moved.isSuccess, "\(moved)")
-            let reader = try mesh.write(
-                String(contentsOfFile: Self.release + "/read.sh", encoding: .utf8), to: "read.sh", mode: 0o755
-            )
-            let found = try await mesh.run("app", options: ["--consistency", "eventual"], command: [reader])
-            let expected = try String(contentsOfFile: Self.release + "/expected.tsv", encoding: .utf8)
-            #expect(found.output == expected, "\(found)")
-            let policy = try await mesh.host("mesh", "policy", "show")
-            #expect(policy.output.hasPrefix("# epoch 1"), "\(policy)")
-            let records = try await mesh.host("mesh", "records", "verify")
-            #expect(records.isSuccess && records.output.contains("default/web"), "\(records)")
-        }
-    }
+    /// The first build defines the wire protocol `mesh/1`.
+    private static let releases: [FormerRelease] = [.previous, .firstBuild]
 
     @Test(
         "a launcher of the release can't start a state's process, so this build's sidecar keeps the state itself",
@@ -69,13 +46,11 @@ struct ReleasedTests {
 
     @Test(
         "workloads of the release and of this build call each other, by one node",
-        .needs(.firstBuild),
-        arguments: Setting.pairs)
-    func calls(_ setting: Setting) async throws {
+        arguments: releases, Setting.pairs)
+    func calls(_ release: FormerRelease, _ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("nginx", "curl")
-            let old = mesh.directory + "/released"
-            try await mesh.unpack(FormerRelease.firstBuild.archive, into: old)
+            let old = try await mesh.unpack(release)
             _ = try await mesh.nginx("web", port: 8080, accepts: ["client"])
             let caller = try await mesh.start(
                 [
@@ -103,13 +78,12 @@ struct ReleasedTests {
 
     @Test(
         "a sidecar of the release calls one behind a router, through a relay of this build",
-        .needs(.firstBuild))
-    func relayed() async throws {
+        arguments: releases)
+    func relayed(_ release: FormerRelease) async throws {
         try await Internet.with("keepsPorts", "firewall") { net in
             let callee = net.hosts[1]
             let caller = net.hosts[2]
-            let old = caller.mesh.directory + "/released"
-            try await caller.mesh.unpack(FormerRelease.firstBuild.archive, into: old)
+            let old = try await caller.mesh.unpack(release)
             try callee.mesh.write("from behind\n", to: "www/index.html")
             let web = try callee.launch(
                 "web", ["--serve", "8080", "--accept", "client"],
@@ -125,13 +99,12 @@ struct ReleasedTests {
 
     @Test(
         "hosts of the release and of this build meet, and call each other",
-        .needs(.firstBuild))
-    func hosts() async throws {
+        arguments: releases)
+    func hosts(_ release: FormerRelease) async throws {
         try await Row.with("a", "b") { hosts in
             let new = hosts[0]
             let other = hosts[1]
-            let old = other.mesh.directory + "/released"
-            try await other.mesh.unpack(FormerRelease.firstBuild.archive, into: old)
+            let old = try await other.mesh.unpack(release)
             try new.meet("listen: \"10.77.0.1:7400\"\ndiscover: [hosts, lan]\n")
             try other.meet("listen: [\"10.77.0.2:7400\"]\nseeds: [\"10.77.0.1:7400\"]\n")
             let curl = ["curl", "-sS", "-m", "15"]

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 struct UpgradeLoad {
     static let workloads = ["web", "public", "client", "ledger"].map { "default/" + $0 }
 

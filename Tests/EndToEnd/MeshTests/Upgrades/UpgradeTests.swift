@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled(.busy))
 struct UpgradeTests {
     /// A busy machine starts sidecars slowly.
@@ -140,7 +142,7 @@ struct UpgradeTests {
     /// - Parameter release: the release that the hosts start with, and whose `mesh upgrade` runs; nil for this build.
     @Test(
         "three hosts under load refuse no connection, lose no write and restart no program",
-        arguments: Effort.cases(FormerRelease?.none, long: .version3))
+        arguments: [nil] + Effort.cases(FormerRelease?.some(.previous), long: .version3))
     func domain(from release: FormerRelease?) async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             if let release {

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled(.medium))
 struct AppliedChangeTests {
     private static let idle = "command: [sh, -c, 'trap exit TERM; sleep 600 & wait']"

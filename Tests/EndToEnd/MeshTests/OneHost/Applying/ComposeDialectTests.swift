@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("mesh compose", .scheduled(.medium))
 struct ComposeDialectTests {
     @Test(

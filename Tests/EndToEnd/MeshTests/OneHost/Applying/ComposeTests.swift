@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled(.medium))
 struct ComposeTests {
     /// Files in a directory of their own, which is the project's name.

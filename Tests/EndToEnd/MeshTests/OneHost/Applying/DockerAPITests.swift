@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled(.medium))
 struct DockerAPITests {
     private static func shop(user: String = "0", colour: String = "red", hosts: [String] = ["", ""]) -> String

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct LimitsTests {
     /// Groups of the test's own in the older trees, so that what mesh makes lies below them.

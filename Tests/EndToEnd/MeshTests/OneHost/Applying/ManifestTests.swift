@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled(.medium))
 struct ManifestTests {
     /// Says its version; at /all also that of whichever `reviews` answers.

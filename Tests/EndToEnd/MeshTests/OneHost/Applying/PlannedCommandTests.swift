@@ -1,6 +1,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 // Tests/Conformance/ComposeVerbs compares the ordinary effects of these commands with docker compose's.
 @Suite("Commands that are refused, interrupted or raced", .scheduled(.medium))
 struct PlannedCommandTests {

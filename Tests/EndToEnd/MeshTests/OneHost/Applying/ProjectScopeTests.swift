@@ -1,5 +1,7 @@
 import Testing
 
+@testable import Harness
+
 @Suite("Commands in a project's directory", .scheduled(.medium))
 struct ProjectScopeTests {
     private static let idle = ProjectShell.idle

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct ReadinessTests {
     @Test("an unready program isn't found, and its other instance takes the flows", arguments: Setting.one)

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled(.medium))
 struct ScheduleTests {
     @Test("a program with a schedule runs at its times and on demand, and its next time is shown")

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct UnnoticedChangeTests {
     /// Answers with its argument. At SIGTERM it closes its port, finishes the connections that it has accepted, and lingers.

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Watching the runner", .scheduled)
 struct WatchTests {
     private static let client: String = #"""

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct AdminTests {
     @Test("curl gets every answer of the admin socket, which is its owner's alone", arguments: Setting.onVeth)

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct OperatorTests {
     @Test("ping opens a session, measures it, and says which ports are permitted", arguments: Setting.pairs)

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct RecordsTests {
     /// A mesh in which a client fetched a page, an outsider was denied, and a long download was cut.

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct RefusalTests {
     private func refusals(_ mesh: Mesh, of name: String) -> [JSON] {

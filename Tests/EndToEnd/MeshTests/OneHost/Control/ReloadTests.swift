@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct ReloadTests {
     @Test("an invalid file is refused with its line, and the old one stays", arguments: Setting.one)

@@ -1,6 +1,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 /// The table of what a program sees on each datapath, in docs/reference/datapaths.md, is what these runs find.
 ///
 /// `MESH_WRITE_TABLES=1` writes the file again instead of comparing it.

@@ -1,6 +1,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct MissingLibraryTests {
     @Test("a launch that needs libslirp names the missing package once", arguments: [Setting(.slirp, .root)])

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct DatagramTests {
     /// Echoes each datagram, with its sender's address before it.

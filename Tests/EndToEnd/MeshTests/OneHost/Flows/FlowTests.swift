@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct FlowTests {
     @Test("a caller's half-close reaches the callee, whose answer still comes back", arguments: Setting.pairs)

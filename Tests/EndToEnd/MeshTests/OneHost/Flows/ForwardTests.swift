@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct ForwardTests {
     /// Starts it, and waits until the port is open.

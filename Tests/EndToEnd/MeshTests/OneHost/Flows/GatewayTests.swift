@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct GatewayTests {
     /// At 7000 it names its client and then echoes; at 7001 it answers datagrams with their sender.

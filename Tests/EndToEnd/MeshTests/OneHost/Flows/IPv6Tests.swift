@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct IPv6Tests {
     @Test("a name has an IPv6 address, which has the name", arguments: Setting.onVeth)

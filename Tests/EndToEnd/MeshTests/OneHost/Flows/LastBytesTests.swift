@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct LastBytesTests {
     /// Fills the buffers of one connection, reports the count, and exits with 3. With `signal` it first waits for SIGTERM.

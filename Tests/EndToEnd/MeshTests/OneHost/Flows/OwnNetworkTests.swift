@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct OwnNetworkTests {
     static let unpinned = ["MESH_ADDRESSES": ""]

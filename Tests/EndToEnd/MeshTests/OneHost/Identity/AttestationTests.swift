@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct AttestationTests {
     private func digest(_ mesh: Mesh, of path: String) async throws -> String {

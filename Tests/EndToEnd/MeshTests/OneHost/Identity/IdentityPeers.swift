@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 enum IdentityPeer {
     /// Echoes TCP and UDP on 7000.
     static let echoes = """

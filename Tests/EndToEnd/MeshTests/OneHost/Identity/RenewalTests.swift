@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct RenewalTests {
     /// With `make test-long`, 1,000 renewals and 10 rotations.

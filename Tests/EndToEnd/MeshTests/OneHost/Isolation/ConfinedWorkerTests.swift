@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct ConfinedWorkerTests {
     @Test("the page's requests and volumes' files are read by confined processes", arguments: Setting.one)

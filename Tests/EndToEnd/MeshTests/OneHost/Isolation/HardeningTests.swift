@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct HardeningTests {
     /// CAP_NET_BIND_SERVICE and CAP_NET_RAW, in the namespace of the workload's networks.

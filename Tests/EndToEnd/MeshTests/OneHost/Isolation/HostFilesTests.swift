@@ -1,5 +1,7 @@
 import Testing
 
+@testable import Harness
+
 @Suite("A workload can't make mesh read or write the host's files", .scheduled(.medium))
 struct HostFilesTests {
     private static let idle = ProjectShell.idle

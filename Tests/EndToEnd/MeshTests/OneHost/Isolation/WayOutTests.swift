@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct WayOutTests {
     /// Tries to connect to each `address port`, and says what came of it.

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct EndingTests {
     @Test("every signal to the launcher is the program's, SIGHUP too", arguments: Setting.onVeth)

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("The node is always somebody's business", .scheduled)
 struct NodeEndTests {
     @Test("a launch works at whichever of its moments the node is killed", arguments: Setting.one)

@@ -1,5 +1,7 @@
 import Testing
 
+@testable import Harness
+
 @Suite("Launches don't restart the node in a loop", .scheduled)
 struct NodeReplacementTests {
     @Test("a unit's node is left alone, whatever its limits are")

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct SurvivalTests {
     @Test("a killed sidecar is replaced under its program, and new flows work", arguments: Setting.all)
@@ -309,15 +311,5 @@ private struct SystemMesh {
     func end() async throws {
         _ = try await start(["mesh", "node", "stop"], as: "mesh").outcome()
         try await holder.end()
-    }
-}
-
-extension Mesh {
-    /// The process of this mesh's node.
-    func nodeProcess() -> Int? {
-        let names = try? FileManager.default.contentsOfDirectory(atPath: "/proc")
-        return (names ?? []).compactMap { Int($0) }.first { process in
-            ProcessFile.read("/proc/\(process)/cmdline").hasPrefix(bin + "/mesh-node")
-        }
     }
 }

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.serialized, .scheduled)
 struct UserTests {
     @Test("root is root inside, over the whole range of ids", arguments: Datapath.allCases)

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("A clock that is set back", .scheduled)
 struct ClockTests {
     @Test(

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite("Published ports under a policy", .scheduled)
 struct PublishedPolicyTests {
     /// The records of every namespace.

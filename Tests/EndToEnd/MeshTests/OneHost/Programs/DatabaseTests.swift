@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct DatabaseTests {
     @Test("redis-cli and redis-benchmark work against redis-server", arguments: Setting.otherPairs)

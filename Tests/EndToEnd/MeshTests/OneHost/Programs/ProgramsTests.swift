@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct ProgramsTests {
     private func config(_ mesh: Mesh, _ lines: String...) throws -> String {

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct ToolTests {
     @Test("mosquitto hands a message from publisher to subscriber", arguments: Setting.otherPairs)

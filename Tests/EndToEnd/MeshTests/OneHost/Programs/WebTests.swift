@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct WebTests {
     @Test("wget downloads a file from nginx, byte for byte", arguments: Setting.pairs)

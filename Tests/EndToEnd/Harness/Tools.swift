@@ -4,7 +4,7 @@ import ProgramFiles
 
 extension Mesh {
     private static let tools = URL(filePath: #filePath).deletingLastPathComponent()
-        .appending(path: "../../../../.build/tools").standardized
+        .appending(path: "../../../.build/tools").standardized
 
     /// Copies a file or directory that Scripts/test-tools has installed, since this mesh's user may not be able to read the
     /// checkout. Skips the test where it is missing.

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("The signed policy and real programs", .scheduled)
 struct PolicyTests {
     /// A server of both protocols that takes calls of everybody, in a mesh that has a policy key.

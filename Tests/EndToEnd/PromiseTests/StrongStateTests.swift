@@ -2,6 +2,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("A strong state, by real replicas", .scheduled(.medium))
 struct StrongStateTests {
     /// Three replicas that all vote.

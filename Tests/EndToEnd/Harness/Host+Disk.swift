@@ -15,7 +15,7 @@ extension Host {
 
     /// - Returns: the arguments of EnterHost that mount the disk.
     func makeDisk() throws -> [String] {
-        let checkout = URL(filePath: #filePath).appending(path: "../../../../..").standardized
+        let checkout = URL(filePath: #filePath).appending(path: "../../../..").standardized
         let releases: [String] = FormerRelease.root.map { [$0] } ?? []
         let needed: [String] = [mesh.directory, try NetworkShare.root.get(), checkout.path] + releases
         let kept = needed.filter { path in

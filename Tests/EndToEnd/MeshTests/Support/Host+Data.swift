@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 extension Host {
     /// Holds up all jobs that use one of the host's stores, until the descriptor is closed. With `own-` no copy is renewed.
     func lockStore(_ purpose: String) async throws -> Int32 {

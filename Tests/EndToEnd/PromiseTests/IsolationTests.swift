@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct IsolationTests {
     @Test("a program sees no process but its own, and its init", arguments: Setting.all)

@@ -1,10 +1,12 @@
-// From release 0.2.0 to this build by the one command of docs/guides/upgrade.md, while a shop takes orders.
+// From a release to this build by the one command of docs/guides/upgrade.md, while a shop takes orders.
 
 import Foundation
 import Testing
 
-@Suite("The upgrade from 0.2.0", .scheduled(.long))
-struct SecondReleaseTests {
+@testable import Harness
+
+@Suite("The upgrade of a shop", .scheduled(.long))
+struct ShopUpgradeTests {
     /// Each order is repeated until the database has acknowledged it, and its number is then noted.
     private static let compose = """
         name: p
@@ -76,11 +78,13 @@ struct SecondReleaseTests {
         }
     }
 
-    @Test("three hosts with a volume, a site and a secret restart no program and lose no row")
-    func shop() async throws {
+    @Test(
+        "three hosts with a volume, a site and a secret restart no program and lose no row",
+        arguments: Effort.cases(FormerRelease.previous, long: .version2))
+    func shop(of release: FormerRelease) async throws {
         try Skip.unlessInstalled("caddy")
         try await LocalNetwork.with("a", "b", "c") { hosts in
-            for host in hosts { try await host.installSecondRelease() }
+            for host in hosts { try await host.install(try await host.mesh.unpack(release)) }
             let a = hosts[0]
             try await a.type("apply", try a.sleeper("idle"))
             let site = try await DataHosts(hosts)
@@ -94,7 +98,7 @@ struct SecondReleaseTests {
             try await site.copy("db", from: a)
             let before = try await programs(hosts)
             try #require(before.count == 3, "\(before)")
-            #expect(try await site.type(a, "version") == "mesh 0.2.0\n")
+            #expect(try await site.type(a, "version") == "mesh \(release.version)\n")
 
             let words = [
                 "mesh", "upgrade", try await a.receive(Executables.directory.get()), "--ready-within", "60",
@@ -102,14 +106,14 @@ struct SecondReleaseTests {
             let done = try await a.start(words, as: "upgrade").outcome(within: .seconds(400))
             try #require(done.isSuccess, "\(done)")
             try await site.awaitAll()
-            for host in hosts { #expect(try await site.type(host, "version") != "mesh 0.2.0\n") }
+            for host in hosts { #expect(try await site.type(host, "version") != "mesh \(release.version)\n") }
             count = try await awaitOrders(above: try await awaitOrders(above: count, site), site)
             try await awaitSite(at: hosts)
             #expect(try await programs(hosts) == before)
             try await site.type(a, "apply")
             #expect(try await programs(hosts) == before)
 
-            // The copy that 0.2.0 has begun is renewed, and then stands in for the home.
+            // The copy that the release has begun is renewed, and then stands in for the home.
             try await site.inside("buyer", "echo >/tmp/stop; [ -e /tmp/stopped ]", from: a)
             count = try await awaitOrders(above: count - 1, site)
             try await site.copy("db", from: a)

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct BasicsTests {
     @Test("an accepted curl gets nginx's page, and both sidecars record one flow", arguments: Setting.all)

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite(.scheduled)
 struct ApplyTests {
     private func config(_ mesh: Mesh, _ name: String, _ lines: String...) throws -> String {

@@ -111,7 +111,7 @@ struct Internet {
             try await host.ip("-n", host.network, "address", "add", "203.0.113.\(number)/24", "dev", "eth0")
         }
         let script = URL(filePath: #filePath)
-            .appending(path: "../../../../Conformance/RendezvousProbe/strangers.py").standardized.path
+            .appending(path: "../../../Conformance/RendezvousProbe/strangers.py").standardized.path
         let running = try host.start(
             ["env", "FIRST=100", "/usr/bin/python3", script, "\(count)"], as: "strangers")
         try await running.says("nodes")

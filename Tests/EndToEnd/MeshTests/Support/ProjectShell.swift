@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 struct ProjectShell {
     static let idle = DataHosts.idle
 

@@ -4,6 +4,8 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("Joining by a code", .scheduled(.medium))
 struct JoinTests {
     private func web(_ host: Host, _ name: String = "web") async throws {

@@ -3,6 +3,8 @@
 import Foundation
 import Testing
 
+@testable import Harness
+
 extension Processes {
     /// Whether a process has a filter of system calls, and no other capabilities than these.
     static func isConfined(_ process: Int, keeping rights: UInt64 = 0) -> Bool {

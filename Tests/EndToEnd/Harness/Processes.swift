@@ -100,3 +100,13 @@ extension Processes {
         return fields[2] == fields[5]
     }
 }
+
+extension Mesh {
+    /// The process of this mesh's node.
+    func nodeProcess() -> Int? {
+        let names = try? FileManager.default.contentsOfDirectory(atPath: "/proc")
+        return (names ?? []).compactMap { Int($0) }.first { process in
+            ProcessFile.read("/proc/\(process)/cmdline").hasPrefix(bin + "/mesh-node")
+        }
+    }
+}

@@ -4,9 +4,11 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import Harness
+
 @Suite("The demo", .scheduled)
 struct DemoTests {
-    private static let checkout: String = URL(filePath: #filePath).appending(path: "../../../../..")
+    private static let checkout: String = URL(filePath: #filePath).appending(path: "../../../..")
         .standardized.path
 
     private func text(of path: String) throws -> String {
@@ -14,12 +16,13 @@ struct DemoTests {
     }
 
     /// Starts a copy of the demo, since an ordinary user may be unable to read the checkout.
-    private func start(in mesh: Mesh) throws -> Running {
+    private func start(_ part: String..., in mesh: Mesh, from bin: String? = nil) throws -> Running {
         try Skip.unlessInstalled("curl", "python3", "redis-cli", "busybox", "skopeo", "umoci", "ip")
         for path in ["Scripts/demo", "Scripts/demo-hosts", "Deploy/examples/guestbook/compose.yaml"] {
             try mesh.write(try text(of: path), to: path, mode: 0o755)
         }
-        return try mesh.start(["bash", "Scripts/demo"], as: "demo", environment: ["MESH_BIN": mesh.bin])
+        return try mesh.start(
+            ["bash", "Scripts/demo"] + part, as: "demo", environment: ["MESH_BIN": bin ?? mesh.bin])
     }
 
     @Test(
@@ -32,6 +35,22 @@ struct DemoTests {
             let quote = try #require(try text(of: "README.md").firstMatch(of: /its output:\n((?:\n    .*)+)/))
             let sample = String(quote.output.1).replacing("\n    ", with: "\n")
             #expect(outcome.output.replacing(/\d+ s/, with: "").contains(sample.replacing(/\d+ s/, with: "")))
+        }
+    }
+
+    @Test("the preview's first part needs only the launcher, the sidecar and the node")
+    func launch() async throws {
+        try await Mesh.with(Setting(.slirp, .ordinary)) { mesh in
+            let bin = mesh.makeDirectory("first")
+            let executables = ["launch", "sidecar", "node"].map { "\(mesh.bin)/mesh-\($0)" }
+            try #require(try await mesh.start(["cp"] + executables + [bin], as: "cp").outcome().isSuccess)
+            let outcome = try await start("launch", in: mesh, from: bin).outcome()
+            #expect(outcome.isSuccess && outcome.error.isEmpty, "\(outcome)")
+            for line in ["Hello from web", "tcp_open_total{", "Failed to connect to web.mesh"] {
+                #expect(outcome.output.contains(line), "\(outcome)")
+            }
+            let rest = try await start("rest", in: mesh, from: bin).outcome()
+            #expect(rest.ending == .exited(1) && rest.error.contains("there is no \(bin)/mesh;"), "\(rest)")
         }
     }
 
