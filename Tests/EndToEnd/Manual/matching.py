@@ -15,7 +15,7 @@ VARYING = [
     (r"\b\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?Z?)?", None, False),
     (r"\b\d\d:\d\d:\d\d(?:\.\d+)?", None, False),
     (r"\b\d+\.\d+\.\d+\.\d+\b", None, False),
-    (r"\b\d+\.\d+\.\d+\b", r"\d+\.\d+\.\d+(?:\+\d+)?", False),
+    (r"\b\d+\.\d+\.\d+\b", r"\d+\.\d+\.\d+(?:\+[\w.]+)?", False),
     (r"\b(?=[a-f]*\d)[0-9a-f]{8,}\b", r"[0-9a-f]{8,}", False),
     (r"\b\d+(?:\.\d+)? ?(?:[kKMGT]i?B|B|bytes)\b", None, False),
     (DURATION, None, False),
