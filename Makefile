@@ -52,7 +52,7 @@ test-machines: build
 # Leaves mesh-launch, mesh-sidecar, mesh-node, mesh-runner and mesh in .build/release.
 build:
 	@Scripts/set-up build
-	@echo "Building for release. A first build takes about 15 minutes on two cores; later ones compile only what has changed."
+	@echo "Building for release. A first build takes about 20 minutes on two cores; later ones compile only what has changed."
 	@Scripts/build
 
 bench: build
