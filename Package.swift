@@ -14,11 +14,14 @@ let common: [SwiftSetting] =
     ] + (isOptimizedTestBuild ? [.define("DEBUG"), .unsafeFlags(["-Onone"])] : [])
 
 /// For the modules in which simulations, fuzzers and end-to-end tests spend more time than their optimization takes.
-let busy: [SwiftSetting] = isOptimizedTestBuild ? [.unsafeFlags(["-O"])] : []
+/// Optimizing for size takes a fifth less time than optimizing for speed.
+let busy: [SwiftSetting] = isOptimizedTestBuild ? [.unsafeFlags(["-Osize"])] : []
 
 /// Optimizes a module in every debug build, and keeps its assertions.
 let optimized: [SwiftSetting] =
-    busy + [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
+    isOptimizedTestBuild
+    ? [.unsafeFlags(["-O"])]
+    : [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
 
 /// Optimization takes seven eighths of a module's compilation, most of it to specialize the standard library's collections. No byte
 /// of a connection passes these modules, so they are optimized for size. Without optimization `mesh logs` takes several times as long.
@@ -147,7 +150,7 @@ let productTargets: [Target] = [
     pure("SidecarLogic", ["Identity", "Primitives", "SidecarProtocol", "Workloads"]),
     pure("NodeLogic", ["Identity", "Overlay", "Primitives", "SidecarProtocol", "Workloads"]),
     pure("ReplicatedState", ["Primitives"]),
-    pure("Rendezvous", ["Primitives"], []),
+    pure("Rendezvous", ["Primitives"]),
     pure("Placement", ["Identity", "Orders", "Primitives", "Workloads"], busy + small),
     pure("AgentLogic", ["Identity", "Orders", "Placement", "Primitives", "Workloads"], small),
 
