@@ -29,7 +29,7 @@ struct Host {
         guard person.uid != 0 else { return self }
         let owner = "\(person.uid):\(person.gid)"
         try await succeed(["chown", owner, mesh.directory])
-        try await succeed(["chown", "-R", owner, mesh.work, mesh.directory + "/home"])
+        try await succeed(["chown", "-R", owner, mesh.work, mesh.cache, mesh.directory + "/home"])
         var host = self
         host.user = person
         return host

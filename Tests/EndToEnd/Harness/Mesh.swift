@@ -25,6 +25,7 @@ final class Mesh: Sendable {
     var bin: String { directory + "/bin" }
     var runtime: String { directory + "/run" }
     var state: String { directory + "/state" }
+    var cache: String { directory + "/cache" }
     /// The directory for workloads' files, which they may write.
     var work: String { directory + "/work" }
 
@@ -61,6 +62,7 @@ final class Mesh: Sendable {
         chown(directory, person.uid, person.gid)
         do {
             try Executables.link(into: bin)
+            try KnownDigests.write(for: self)
         } catch {
             try? FileManager.default.removeItem(atPath: directory)
             throw error
@@ -74,7 +76,7 @@ final class Mesh: Sendable {
             "PATH": "\(bin):\(Installed.searchPath)", "HOME": directory + "/home", "USER": person.name,
             "LOGNAME": person.name, "LANG": "C.UTF-8", "TERM": "xterm", "SHELL": "/bin/bash",
             "MESH_RUNTIME_DIR": runtime, "MESH_STATE_DIR": state, "MESH_CONFIG_DIR": directory + "/config",
-            "MESH_CACHE_DIR": directory + "/cache", "MESH_TEST_MARK": directory, "MESH_HOST_TIMEOUT": "40",
+            "MESH_CACHE_DIR": cache, "MESH_TEST_MARK": directory, "MESH_HOST_TIMEOUT": "40",
             // A fixed range, whatever networks the machine is in. `AddressTests` and `OwnNetworkTests` try the default.
             "MESH_ADDRESSES": "198.18.0.0/15",
         ]
