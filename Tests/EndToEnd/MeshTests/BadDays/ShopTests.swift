@@ -9,7 +9,7 @@ import Testing
 struct ShopTests {
     @Test(
         "through apply, invite, apply again, restarts, a drain and a reboot of all, and restic reads both backups",
-        arguments: Effort.cases(Starter.ordinary, long: .root), Effort.cases(true, long: false))
+        arguments: Effort.cases(Starter.ordinary, long: .root), Effort.cases(false, long: true))
     func walk(_ starter: Starter, isFromRelease: Bool) async throws {
         try Skip.unlessInstalled("restic", "redis-server", "redis-cli")
         try await LocalNetwork.with("a", "b", "c", as: starter) { hosts in

@@ -28,9 +28,12 @@ struct ReleasedOrderTests {
         configs: {text: {content: hello}}
         """
 
-    @Test(
-        "an unchanged apply after an upgrade restarts nothing",
-        arguments: [FormerRelease.version2, .version3, .previous], [false, true])
+    /// Each release's orders are read on one host. Only a long run has domains of the older releases.
+    private static let cases: [(FormerRelease, Bool)] =
+        [(.version2, false), (.version3, false), (.previous, false)]
+        + Effort.cases((.previous, true), long: (.version3, true), (.version2, true))
+
+    @Test("an unchanged apply after an upgrade restarts nothing", arguments: cases)
     func unchanged(_ release: FormerRelease, isDomain: Bool) async throws {
         try await LocalNetwork.with("a", "b") { all in
             let (a, hosts) = (all[0], isDomain ? all : [all[0]])
