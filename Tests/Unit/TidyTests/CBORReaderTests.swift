@@ -12,7 +12,7 @@ struct CBORReaderTests {
         for file in SourceTree.sources
         where file.moduleParts[0] != "Primitives" && !file.code.lines(holding: "CBOR").isEmpty {
             for (index, line) in file.code.lines.enumerated()
-            where patterns.contains(where: { line.contains($0) }) {
+            where patterns.contains(where: { strstr(line, $0) != nil }) {
                 Issue.record("\(file.path):\(index + 1): read CBOR with CBORFields")
             }
         }

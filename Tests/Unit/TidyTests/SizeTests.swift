@@ -119,7 +119,7 @@ struct SizeTests {
         let forbidden = [home, "/" + "home/", "/" + "root/", "/" + "Users/", "/" + "work/"]
         // The users of the tests and of the start pages have homes.
         let lawful = ["/" + "home/mesh-test", "/" + "home/user"]
-        for file in SourceTree.files {
+        for file in SourceTree.files where forbidden.contains(where: { strstr(file.text, $0) != nil }) {
             for (index, line) in file.lines.enumerated() {
                 for path in forbidden
                 where line.contains(path) && !lawful.contains(where: { line.contains($0) }) {

@@ -1,6 +1,6 @@
 // Projects that share one Caddy: none hurts another, and every guard closes.
 //
-// `MESH_SITE_ROUNDS` names a number of rounds in place of 10, and adds clients that keep their connections, and gRPC.
+// `MESH_SITE_ROUNDS` names a number of rounds in place of 10, and adds more requests, clients that keep their connections, and gRPC.
 
 import Foundation
 import Testing
@@ -30,10 +30,11 @@ struct SharedSiteTests {
         http.server.ThreadingHTTPServer(('', 8080), Page).serve_forever()
         """
 
-    /// Up to 120 requests a second and a stream at each host, beside tries at guarded paths. It prints all that goes wrong.
+    /// Up to 40 requests a second (120 with `MESH_SITE_ROUNDS`) and a stream at each host, beside tries at guarded paths. It prints all that goes wrong.
     private static let client = """
         import http.client, os, socket, ssl, subprocess, sys, threading, time
         context, done = ssl._create_unverified_context(), []
+        pause = 0.05 if sys.argv[1] == 'true' else 0.15
         def connect(host, name, port=443):
             link = http.client.HTTPSConnection(name, context=context)
             link._create_connection = lambda *_: socket.create_connection((host, port), 60)
@@ -48,7 +49,7 @@ struct SharedSiteTests {
                 except Exception as error: found = repr(error)
                 if found != (200, b'first None'): print('lost', host, keeps, found, time.strftime('%T'), flush=True)
                 if not keeps or type(found) is str: link.close()
-                done.append(1); due = max(due + 0.05, time.time() - 1); time.sleep(max(0, due - time.time()))
+                done.append(1); due = max(due + pause, time.time() - 1); time.sleep(max(0, due - time.time()))
         def stream(host):
             link = connect(host, 'shop.test'); link.request('GET', '/events'); answer = link.getresponse()
             os.write(1, b'streams\\n')
@@ -67,7 +68,7 @@ struct SharedSiteTests {
                     try:
                         if get(connect(host, name, port), '/admin')[0] == 200: print('open', name, port, flush=True)
                     except (OSError, http.client.HTTPException): pass
-                    time.sleep(0.1)
+                    time.sleep(2 * pause)
         jobs = [(load, False), (load, sys.argv[1] == 'true'), (stream,), (intrude,)]
         if not subprocess.check_output(['caddy', 'version']).lstrip(b'v').startswith(b'2.6.'): jobs.append((websocket,))
         threads = [threading.Thread(target=job, args=[f'10.79.0.{n}', *more]) for n in (1, 2, 3) for job, *more in jobs]
