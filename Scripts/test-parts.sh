@@ -53,13 +53,13 @@ step() {
     return "$code"
 }
 
-# beside [--when-idle] FUNCTION: runs it in a new lane, whose output `collect` shows. With --when-idle the lane gets a processor
-# only while the others wait.
+# beside [--when-idle] FUNCTION ARGUMENT…: runs it in a new lane, whose output `collect` shows. With --when-idle the lane gets a
+# processor only while the others wait.
 beside() {
     (
         [ "$1" != --when-idle ] || { priority=(Scripts/when-idle) && shift; }
         is_beside=yes
-        "$1"
+        "$@"
         exit 0
     ) >"$scratch/lane-${#lanes[@]}" 2>&1 &
     lanes+=($!)
