@@ -1,5 +1,5 @@
 // The threads beside the event loop that make sockets inside the workload's network namespaces. The first
-// one also reads the launcher's socket, and learns of steps of the wall clock.
+// one also reads the launcher's socket and the kernel's refusals, and learns of steps of the wall clock.
 //
 // Theory of operation
 //
@@ -90,13 +90,17 @@ final class NamespaceThread: Sendable {
 
     private func run(in first: SocketKind.Location?) {
         let clock = mesh_clock_step_descriptor()
-        var sources = [launcher, first.map(stock.requests) ?? -1, clock, -1, -1].map(Poll.Source.input)
+        var sources = [launcher, first.map(stock.requests) ?? -1, clock, -1, -1, -1].map(Poll.Source.input)
         var location: SocketKind.Location? = first
         while true {
             guard Poll.wait(for: &sources) != .failed else {
                 return report(.failed("\(SystemError("poll"))"))
             }
             if sources[2].isReady, stepped(clock) { report(.clockStepped) }
+            // The refusals come first, because a refused program may have exited, and the launcher's message then ends the sidecar.
+            if sources[5].isReady, sources[5].descriptor >= 0 {
+                report(.dialsRefused(RefusalReader.next(sources[5].descriptor)))
+            }
             if sources[0].isReady, !receive(&location, &sources) { sources[0] = .input(-1) }
             if sources[3].isReady, sources[3].descriptor >= 0 {
                 report(.dialsHeld(HeldDialReader.next(sources[3].descriptor)))
@@ -114,16 +118,13 @@ final class NamespaceThread: Sendable {
     /// The second thread.
     private func serve(_ location: SocketKind.Location, in namespace: Int32) {
         guard enter(location, namespace) else { return }
-        let refusals = RefusalReader(range)
-        if refusals.isOpen { report(.seesRefusedDials) }
-        var sources = [stock.requests(location), refusals.socket].map(Poll.Source.input)
+        var sources = [Poll.Source.input(stock.requests(location))]
         while true {
             stock.refill(location)
             guard Poll.wait(for: &sources) != .failed else {
                 return report(.failed("\(SystemError("poll"))"))
             }
             if sources[0].isReady { stock.drainRequests(location) }
-            if sources[1].isReady { report(.dialsRefused(refusals.next())) }
         }
     }
 
@@ -159,7 +160,7 @@ final class NamespaceThread: Sendable {
             var tap: Int32?
             switch message {
             case .network(let network):
-                location = try adopt(Array(descriptors.prefix(count)), network)
+                location = try adopt(Array(descriptors.prefix(count)), network, &sources[5].descriptor)
                 tap = network.hasTAP ? descriptors[count - 1] : nil
             case .published, .kept, .port: tap = count == 1 ? descriptors[0] : nil
             case .dials: sources[3].descriptor = count == 1 ? descriptors[0] : -1
@@ -175,9 +176,10 @@ final class NamespaceThread: Sendable {
 
     /// Takes the namespaces' descriptors: W, M (veth only), and last the TAP, where there is one.
     ///
+    /// - Parameter refusals: gets the socket of `RefusalReader`, which has to exist before the program starts.
     /// - Returns: where this thread is from now on.
     private func adopt(
-        _ descriptors: [Int32], _ network: SidecarNetwork
+        _ descriptors: [Int32], _ network: SidecarNetwork, _ refusals: inout Int32
     ) throws(SystemError) -> SocketKind.Location {
         let hasMesh = network.datapath == .veth
         guard descriptors.count == 1 + (hasMesh ? 1 : 0) + (network.hasTAP ? 1 : 0) else {
@@ -186,6 +188,10 @@ final class NamespaceThread: Sendable {
                 code: EINVAL)
         }
         let workload = descriptors[0]
+        if hasMesh, mesh_enter_namespace(workload, Int32(MESH_NEW_NETWORK)) == 0 {
+            refusals = RefusalReader.open(range)
+            if refusals >= 0 { report(.seesRefusedDials) }
+        }
         // While this thread still has the right to enter, which the other one inherits.
         if hasMesh { try startThread(named: "mesh-workload") { self.serve(.workload, in: workload) } }
         let location = hasMesh ? SocketKind.Location.mesh : .workload

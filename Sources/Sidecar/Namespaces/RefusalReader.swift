@@ -5,20 +5,19 @@ import CLinuxShims
 import Glibc
 import Workloads
 
-/// Hears the kernel's refusals in the network namespace of the thread that makes it. Without packet sockets
-/// it hears nothing.
-struct RefusalReader {
-    let socket: Int32
+enum RefusalReader {
+    private static let batch: Int = 64
+    /// More packets than the socket's buffer holds. The limit keeps a flood of refusals from blocking the thread.
+    private static let readsMaximum: Int = 1_024
 
-    init(_ range: MeshRange) { socket = mesh_refused_dials(range.first) }
-
-    var isOpen: Bool { socket >= 0 }
+    /// Returns a socket that gets the refusals in the calling thread's network namespace, or -1 without packet sockets.
+    static func open(_ range: MeshRange) -> Int32 { mesh_refused_dials(range.first) }
 
     /// The new refusals, each once. The kernel drops those that come faster than they are read.
-    func next() -> [RefusedDial] {
+    static func next(_ socket: Int32) -> [RefusedDial] {
         var dials: [RefusedDial] = []
         var bytes = [UInt8](repeating: 0, count: 128)
-        while dials.count < RefusalReader.batch {
+        for _ in 0..<readsMaximum where dials.count < batch {
             let count = read(socket, &bytes, bytes.count)
             guard count > 0 else { break }
             guard let dial = RefusedDial(packet: Array(bytes.prefix(count))),
@@ -30,6 +29,4 @@ struct RefusalReader {
         }
         return dials
     }
-
-    private static let batch = 64
 }

@@ -55,6 +55,38 @@ struct RefusalTests {
         }
     }
 
+    /// Stops the sidecar's thread in the program's network namespace for three seconds, as a busy machine may.
+    private static let threadStopper = """
+        import ctypes, glob, os, sys, time
+        seize, interrupt, all_children = 0x4206, 0x4207, 0x40000000
+        links = glob.glob(f'/proc/{sys.argv[1]}/task/*/ns/net')
+        thread, = [int(link.split('/')[4]) for link in links if os.readlink(link) == sys.argv[2]]
+        for request in (seize, interrupt): assert ctypes.CDLL(None).ptrace(request, thread, None, None) == 0
+        os.waitpid(thread, all_children)
+        print('stopped')
+        time.sleep(3)
+        """
+
+    @Test("a refusal is recorded even if the program exits at once, and the sidecar's threads are delayed")
+    func lastDial() async throws {
+        try await Mesh.with(Setting(.veth, .root)) { mesh in
+            _ = try await mesh.nginx("web", port: 8080, accepts: ["other"])
+            let script = """
+                readlink /proc/self/ns/net; until [ -e go ]; do sleep 0.01; done; curl -sS http://web.mesh:8080/
+                """
+            let client = try mesh.launch("client", calls: ["web"], command: ["sh", "-c", script])
+            try await client.says("]\n")
+            let sidecar = try #require(try await client.status()["sidecar_pid"].number)
+            let network = String(client.output.dropLast())
+            let stopper = try mesh.start(
+                mesh.python("stopper", Self.threadStopper, "\(sidecar)", network), as: "stopper")
+            try await stopper.says("stopped")
+            try mesh.write("", to: "go")
+            #expect(try await client.outcome().ending == .exited(7))
+            #expect(refusals(mesh, of: "client").map { $0["tried"].text } == ["web.mesh:8080"])
+        }
+    }
+
     @Test(
         "who forgot --call reads it at the terminal, once; without a terminal nothing is added",
         arguments: Setting.pairs)
