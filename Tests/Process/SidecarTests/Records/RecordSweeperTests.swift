@@ -15,6 +15,8 @@ struct RecordSweeperTests {
 
     private final class Place {
         let directory = "/tmp/mesh-sweep-\(getpid())-\(UInt32.random(in: 0 ... .max))"
+        /// All ages count from one moment, so that a new second can't change the files' order.
+        private let now = time(nil)
         var paths: MeshPaths {
             MeshPaths(runtime: directory + "/run", state: directory, config: directory, cache: directory)
         }
@@ -27,9 +29,7 @@ struct RecordSweeperTests {
             try FileManager.default.createDirectory(
                 atPath: (path as NSString).deletingLastPathComponent, withIntermediateDirectories: true)
             try Data(repeating: 1, count: kibibytes << 10).write(to: URL(fileURLWithPath: path))
-            let times = [
-                timeval(tv_sec: time(nil) - age, tv_usec: 0), timeval(tv_sec: time(nil) - age, tv_usec: 0),
-            ]
+            let times = [timeval(tv_sec: now - age, tv_usec: 0), timeval(tv_sec: now - age, tv_usec: 0)]
             utimes(path, times)
         }
 
