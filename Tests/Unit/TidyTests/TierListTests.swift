@@ -8,6 +8,7 @@ struct TierListTests {
         "each line names a test that exists",
         arguments: [
             ("Tests/EndToEnd/main-promises", "Tests/EndToEnd/PromiseTests/"), ("Tests/slow-tests", "Tests/"),
+            ("Tests/long-tests", "Tests/"),
         ])
     func namesExist(list: String, directory: String) throws {
         let lines: [Substring] = try #require(SourceTree.text(of: list)).split(separator: "\n")
