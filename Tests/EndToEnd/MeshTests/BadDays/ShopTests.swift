@@ -16,7 +16,8 @@ struct ShopTests {
             let a = hosts[0]
             for host in hosts where isFromRelease { try await host.installSecondRelease() }
             // A single reader of both volumes ties all services together. Two leave two groups, with a backup each.
-            var shop = try await Shop(hosts, hasOneReader: (starter == .root) == isFromRelease)
+            // CI has the second form, and a long run has both forms for each user and each starting version.
+            var shop = try await Shop(hosts, hasOneReader: (starter == .root) != isFromRelease)
             if isFromRelease {
                 // Under 0.2.0 a reader that starts first leaves the volume root's, and PostgreSQL never starts.
                 try shop.writeFile(hasReaders: false)

@@ -30,11 +30,12 @@ struct SharedSiteTests {
         http.server.ThreadingHTTPServer(('', 8080), Page).serve_forever()
         """
 
-    /// Up to 40 requests a second (120 with `MESH_SITE_ROUNDS`) and a stream at each host, beside tries at guarded paths. It prints all that goes wrong.
+    /// Up to 40 requests a second and a stream at each host, beside tries at guarded paths. It prints all that goes wrong.
+    /// A long run, or a run with `MESH_SITE_ROUNDS`, makes up to 120 requests a second.
     private static let client = """
         import http.client, os, socket, ssl, subprocess, sys, threading, time
         context, done = ssl._create_unverified_context(), []
-        pause = 0.05 if sys.argv[1] == 'true' else 0.15
+        pause = \(Effort.isLong || rounds != nil ? 0.05 : 0.15)
         def connect(host, name, port=443):
             link = http.client.HTTPSConnection(name, context=context)
             link._create_connection = lambda *_: socket.create_connection((host, port), 60)
