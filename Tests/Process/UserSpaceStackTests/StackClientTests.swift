@@ -112,6 +112,12 @@ struct StackClientTests {
         close(flow)
         _ = bench.world.answer()
         bench.perform { $0.withdraw(Self.peer) }
+        // A frame can overtake a command. Commands keep their order, so the refusal shows that the withdrawal has arrived.
+        bench.world.start("udp 198.18.7.8 99 x")
+        let probe = try #require(
+            bench.next { if case .received(_, let source, let to) = $0 { (source, to) } else { nil } })
+        bench.perform { $0.refuse(datagramFrom: probe.0, to: probe.1) }
+        #expect(bench.world.answer() == "ECONNREFUSED")
         bench.world.start("connect 198.18.7.8 80 b")
         let id = try #require(bench.next { if case .asked(let id, _) = $0 { id } else { nil } })
         bench.perform { $0.answer(id, .refuse) }
