@@ -36,7 +36,7 @@ test:
 test-all:
 	@Scripts/test all
 
-# `make test-all` is `make test` and this.
+# `make test-all` is `make test`, this, and `make lint`.
 test-rest:
 	@Scripts/test rest
 

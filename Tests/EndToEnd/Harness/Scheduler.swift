@@ -62,7 +62,7 @@ actor Scheduler {
 
     private var queue = TurnQueue(
         slots: ProcessInfo.processInfo.environment["MESH_TEST_SLOTS"].flatMap { Int($0) }
-            ?? min(8, 2 * ProcessInfo.processInfo.activeProcessorCount + 1))
+            ?? min(8, 2 * ProcessInfo.processInfo.activeProcessorCount + 2))
     private var continuations: [Int: CheckedContinuation<Int, Never>] = [:]
     private var arrivals = 0
     private var isOpen = false
