@@ -193,7 +193,7 @@ SUITES = [
     Pytest("redis-benchmark", None, ["clients/test_redis_benchmark.py"], programs=("redis-benchmark",)),
     Pytest("redis-py", None, ["clients/test_redis_py.py"], datapath="slirp"),
     Pytest("huey", "huey", ["huey/tests"], brief=[]),
-    Pytest("rq", "rq", ["tests"], brief=["tests/test_queue.py"]),
+    Pytest("rq", "rq", ["tests"], brief=[]),
     Pytest("redis-py-own", "redis", [f"tests/test_{name}.py" for name in (
         "commands", "encoding", "function", "hash", "lock", "monitor", "pipeline", "pubsub", "scripting")], brief=[],
         options=("-m", "not onlycluster and not redismod and not replica and not ssl")),

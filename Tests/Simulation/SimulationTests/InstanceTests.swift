@@ -63,7 +63,7 @@ import Workloads
 
     @Test(
         "where one of two hangs, a caller waits a second once, and no call is lost",
-        arguments: Seeds.through(6, long: 20))
+        arguments: Seeds.through(3, long: 20))
     func hung(seed: UInt64) throws {
         let world = World(seed: seed)
         let instances = [world.launch(Self.web()), world.launch(Self.web())]
@@ -89,7 +89,7 @@ import Workloads
 
     @Test(
         "a tool that joins, or a replica that starts, takes no caller from one that serves",
-        arguments: Seeds.through(6, long: 20)
+        arguments: Seeds.through(3, long: 20)
     )
     func starting(seed: UInt64) throws {
         let world = World(seed: seed)

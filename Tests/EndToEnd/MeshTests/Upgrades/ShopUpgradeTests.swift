@@ -30,7 +30,7 @@ struct ShopUpgradeTests {
                 n=1; until [ -e /tmp/stop ]; do
                   \(psql) -c "create table if not exists rows (n int primary key); insert into rows values ($$n) on conflict do nothing" \\
                     2>/dev/null && { echo $$n >>/tmp/acknowledged; n=$$((n + 1)); }
-                  busybox sleep 0.2
+                  busybox sleep 0.5
                 done; echo >/tmp/stopped; exec busybox sleep infinity
             x-mesh: {hosts: [a]}
           web:

@@ -140,9 +140,10 @@ struct UpgradeTests {
     }
 
     /// - Parameter release: the release that the hosts start with, and whose `mesh upgrade` runs; nil for this build.
+    ///   In CI, `ShopUpgradeTests` upgrades three hosts from the previous release.
     @Test(
         "three hosts under load refuse no connection, lose no write and restart no program",
-        arguments: [nil] + Effort.cases(FormerRelease?.some(.previous), long: .version3))
+        arguments: Effort.cases(FormerRelease?.none, long: .previous, .version3))
     func domain(from release: FormerRelease?) async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             if let release {

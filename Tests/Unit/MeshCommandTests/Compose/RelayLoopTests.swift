@@ -9,7 +9,7 @@ import Testing
 @testable import Agent
 @testable import HostSupport
 
-@Suite(.timeLimit(.minutes(60)))
+@Suite(.timeLimit(.minutes(15)))
 struct RelayLoopTests {
     /// A relay that leads to a server.
     private final class Relay {
