@@ -5,15 +5,16 @@ extension LaunchTests {
     @Suite("Signals")
     struct SignalTests {
         /// A workload that writes each signal's number, and ends by USR2 with code 3.
+        /// It writes without a buffer, because Python fails if a handler prints while an interrupted `print` is flushing.
         private static let recorder = """
             import os, signal, sys, time
             def got(number, frame):
-                print("got", number, flush=True)
+                os.write(1, b"got %d\\n" % number)
                 if number == signal.SIGUSR2: os._exit(3)
             for number in range(1, 65):
                 if number in (signal.SIGKILL, signal.SIGSTOP, signal.SIGCHLD, 32, 33): continue
                 signal.signal(number, got)
-            print("recording", flush=True)
+            os.write(1, b"recording\\n")
             while True: time.sleep(1)
             """
 

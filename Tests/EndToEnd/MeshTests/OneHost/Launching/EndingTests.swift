@@ -21,8 +21,9 @@ struct EndingTests {
                 for number in map(int, sys.argv[1:]):
                     signal.signal(number, tell)
                 print("ready")
+                # A signal that arrives just before a pause() would be handled only after the next signal.
                 while True:
-                    signal.pause()
+                    time.sleep(1)
                 """
             let words = try mesh.python("signals", program) + numbers.map(String.init)
             let running = try mesh.launch(command: words)
