@@ -44,6 +44,10 @@ package enum Launcher {
         case .checkReadiness: try ReadinessProbe.run()
         case .launch, .dryRun, .printConfiguration: break
         }
+        if let input = try OpenInput.descriptor(for: "") {
+            dup2(input, STDIN_FILENO)
+            close(input)
+        }
         let programs = try Programs.beside()
         // Opened before the launcher may change to the workload's user.
         let exitNotice: ExitNoticeWriter? = ExitNoticeWriter()

@@ -20,7 +20,11 @@ package enum MeshProcess {
     }
 
     private static func dispatch() -> Never {
-        if let words = ComposeCommand.words(in: CommandLine.arguments) {
+        if let link = MeshLink(calledAs: CommandLine.arguments.first) {
+            exit(ExitCodes.result { try link.run(Array(CommandLine.arguments.dropFirst())) })
+        }
+        if CommandLine.arguments.dropFirst().first == "compose" {
+            let words = Array(CommandLine.arguments.dropFirst(2))
             exit(ExitCodes.result { try ComposeCommand.run(words) })
         }
         if CommandLine.arguments.dropFirst().first == StateRelayProgram.subcommand {
@@ -46,6 +50,7 @@ package enum MeshProcess {
         if words.count == 2, words[0] == HostsAdd.memberSubcommand {
             return try HostsAdd.answerAsMember(of: words[1])
         }
+        try HostInquiry.useForProjects()
         try runPlain(try LeadingOptions.moved(in: words))
     }
 
@@ -54,8 +59,11 @@ package enum MeshProcess {
         if let failure = UnknownCommand.failure(given) { throw failure }
         var (words, command): ([String], any ParsableCommand) = (given, try parse(given))
         // The machine on which the command was typed has resolved the names.
-        if !RemoteCommand.isReceived { (words, command) = BareNames.qualify(words, of: command) }
-        if let project = command as? any ProjectCommand { return try project.request.perform(words: words) }
+        if !RemoteCommand.isReceived { (words, command) = try BareNames.qualify(words, of: command) }
+        if let project = command as? any ProjectCommand {
+            try HostInquiry.useForProjects(in: project.request.directories)
+            return try project.request.perform(words: words)
+        }
         if let request = (command as? any ServiceCommand)?.serviceRequest {
             return try ServiceRequest(request).answer().say()
         }
@@ -95,5 +103,6 @@ struct Mesh: ParsableCommand {
             IdentityCommand.self,
             NodeCommand.self, Completion.self,
             Up.self, Down.self, Start.self, Pull.self, Build.self, Cp.self, ComposeCommand.self,
+            PruneDocker.self,
         ] + CommandList.olderSpellings)
 }

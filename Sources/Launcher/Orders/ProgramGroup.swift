@@ -19,6 +19,8 @@ struct ProgramGroup {
         /// The connection to init while the program runs; else -1.
         var connection: Int32 = -1
         var log: OutputLog?
+        /// See `OpenInput`. All runs of the program share the descriptor.
+        var input: Int32?
         /// The signal that the program gets in place of SIGTERM.
         var stopSignal = SIGTERM
     }
@@ -103,6 +105,9 @@ struct ProgramGroup {
 
     private mutating func start(_ index: Int) {
         do throws(LaunchFailure) {
+            if members[index].input == nil {
+                members[index].input = try OpenInput.descriptor(for: programs.entries[index].program.name)
+            }
             members[index].connection = try order(index)
             programs.started(index, at: MonotonicTime.current())
             noteStandings()
@@ -130,10 +135,10 @@ struct ProgramGroup {
         let file = mesh_memory_file("order")
         defer { for descriptor in [inits, null, file] where descriptor >= 0 { close(descriptor) } }
         for end in [own, inits] { Descriptors.makeNonBlocking(end) }
-        let streams = members[index].log?.writers ?? [1, 2]
+        let streams = [members[index].input ?? null] + (members[index].log?.writers ?? [1, 2])
         guard null >= 0, file >= 0, write(file, bytes, bytes.count) == bytes.count,
             Packet.send(InitOrder.serve.encoded(), descriptors: [inits], to: channel),
-            Packet.send(ProgramRequest.begin.encoded(), descriptors: [file, null] + streams, to: own)
+            Packet.send(ProgramRequest.begin.encoded(), descriptors: [file] + streams, to: own)
         else {
             let code = errno
             close(own)

@@ -54,11 +54,16 @@ struct AppliedFiles {
                 try add(template, as: unit)
                 continue
             }
-            let real = try AppliedFiles.realPath(path)
+            // A compose project is named after its path as it was typed.
+            let typed: String = TypedPath.whole(path)
+            let real = try AppliedFiles.realPath(FileStatus(typed) == nil ? path : typed)
             guard FileStatus(real)?.isDirectory == true else {
                 let bytes = try ConfigurationCompiler.content(real, atMost: Limits.composeFileBytesMaximum)
-                if ComposeDirectory.isOne(bytes, path: real) {
-                    composed.append(real)
+                if !composed.isEmpty, ComposeDirectory.isEmpty(bytes) { continue }
+                if ComposeDirectory.isOne(bytes, path: real)
+                    || !composed.isEmpty && ComposeDirectory.isOverride(bytes)
+                {
+                    composed.append(typed)
                 } else if AppliedManifests.isOne(bytes) {
                     grouped.append(real)
                 } else {
@@ -68,7 +73,7 @@ struct AppliedFiles {
             }
             let before = workloads.count + composed.count + grouped.count + (alerts == nil ? 0 : 1)
             // A Procfile is for hosts without containers, and says the same.
-            let project = FileStatus(real + "/Procfile") == nil ? ComposeDirectory.project(in: real) : nil
+            let project = FileStatus(real + "/Procfile") == nil ? ComposeDirectory.project(in: typed) : nil
             if let project { composed.append(project) }
             for name in FileBytes.names(in: real) where AppliedFiles.isPromising(name) {
                 if project != nil, ComposeDirectory.isNamed(name) { continue }
@@ -89,7 +94,8 @@ struct AppliedFiles {
         for file in composed { try AlertsFile.refuse(inCompose: file) }
         if !composed.isEmpty {
             let project = try AppliedCompose(
-                composed, selection, trustDomain: trustDomain,
+                composed, selection, isSearched: paths.isEmpty && selection.file.isEmpty,
+                trustDomain: trustDomain,
                 directories: directories,
                 runsCommands: runsCommands)
             take(project.workloads)

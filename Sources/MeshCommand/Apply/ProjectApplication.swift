@@ -99,6 +99,7 @@ final class ProjectApplication: ProjectSource {
 
     private func carryOut() throws -> CommandOutput {
         if !isPreview {
+            try NewerImages(request, project.files).take(for: try selected(in: project.files))
             try ComposeNeeds(
                 paths: paths, isFresh: request.pulls, rebuilds: request.builds,
                 received: project.received
@@ -173,8 +174,12 @@ final class ProjectApplication: ProjectSource {
         applied.noteIgnoredSettings(
             isInDomain: request.invitations != 0 || DomainHosts.couldTakePart(paths), paths)
         readingNotes = try AppliedNeeds(applied.workloads, in: paths).notes
+        let departed: [WorkloadName] =
+            applied.compose?.departed(
+                in: paths, ofAllFiles: request.has(.compose) && request.has(.removeOrphans)) ?? []
         var all: [AppliedWorkload] = try AppliedSites.complete(
-            AppliedPlacement.complete(applied.workloads, on: request.host), request.directories)
+            AppliedPlacement.complete(applied.workloads, on: request.host),
+            removing: request.has(.removeOrphans) ? departed : [], request.directories)
         let sources: [AppliedSources] = AppliedSources.all(
             of: all, compose: applied.compose, manifests: applied.manifests,
             projectName: request.selection.projectName,
@@ -186,7 +191,7 @@ final class ProjectApplication: ProjectSource {
 
         var planned: Project = project.project(of: all)
         planned.absorbed = applied.mounts.absorbed
-        planned.departed = applied.compose?.departed(in: paths) ?? []
+        planned.departed = departed
         planned.neighbours = applied.compose?.networks.others.map(\.workload) ?? []
         planned.hasAlerts = applied.alerts != nil
         return .apply(planned, try options(for: chosen))
@@ -201,7 +206,9 @@ final class ProjectApplication: ProjectSource {
         case .invite(let hosts):
             invitation = try Invitation(hosts: hosts, managers: true, directories: request.directories)
                 .issue()
-        case .stopDocker(let plan): try move?.stopDocker(for: plan)
+        case .stopDocker(let plan):
+            try project.files.compose?.record(in: paths)
+            try move?.stopDocker(for: plan)
         case .copyFromDocker(let plan): try move?.copy(plan)
         case .writeFiles(let names): try project.writeFiles(of: names)
         case .keepSources:

@@ -8,12 +8,19 @@ struct ComposeArguments {
     /// A flag has no values.
     private(set) var options: [RequestOption: [String]] = [:]
     private(set) var operands: [String] = []
+    /// The variables that the options of docker's client stand for.
+    private(set) var variables: [String: String] = [:]
     private(set) var wantsHelp: Bool = false
 
     init(_ words: [String]) throws(CommandError) {
         var rest: ArraySlice<String> = words[...]
-        if ["-v", "--version"].contains(rest.first) { rest = ["version"] }
-        try takeOptions(&rest, of: ComposeVerb.leadingOptions)
+        // docker passes its own options and the word `compose` on to a plugin.
+        for _ in 0..<2 {
+            if ["-v", "--version"].contains(rest.first) { rest = ["version"] }
+            try takeOptions(&rest, of: ComposeVerb.leadingOptions + ComposeVerb.clientOptions)
+            guard rest.first == "compose" else { break }
+            rest.removeFirst()
+        }
         if rest.first == "help" { (wantsHelp, rest) = (true, rest.dropFirst()) }
         guard let word = rest.popFirst() else { return }
         if let fix = ComposeVerb.refused[word] {
@@ -26,11 +33,24 @@ struct ComposeArguments {
                 fix: near.map { "did you mean \($0)?" } ?? "see mesh compose --help")
         }
         self.verb = verb
-        let known: [ComposeOption] = verb.options
+        // The words after the service belong to its program.
+        try takeAll(rest, of: verb.options, endingAtOperand: verb == .run || verb == .exec)
+    }
+
+    /// Parses the words after a command of docker's client, or those before it.
+    init(_ words: [String], options known: [ComposeOption], endingAtOperand: Bool) throws(CommandError) {
+        try takeAll(words[...], of: known, endingAtOperand: endingAtOperand)
+    }
+
+    private mutating func takeAll(
+        _ words: ArraySlice<String>, of known: [ComposeOption], endingAtOperand: Bool
+    )
+        throws(CommandError)
+    {
+        var rest: ArraySlice<String> = words
         while !rest.isEmpty {
             let hasEnded: Bool = try takeOptions(&rest, of: known)
-            // The words after the service belong to its program.
-            let count: Int = hasEnded || verb == .run || verb == .exec ? rest.count : 1
+            let count: Int = hasEnded || endingAtOperand ? rest.count : 1
             operands += rest.prefix(count)
             rest = rest.dropFirst(count)
         }
@@ -114,6 +134,7 @@ struct ComposeArguments {
         case .flag(let flag): options[flag] = try isOn() ? [] : nil
         case .negation(let flag): if try !isOn() { options[flag] = [] }
         case .value(let name): options[name, default: []].append(value)
+        case .variable(let name): variables[name] = value
         case .ignored, .refused: break
         }
     }

@@ -15,7 +15,7 @@ struct ComposeCommand: ParsableCommand {
         abstract: "Run a command with the syntax, defaults and exit codes of docker compose.",
         discussion: """
             Run mesh compose --help to list the commands. mesh also behaves this way when invoked through a \
-            link named docker-compose.
+            link named docker-compose, or as docker compose through a link named docker.
 
             Exit codes: 0 success; 1 failed; for exec, run, wait and up --exit-code-from, the program's exit \
             code.
@@ -27,16 +27,10 @@ struct ComposeCommand: ParsableCommand {
     @Argument(parsing: .captureForPassthrough, help: "Options and command, as for docker compose.")
     var words: [String] = []
 
-    /// The words for this command; nil if the process is to run another one.
-    static func words(in arguments: [String]) -> [String]? {
-        let rest: [String] = Array(arguments.dropFirst())
-        if rest.first == "compose" { return Array(rest.dropFirst()) }
-        return arguments.first?.split(separator: "/").last == "docker-compose" ? rest : nil
-    }
-
     func run() throws { try ComposeCommand.run(words) }
 
-    static func run(_ words: [String]) throws {
+    /// - Parameter isLinked: whether the user has typed one of docker's names.
+    static func run(_ words: [String], isLinked: Bool = false) throws {
         ExitCodes.followCompose = true
         // docker asks this of a link in its directory of plugins, and then runs it for `docker compose`.
         guard words != ["docker-cli-plugin-metadata"] else {
@@ -51,14 +45,16 @@ struct ComposeCommand: ParsableCommand {
         guard let verb = arguments.verb, !arguments.wantsHelp else {
             return try CommandOutput(text: ComposeHelp.text(of: arguments.verb)).say()
         }
-        try ComposeTranslation(verb, arguments).run()
+        var translation = try ComposeTranslation(verb, arguments)
+        try translation.chooseMachine(arguments, isLinked: isLinked)
+        try translation.run()
     }
 }
 
 struct ComposeTranslation {
     private let verb: ComposeVerb
     private let operands: [String]
-    let request: ProjectRequest
+    private(set) var request: ProjectRequest
 
     init(_ verb: ComposeVerb, _ arguments: ComposeArguments) throws {
         (self.verb, operands) = (verb, arguments.operands)
@@ -86,6 +82,23 @@ struct ComposeTranslation {
         }
         try request.validate()
         self.request = request
+    }
+
+    /// Follows or refuses the settings of docker's client, before anything is read or changed.
+    mutating func chooseMachine(_ arguments: ComposeArguments, isLinked: Bool) throws {
+        guard ![.version, .config].contains(verb) else {
+            // These verbs need no machine.
+            if try SSHHost.named() != nil { KnownProjects.ofOtherMachine = { [] } }
+            return
+        }
+        let target = try DockerTarget(arguments.variables)
+        try target.follow()
+        try HostInquiry.useForProjects()
+        request.selection.refusesEjected = isLinked
+        guard [.up, .create, .scale, .pull, .build, .run].contains(verb) else { return }
+        try target.settings.refuseImageSettings(
+            architecture: try SSHHost.named() == nil ? ImageProcessor.own : nil)
+        request.set([.proxy: target.settings.proxyVariables(for: target.endpoint)])
     }
 
     private static func check(projectName name: String) throws {
@@ -162,10 +175,6 @@ struct ComposeTranslation {
         service.workload.description + (request.value(.index).flatMap { $0 == "0" ? nil : ".\($0)" } ?? "")
     }
 
-    private func words(for options: RequestOption...) -> [String] {
-        options.flatMap { option in request.values(option).flatMap { ["--\(option.rawValue)", $0] } }
-    }
-
     private func execWords() throws -> [String] {
         // docker compose also enters a service that the file no longer names.
         var outline: ProjectOutline = try ServiceRequest(request).outline
@@ -179,7 +188,9 @@ struct ComposeTranslation {
             \.1
         ).map(\.0)
         let program: [String] = service.program.map { ["--program", $0] } ?? []
-        return ["exec"] + flags + words(for: .env, .user, .workdir) + program + [instance(of: service), "--"]
+        return ["exec"] + flags + request.words(for: .env, .user, .workdir) + program + [
+            instance(of: service), "--",
+        ]
             + request.command
     }
 
@@ -190,26 +201,41 @@ struct ComposeTranslation {
             outline.isChosenByName && request.services.isEmpty
             ? [outline.namespace + "/*"] : Set(services.map(instance)).sorted()
         guard !names.isEmpty else { return }
-        let flags: [String] = [RequestOption.follow, .timestamps].filter(request.has).map {
-            "--" + $0.rawValue
-        }
         let program: [String] =
             services.count == 1 ? services[0].program.map { ["--program", $0] } ?? [] : []
         let form: [String] =
             Logs.composeOptions(for: services) + [request.has(.noLogPrefix) ? "--no-prefix" : "--prefix"]
-        let range: [String] = words(for: .tail) + words(for: .since, .until).map(LogTime.fromLocalZone)
-        try MeshProcess.runPlain(
-            ["logs"] + form + flags + range + program + names)
+        try MeshProcess.runPlain(["logs"] + form + request.logWords + program + names)
     }
 
     private func copy() throws {
         var copy = try FileCopy(from: operands[0], to: operands[1])
         let selection = try ServiceRequest(request)
         let service: ProjectOutline.Service = try selection.outline.selected(request.services)[0]
-        (copy.followsLink, copy.keepsOwners) = (request.has(.followLink), !request.has(.archive))
-        copy.hasBareNames = true
-        copy.execOptions = service.program.map { ["--program", $0] } ?? []
+        copy.followDocker(request, program: service.program)
         let isForAll: Bool = copy.destination.workload != nil && !request.has(.index)
         try copy.run(at: isForAll ? try selection.instances(of: service) : [instance(of: service)])
+    }
+}
+
+extension ProjectRequest {
+    /// These options, as the plain verbs spell them.
+    func words(for options: RequestOption...) -> [String] {
+        options.filter(has).flatMap { option in
+            values(option).isEmpty
+                ? ["--\(option.rawValue)"] : values(option).flatMap { ["--\(option.rawValue)", $0] }
+        }
+    }
+
+    var logWords: [String] {
+        words(for: .follow, .timestamps, .tail) + words(for: .since, .until).map(LogTime.fromLocalZone)
+    }
+}
+
+extension FileCopy {
+    /// Takes docker's options and defaults.
+    mutating func followDocker(_ request: ProjectRequest, program: String?) {
+        (followsLink, keepsOwners, hasBareNames) = (request.has(.followLink), !request.has(.archive), true)
+        execOptions = program.map { ["--program", $0] } ?? []
     }
 }

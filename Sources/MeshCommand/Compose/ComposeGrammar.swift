@@ -1,11 +1,15 @@
 // The verbs and options of docker compose 5.5, and what mesh does with each. A test compares this table with compose's help.
 
+import Deployments
+
 struct ComposeOption {
     enum Effect {
         case flag(RequestOption)
         case value(RequestOption)
         /// The option is on by default, and `--NAME=false` sets this flag.
         case negation(RequestOption)
+        /// An option of docker's client, which has the effect of this variable.
+        case variable(String)
         case ignored(takesValue: Bool)
         case refused(fix: String)
     }
@@ -18,7 +22,7 @@ struct ComposeOption {
 
     var takesValue: Bool {
         switch effect {
-        case .value, .ignored(takesValue: true): true
+        case .value, .variable, .ignored(takesValue: true): true
         default: false
         }
     }
@@ -37,13 +41,13 @@ struct ComposeOption {
 }
 
 extension [ComposeOption] {
-    fileprivate static func flag(_ option: RequestOption, _ names: String = "", help: String? = nil)
+    static func flag(_ option: RequestOption, _ names: String = "", help: String? = nil)
         -> [ComposeOption]
     {
         [ComposeOption(names, option, .flag(option), help: help)]
     }
 
-    fileprivate static func value(_ option: RequestOption, _ names: String = "", help: String? = nil)
+    static func value(_ option: RequestOption, _ names: String = "", help: String? = nil)
         -> [ComposeOption]
     {
         [ComposeOption(names, option, .value(option), help: help)]
@@ -55,12 +59,16 @@ extension [ComposeOption] {
         [ComposeOption(names, nil, .negation(option), help: help)]
     }
 
+    static func variable(_ name: String, _ names: String, help: String) -> [ComposeOption] {
+        [ComposeOption(names, nil, .variable(name), help: help)]
+    }
+
     /// - Parameter options: a name that ends with `=` takes a value.
-    fileprivate static func ignored(_ options: String...) -> [ComposeOption] {
+    static func ignored(_ options: String...) -> [ComposeOption] {
         options.map { ComposeOption($0.filter { $0 != "=" }, nil, .ignored(takesValue: $0.hasSuffix("="))) }
     }
 
-    fileprivate static func refused(_ options: String..., fix: String) -> [ComposeOption] {
+    static func refused(_ options: String..., fix: String) -> [ComposeOption] {
         options.map { ComposeOption($0, nil, .refused(fix: fix)) }
     }
 }
@@ -70,17 +78,30 @@ enum ComposeVerb: String, CaseIterable {
         build
     case port, ls, images, volumes, top, version
 
+    private static let useDocker: String = "use \(RealDocker.compose) for this"
+
     /// The verbs that mesh lacks, with an alternative.
     static let refused: [String: String] = [
         "attach": "use mesh compose logs -f, or mesh compose exec",
         "events": "use mesh history, or mesh compose wait", "stats": "use mesh top",
         "pause": "use mesh compose stop", "unpause": "use mesh compose start",
         "push": "push with buildah or docker; the hosts of a domain get built images from each other",
-        "publish": "use docker compose for this", "commit": "build an image from a Dockerfile",
+        "publish": ComposeVerb.useDocker, "commit": "build an image from a Dockerfile",
         "export": "use mesh compose cp SERVICE:/DIR -",
         "watch": "run mesh compose up -d --build after a change",
-        "bridge": "use docker compose for this", "alpha": "use docker compose for this",
+        "bridge": ComposeVerb.useDocker, "alpha": ComposeVerb.useDocker,
     ]
+
+    /// The options of docker's client. They stand before `compose`, and `docker-compose` takes them before the verb.
+    static var clientOptions: [ComposeOption] {
+        ([
+            .variable(
+                "DOCKER_HOST", "H host", help: "Act on this machine: a local socket, or ssh://USER@MACHINE."),
+            .variable("DOCKER_CONTEXT", "c context", help: "Act on the machine of this docker context."),
+            .variable("DOCKER_CONFIG", "config", help: "Directory of docker's client settings."),
+            .ignored("D debug", "l log-level=", "tls", "tlsverify", "tlscacert=", "tlscert=", "tlskey="),
+        ] as [[ComposeOption]]).flatMap { $0 }
+    }
 
     /// The options that stand before the verb.
     static var leadingOptions: [ComposeOption] {
@@ -232,7 +253,7 @@ enum ComposeVerb: String, CaseIterable {
             "variables", "environment", "models", "no-consistency", "no-env-resolution", "no-interpolate",
             "no-normalize",
             "no-path-resolution", "resolve-image-digests", "lock-image-digests",
-            fix: "use docker compose config, which needs no engine"),
+            fix: "use \(RealDocker.compose) config, which needs no engine"),
     ]
 
     private static let buildOptions: [[ComposeOption]] = [

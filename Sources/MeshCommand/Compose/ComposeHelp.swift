@@ -8,7 +8,8 @@ enum ComposeHelp {
         guard let verb else {
             let verbs: [String] = ComposeVerb.allCases.map { CommandList.row($0.rawValue, $0.usage.summary) }
             return "Usage: mesh compose [OPTIONS] COMMAND\n\n\(ComposeCommand.configuration.abstract)\n"
-                + sections(ComposeVerb.leadingOptions) + "\nCommands:\n" + verbs.joined()
+                + sections(ComposeVerb.leadingOptions + ComposeVerb.clientOptions) + "\nCommands:\n"
+                + verbs.joined()
                 + list("Not supported", ComposeVerb.refused.keys.sorted())
         }
         return
@@ -23,6 +24,7 @@ enum ComposeHelp {
             case .flag(let meant), .value(let meant), .negation(let meant):
                 let value: String = option.takesValue ? " <\(meant.help.valueName ?? "value")>" : ""
                 rows += CommandList.row(option.spelling + value, option.help ?? meant.help.abstract)
+            case .variable: rows += CommandList.row(option.spelling + " <value>", option.help ?? "")
             case .ignored: ignored.append(option.spelling)
             case .refused: refused.append(option.spelling)
             }

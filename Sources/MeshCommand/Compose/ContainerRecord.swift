@@ -1,10 +1,12 @@
 // A container's row in `mesh compose ps`, with docker's fields.
 
+import AgentLogic
 import Deployments
 import HostSupport
 import Identity
 import Orders
 import Primitives
+import SystemIO
 import Workloads
 
 struct ContainerRecord {
@@ -46,6 +48,27 @@ struct ContainerRecord {
             "Labels": .text(labels.joined(separator: ",")),
             "Networks": .text(container.spec.networks.map(\.network).joined(separator: ",")),
             "Mounts": .text(mounts.joined(separator: ",")),
+        ])
+    }
+
+    static func json(of run: OneOffRun, in outline: ProjectOutline, isTruncated: Bool) -> JSON {
+        let service: String =
+            outline.services.first { $0.workload == run.workload }?.name ?? run.workload.name
+        let name: String = "\(outline.name)-\(service)-run-\(run.id.prefix(12))"
+        let age: String = age(seconds: UInt64(clamping: WallTime.currentSeconds() - run.startedAt))
+        let labels: [String] = ["oneoff=True", "project=\(outline.name)", "service=\(service)"]
+        return .object([
+            "ID": .text(isTruncated ? String(run.id.prefix(12)) : run.id), "Name": .text(name),
+            "Names": .text(name),
+            "Image": .text(run.image), "Command": .text(""), "Project": .text(outline.name),
+            "Service": .text(service),
+            "Number": .number(0), "State": .text("running"), "Status": .text("Up " + age),
+            "Health": .text(""),
+            "ExitCode": .number(0), "RunningFor": .text(age + " ago"), "Ports": .text(""),
+            "Publishers": .list([]),
+            "Labels": .text(labels.map { "com.docker.compose." + $0 }.joined(separator: ",")),
+            "Networks": .text(""),
+            "Mounts": .text(run.volumes.map(outline.dockerName(ofVolume:)).joined(separator: ",")),
         ])
     }
 
@@ -96,7 +119,10 @@ struct ContainerRecord {
     }
 
     private var age: String {
-        let seconds: UInt64 = (container.instance?.duration.milliseconds ?? 0) / 1_000
+        ContainerRecord.age(seconds: (container.instance?.duration.milliseconds ?? 0) / 1_000)
+    }
+
+    private static func age(seconds: UInt64) -> String {
         let units: [(seconds: UInt64, name: String)] = [(86_400, "days"), (3_600, "hours"), (60, "minutes")]
         guard let unit = units.first(where: { seconds >= 2 * $0.seconds }) else {
             return seconds == 0 ? "Less than a second" : seconds == 1 ? "1 second" : "\(seconds) seconds"

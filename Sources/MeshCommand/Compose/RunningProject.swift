@@ -24,7 +24,11 @@ struct ServiceContainer {
     var slot: Slot { Slot(spec.workload, number) }
     var isAlive: Bool { state == .running || state == .restarting }
     /// Changes when the service is replaced, as a container's id does.
-    var id: String { SHA256.hash(Array("\(slot) \(service.name) \(spec.launchVersion)".utf8)).hex }
+    var id: String { ServiceContainer.id(of: slot, service: service.name, launchVersion: spec.launchVersion) }
+
+    static func id(of slot: Slot, service: String, launchVersion: UInt64) -> String {
+        SHA256.hash(Array("\(slot) \(service) \(launchVersion)".utf8)).hex
+    }
 
     /// The image that was applied, which the file may no longer name.
     var image: String {
@@ -58,14 +62,24 @@ struct RunningProject {
     }
 
     /// The same host with another project's services.
-    func other(_ name: String) -> RunningProject {
+    func other(_ identity: ProjectIdentity) -> RunningProject {
         var project: RunningProject = self
-        project.outline = ProjectOutline(name: name)
+        project.outline = ProjectOutline(identity)
         project.outline.addExisting(specs)
         return project
     }
 
     var orphans: [ProjectOutline.Service] { outline.services.filter(\.isOrphan) }
+
+    /// The project's one-off runs on the hosts that answer.
+    func runs() throws -> [OneOffRun] {
+        let runs = try OneOffRuns(
+            in: outline.namespace, try runner.flatMap { try DomainHosts($0) }, directories.paths)
+        for host in runs.silentHosts.sorted() {
+            Notices.send("warning: \(host) doesn't answer, so its one-off runs aren't listed\n")
+        }
+        return runs.all
+    }
 
     func rows() throws -> [WorkloadName: [PsRow]] {
         Dictionary(grouping: try runner.map(PsReport.rows) ?? [], by: \.kept.workload)

@@ -14,18 +14,23 @@ import Workloads
 struct ServiceControl {
     private let request: ProjectRequest
     private let project: RunningProject
+    private var lifecycle: LifecycleOptions
     private var outline: ProjectOutline { project.outline }
 
-    init(_ request: ProjectRequest, _ project: RunningProject) {
+    /// - Parameter checkout: see `LifecycleOptions`.
+    init(_ request: ProjectRequest, _ project: RunningProject, checkout: String? = nil) {
         self.request = request
         self.project = project
+        lifecycle = request.lifecycle
+        lifecycle.checkout = checkout
+        if request.verb == .down, request.has(.removeOrphans) { lifecycle.endsRunsIn = outline.namespace }
     }
 
     func answer() throws -> CommandOutput {
         let chosen: [ProjectOutline.Service] = try outline.selected(request.services)
         let orphans: [ProjectOutline.Service] = request.has(.removeOrphans) ? project.orphans : []
         switch request.verb {
-        case .stop: return try change(.stop, chosen, request.lifecycle)
+        case .stop: return try change(.stop, chosen, lifecycle)
         case .restart:
             if outline.isChosenByName, !request.services.isEmpty,
                 let missing = chosen.first(where: { project.specs[$0.workload] == nil })
@@ -33,7 +38,7 @@ struct ServiceControl {
                 throw CommandError("no such service: \(missing.name)", fix: "run ps -a to list the services")
             }
             return try change(
-                .restart, request.has(.noDeps) ? chosen : outline.withFollowers(chosen), request.lifecycle)
+                .restart, request.has(.noDeps) ? chosen : outline.withFollowers(chosen), lifecycle)
         case .start where outline.isChosenByName && request.services.isEmpty:
             return try start(chosen.filter { project.specs[$0.workload] != nil })
         case .start: return try start(outline.withNeeds(chosen))
@@ -64,7 +69,7 @@ struct ServiceControl {
             throw CommandError(
                 "service \(missing.name) has no container to start; nothing was changed", fix: "use up -d")
         }
-        return try run(.start(services.workloads, named: Set(services.workloads), request.lifecycle))
+        return try run(.start(services.workloads, named: Set(services.workloads), lifecycle))
     }
 
     private func kill(_ services: [ProjectOutline.Service]) throws -> CommandOutput {
@@ -80,7 +85,7 @@ struct ServiceControl {
         guard !living.isEmpty else { return CommandOutput(text: "No container to kill\n") }
         guard signal != SIGKILL else {
             // docker doesn't restart a killed container either.
-            var options: LifecycleOptions = request.lifecycle
+            var options: LifecycleOptions = lifecycle
             options.stopTimeout = .milliseconds(0)
             return try change(.stop, living, options)
         }
@@ -107,7 +112,7 @@ struct ServiceControl {
         (data.anonymousVolumes, data.removesAnonymous) = (
             removed.flatMap(\.anonymousVolumes), request.has(.volumes)
         )
-        return try run(.discard(removed.workloads, data, request.lifecycle))
+        return try run(.discard(removed.workloads, data, lifecycle))
     }
 
     private func down(_ services: [ProjectOutline.Service]) throws -> CommandOutput {
@@ -124,7 +129,7 @@ struct ServiceControl {
             (data.removesAnonymous, data.volumes) = (true, services.flatMap(\.volumes))
             data.states = services.filter(\.hasState).workloads
         }
-        var answer: CommandOutput = try run(.discard(services.workloads, data, request.lifecycle))
+        var answer: CommandOutput = try run(.discard(services.workloads, data, lifecycle))
         if answer.exitCode == 0, !request.has(.diff) {
             answer.text += try ServiceControl.removeImages(of: services, request)
         }

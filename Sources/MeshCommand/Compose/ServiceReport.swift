@@ -8,6 +8,7 @@ import Identity
 import Images
 import Inspection
 import Placement
+import Planning
 import Primitives
 import Volumes
 import Workloads
@@ -66,21 +67,34 @@ struct ServiceReport {
         let shown: [ServiceContainer] = all.filter {
             states.isEmpty ? request.has(.all) || $0.isAlive : states.contains($0.state.rawValue)
         }
-        if request.has(.quiet) { return lines(shown.map(\.id)) }
+        var records: [JSON] = shown.map {
+            ContainerRecord(container: $0, outline: outline, isTruncated: isTruncated).json
+        }
+        if request.has(.all), states.isEmpty || states.contains("running") { records += try runRecords() }
+        if request.has(.quiet) { return lines(records.compactMap { $0["ID"].text }) }
         // docker compose prints an empty line for no service.
         if request.has(.services) {
             var seen: Set<String> = []
-            return shown.map(\.service.name).filter { seen.insert($0).inserted }.joined(separator: "\n")
+            return records.compactMap { $0["Service"].text }.filter { seen.insert($0).inserted }.joined(
+                separator: "\n")
                 + "\n"
         }
         return format.text(
-            of: shown.map {
-                ContainerRecord(container: $0, outline: outline, isTruncated: !request.has(.noTrunc)).json
-            },
+            of: records,
             columns: [
                 "NAME": "Name", "IMAGE": "Image", "COMMAND": "Command", "SERVICE": "Service",
                 "CREATED": "RunningFor", "STATUS": "Status", "PORTS": "Ports",
             ])
+    }
+
+    private var isTruncated: Bool { !request.has(.noTrunc) && !request.has(.quiet) }
+
+    private func runRecords() throws -> [JSON] {
+        let chosen: [WorkloadName] =
+            try request.services.isEmpty ? [] : outline.selected(request.services).workloads
+        return try project.runs().filter { chosen.isEmpty || chosen.contains($0.workload) }.map {
+            ContainerRecord.json(of: $0, in: outline, isTruncated: isTruncated)
+        }
     }
 
     // MARK: The other verbs
@@ -178,11 +192,12 @@ struct ServiceReport {
     private func projects() throws -> String {
         let format = try RecordFormat(request.value(.format), fields: ["Name", "Status", "ConfigFiles"])
         let (pattern, rows): (String?, [WorkloadName: [PsRow]]) = (try filter("name"), try project.rows())
-        let names: [String] = Set(project.specs.values.filter(\.isOfCompose).map(\.workload.namespace))
-            .sorted()
+        let identities: [ProjectIdentity] = try KnownProjects(request.paths).all().map(\.identity).sorted {
+            $0.name < $1.name
+        }
         var records: [JSON] = []
-        for name in names where pattern.map({ name.contains($0) }) ?? true {
-            let other: RunningProject = project.other(name)
+        for identity in identities where pattern.map({ identity.name.contains($0) }) ?? true {
+            let other: RunningProject = project.other(identity)
             let shown: [ServiceContainer] = try other.containers(of: other.outline.services, among: rows)
                 .filter { request.has(.all) || $0.isAlive }
             guard let source = shown.first?.spec.source else { continue }
@@ -191,7 +206,7 @@ struct ServiceReport {
             }
             records.append(
                 .object([
-                    "Name": .text(name), "Status": .text(counts.sorted().joined(separator: ", ")),
+                    "Name": .text(identity.name), "Status": .text(counts.sorted().joined(separator: ", ")),
                     "ConfigFiles": .text(source),
                 ]))
         }

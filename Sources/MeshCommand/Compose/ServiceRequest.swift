@@ -5,8 +5,10 @@ import Deployments
 import Glibc
 import HostSupport
 import Identity
+import Planning
 import Primitives
 import SystemIO
+import Workloads
 
 struct ServiceRequest {
     /// The hidden subcommand that reads such a request from standard input.
@@ -14,6 +16,8 @@ struct ServiceRequest {
 
     var request: ProjectRequest
     let outline: ProjectOutline
+    /// The directory of the file that this machine has read; nil for a request from another machine.
+    private var checkout: String?
 
     init(_ request: ProjectRequest, _ outline: ProjectOutline) {
         self.request = request
@@ -24,25 +28,39 @@ struct ServiceRequest {
     init(_ given: ProjectRequest) throws {
         request = try given.withLocalValues()
         let name: String? =
-            request.selection.projectName ?? ProcessEnvironment.environment()["COMPOSE_PROJECT_NAME"]
+            request.selection.projectName
+            ?? ComposeEnvironment.ofCommand(request.selection)["COMPOSE_PROJECT_NAME"]
         let hasFile: Bool = (try? ComposeDirectory.named([], request.selection)) != nil
         if request.verb == .ls {
-            outline = ProjectOutline(name: "")
+            outline = ProjectOutline(ProjectIdentity(writtenName: ""))
         } else if let typed = request.selection.projectName, !typed.isEmpty, request.selection.file.isEmpty {
-            outline = ServiceRequest.wholeProject(called: typed, request)
+            outline = try ServiceRequest.wholeProject(called: typed, request)
         } else if let name, !name.isEmpty, !hasFile {
-            outline = ProjectOutline(name: name)
+            outline = try ServiceRequest.project(called: name, request)
         } else {
-            outline = ProjectOutline(try request.readCompose())
+            let compose: AppliedCompose = try request.readCompose()
+            if request.has(.volumes), try SSHHost.named() == nil {
+                try compose.refuseOutsiders(in: request.paths)
+            }
+            outline = ProjectOutline(compose)
+            checkout = FilePath.directory(of: compose.source)
         }
     }
 
+    private static func project(called name: String, _ request: ProjectRequest) throws -> ProjectOutline {
+        ProjectOutline(
+            try KnownProjects(request.paths).project(
+                for: ProjectChoice(writtenName: name), refusesEjected: request.selection.refusesEjected
+            ).identity)
+    }
+
     /// docker compose reads no file for `-p` without `-f`. A readable file still tells mesh which volumes aren't external.
-    private static func wholeProject(called name: String, _ request: ProjectRequest) -> ProjectOutline {
+    private static func wholeProject(called name: String, _ request: ProjectRequest) throws -> ProjectOutline
+    {
         var whole: ProjectRequest = request
         whole.selection.profile = ["*"]
         guard let compose = (try? whole.readCompose()) ?? (try? request.readCompose()) else {
-            return ProjectOutline(name: name)
+            return try project(called: name, request)
         }
         var outline = ProjectOutline(compose)
         outline.chooseByName()
@@ -52,6 +70,9 @@ struct ServiceRequest {
     /// Runs the request on this host, or on the one that `MESH_HOST` names.
     func answer() throws -> CommandOutput {
         guard let host = try SSHHost.named() else { return try answerHere() }
+        if [.restart, .start].contains(request.verb), !request.has(.diff), outline.source != nil {
+            try RemoteProject.sendEdits(for: request, to: host)
+        }
         let frame: [UInt8] = LengthPrefix.frame(
             CBOR.array([.bytes(request.encoded()), outline.item]).encoded())
         let found: (exitCode: Int32, output: [UInt8])? = try host.exchange(
@@ -73,7 +94,7 @@ struct ServiceRequest {
         switch request.verb {
         case .ps, .top, .images, .port, .volumes, .ls: return try ServiceReport(request, project).answer()
         case .wait: return try ServiceWait(request, project).answer()
-        default: return request.inDialect(try ServiceControl(request, project).answer())
+        default: return request.inDialect(try ServiceControl(request, project, checkout: checkout).answer())
         }
     }
 

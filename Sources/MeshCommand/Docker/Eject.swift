@@ -26,7 +26,7 @@ struct Eject: Command {
     static let configuration = CommandConfiguration(
         commandName: "eject", abstract: "Stop a compose project, and copy its volumes and images to Docker.",
         discussion: """
-            Afterwards, docker compose up runs the same file with the same data. Volumes on other hosts are \
+            Afterwards, docker's own compose up runs the same file with the same data. Volumes on other hosts are \
             first moved to this host. mesh's own volumes are left unchanged, and a later mesh apply uses \
             them. Repeating the command skips data that was already copied. If a copy fails, the services \
             resume in mesh.
@@ -69,7 +69,10 @@ struct Eject: Command {
             project, to: try DockerClient(docker), options.directories.value, replaces: replace, isDry: dryRun
         )
         try ejection.carryOut()
-        if !dryRun { MoveInRecord.forget(file.plan.namespace, paths) }
+        if !dryRun {
+            MoveInRecord.forget(file.plan.namespace, paths)
+            try file.record(in: paths, isEjected: true)
+        }
         let notes = project.notes + ejection.notes
         guard !options.json else {
             let steps = ejection.steps.map {
@@ -104,7 +107,12 @@ struct Eject: Command {
         if compose.projectName != nil || file.isExport { words += ["-p", file.plan.project.dockerName] }
         words +=
             compose.envFile.flatMap { ["--env-file", $0] } + compose.profile.flatMap { ["--profile", $0] }
-        return ([docker, "compose"] + words.map(ShellWord.quoted) + ["up", "-d"]).joined(separator: " ")
+        // The variable stands directly before docker, so that it also gets past sudo.
+        let command: String =
+            RealDocker.isComposeLinked && docker.hasSuffix("docker")
+                && docker.dropLast("docker".count).last ?? " " == " "
+            ? docker.dropLast("docker".count) + "\(RealDocker.bypass) docker" : docker
+        return ([command, "compose"] + words.map(ShellWord.quoted) + ["up", "-d"]).joined(separator: " ")
     }
 }
 

@@ -87,7 +87,9 @@ struct MoveIn {
         _ compose: AppliedCompose, _ request: ProjectRequest
     ) throws {
         let variables: [String: String] = ProcessEnvironment.environment()
-        let sockets: [String] = ["/var/run/docker.sock", "\(variables["XDG_RUNTIME_DIR"] ?? "")/docker.sock"]
+        let sockets: [String] =
+            ["/var/run/docker.sock", "\(variables["XDG_RUNTIME_DIR"] ?? "")/docker.sock"]
+            + [try? DockerSettings().endpoint().socket].compactMap { $0 }
         let mayHaveEngine: Bool =
             request.dockerCommand != "docker" || variables["DOCKER_HOST"] != nil
             || sockets.contains { FileStatus($0) != nil }
@@ -126,10 +128,7 @@ struct MoveIn {
     }
 
     /// The titles of mesh's volumes, on any host.
-    private func storedVolumes() throws -> Set<String> {
-        Set(try DomainHosts.ofVolumes(paths)?.all().flatMap(\.hostStatus.volumes) ?? [])
-            .union(ManagedVolume.all(in: paths).map(\.title))
-    }
+    private func storedVolumes() throws -> Set<String> { try KnownProjects(paths).volumes() }
 
     // MARK: Images
 
@@ -141,7 +140,7 @@ struct MoveIn {
         else {
             throw CommandError(
                 "docker has no project \(project.dockerName)",
-                fix: "use -p with a name from docker compose ls, or omit --from-docker")
+                fix: "use -p with a name from \(RealDocker.compose) ls, or omit --from-docker")
         }
         guard !isCopied || replaces && !isRunningInMesh else {
             return lines.append("note: docker's project was already imported, so nothing is copied again")
@@ -222,16 +221,18 @@ struct MoveIn {
     mutating func copy(_ plan: MoveInPlan) throws {
         let volumes: [String: String] = plan.volumes
         try engine.clean()
+        var imports: [ImportedVolume] = []
         for (title, name) in volumes.sorted(by: { $0.key < $1.key }) {
             Notices.send("mesh: copying docker's volume \(name)\n")
-            try engine.copy(name, to: ManagedVolume(title, in: paths), paths)
+            let digest: String = try engine.copy(name, to: ManagedVolume(title, in: paths), paths)
+            imports.append(ImportedVolume(name: name, title: title, digest: digest))
             lines +=
                 ["\(title): is copied from docker's volume \(name)"]
                 + (try VolumeRecovery.afterRestore(of: title, paths))
         }
         try engine.clean()
         try awaitStatus(with: Set(volumes.keys))
-        try record.finish(containers)
+        try record.finish(containers, of: project.dockerName, imports: imports)
     }
 
     /// A home is chosen by the hosts' statuses, which have to show the new volumes first.
@@ -264,10 +265,15 @@ struct MoveIn {
             return "docker's project runs as before"
         } catch {
             return
-                "docker's project stays stopped (\(CommandError(error).what)); run docker compose up -d "
+                "docker's project stays stopped (\(CommandError(error).what)); run \(RealDocker.compose) up -d "
                 + "to start it"
         }
     }
 
-    mutating func succeed() throws { try record.close() }
+    mutating func succeed() throws {
+        try record.close()
+        Notices.send(
+            "note: docker keeps outdated volumes under their names, and plain docker commands use them; "
+                + "mesh prune-docker removes them\n")
+    }
 }

@@ -152,7 +152,7 @@ struct Exec: ParsableCommand {
     /// In a project's directory, a bare name that the project doesn't define may lead into another project.
     private func noteOtherProject(of found: String) {
         guard found.hasSuffix("/" + workload), !found.hasPrefix("default/"), !RemoteCommand.isReceived,
-            let project = ProjectNames(directories.paths), !found.hasPrefix(project.namespace + "/")
+            let project = try? ProjectNames(directories.paths), !found.hasPrefix(project.namespace + "/")
         else { return }
         Notices.send("note: \(project.namespace) has no service \(workload); using \(found)\n")
     }

@@ -39,6 +39,11 @@ enum LogTime {
         return WallTime.rfc3339(seconds: mktime(&parts))
     }
 
+    /// The seconds since 1970 of a date with a zone.
+    static func seconds(ofDate text: String) -> Int? {
+        date(text).flatMap { date in date.offset.map { date.seconds - $0 } }
+    }
+
     /// Parses `2026-03-01`, followed by any part of `T12:30:00`, and by an optional `Z` or `+02:00`.
     ///
     /// - Returns: the date's seconds as if it were in UTC, and the zone's offset in seconds.

@@ -1,7 +1,6 @@
 import Applications
 import ArgumentParser
 import Deployments
-import Glibc
 import HostClient
 import HostSupport
 import Identity
@@ -19,15 +18,18 @@ struct ManagedNames: ParsableArguments {
 
     @Argument(help: ArgumentHelp(forms + ". May be repeated.")) var names: [String]
 
-    /// The pattern for all workloads of the compose project in this directory.
-    static func wholeProject() throws(CommandError) -> String {
-        guard let project = ProjectNames(.current()) else {
+    /// The compose project in this directory.
+    static func project() throws -> ProjectNames {
+        guard let project = try ProjectNames(.current()) else {
             throw CommandError(
                 "no workload was specified, and there is no compose.yaml in this directory or its parents",
                 fix: "specify a workload as listed by mesh ps", exitCode: 64)
         }
-        return project.namespace + "/*"
+        return project
     }
+
+    /// The pattern for all workloads of that project.
+    static func wholeProject() throws -> String { try project().namespace + "/*" }
 
     /// Resolves the names, and stops, restarts, removes or rolls back their workloads.
     static func answer(
@@ -67,6 +69,12 @@ struct ManagedNames: ParsableArguments {
         }
         var executor = PlanExecutor(options.directories.value)
         executor.outcomes.intruders = ReservedNamespace.intruders(among: sources)
+        var lifecycle: LifecycleOptions = lifecycle
+        if change == .restart, domain != nil, let project = try? ProjectNames(runner.paths),
+            selection.groups.joined().allSatisfy({ $0.namespace == project.namespace })
+        {
+            lifecycle.checkout = project.checkout
+        }
         try executor.run(.change(change, selection, lifecycle))
         return executor.answer(json: options.json)
     }
@@ -109,10 +117,12 @@ struct ManagedNames: ParsableArguments {
         let intruders = ReservedNamespace.intruders(among: sources)
         let sources = sources.filter { !$0.key.isHidden(besides: intruders) }
         if name.hasSuffix("/*") { return sources.keys.filter { $0.namespace == name.dropLast(2) }.sorted() }
-        guard let path = realpath(name, nil) else { return [] }
-        defer { free(path) }
-        let file = String(cString: path)
-        let applied = sources.filter { $0.value == file }.map(\.key)
+        guard FileStatus(name) != nil else { return [] }
+        let file: String = TypedPath.whole(name)
+        let spellings: [String] = [file, FilePath.resolved(name)]
+        let applied: [WorkloadName] = sources.filter {
+            $0.value == spellings.first(where: sources.values.contains)
+        }.map(\.key)
         guard applied.isEmpty else { return applied.sorted() }
         // The file was applied on another host, from another directory.
         let named = (try? AppliedFiles([file], trustDomain: nil))?.workloads.map(\.spec.workload) ?? []

@@ -90,7 +90,9 @@ struct Attachment {
         var logs = ChildProcess(
             [try ProgramSearch.installed(), "logs", "--follow", "--since", since] + form
                 + request.directories.arguments
-                + shown.map(\.description))
+                + shown.map(\.description),
+            // With the terminal as its input, ssh would take Ctrl-C to the other machine, past this process.
+            descriptors: [.null(STDIN_FILENO)])
         logs.unblocksSignals = true
         guard let process = logs.spawn() else {
             throw CommandError("cannot start mesh logs: \(errorText(errno))", fix: "try again")

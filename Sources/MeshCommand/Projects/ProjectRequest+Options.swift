@@ -16,7 +16,7 @@ extension ProjectRequest {
 
     private static let conflicts: [(RequestOption, [RequestOption])] = [
         (.detach, [.abortOnExit, .abortOnFailure, .exitCodeFrom, .attach, .attachDependencies]),
-        (.wait, [.abortOnExit, .abortOnFailure, .exitCodeFrom, .attach, .attachDependencies, .noStart]),
+        (.wait, [.abortOnExit, .abortOnFailure, .exitCodeFrom, .attach, .attachDependencies]),
         (.noRecreate, [.forceRecreate, .alwaysRecreateDeps, .renewAnonVolumes]),
         (.noStart, [.abortOnExit, .abortOnFailure, .exitCodeFrom]),
         (.build, [.noBuild]), (.abortOnExit, [.abortOnFailure]),
@@ -76,13 +76,16 @@ extension ProjectRequest {
         if isRemote { try values(.volume).forEach(ProjectRequest.refuseWritableBind) }
         let volumes: [String] = values(.volume).map { text in
             guard text.hasPrefix("."), !isRemote, let colon = text.firstIndex(of: ":") else { return text }
-            return ComposeDirectory.wholePath(String(text[..<colon])) + text[colon...]
+            return TypedPath.whole(String(text[..<colon])) + text[colon...]
         }
         request.set([
             .env: complete(saved + values(.env)), .envFromFile: [], .volume: volumes,
             .buildArg: complete(values(.buildArg)),
         ])
-        if ["1", "true"].contains(own["COMPOSE_REMOVE_ORPHANS"]?.lowercased()), has(.compose) {
+        if has(.compose), [.apply, .down, .run, .kill].contains(verb),
+            let text = ComposeEnvironment.ofCommand(selection)["COMPOSE_REMOVE_ORPHANS"],
+            text.lowercased() == "y" || ComposeEnvironment.flag(text) == true
+        {
             request.set([.removeOrphans: true])
         }
         return request
@@ -127,7 +130,7 @@ extension ProjectRequest {
             value(.policy) == "never", has(.noBuild)
         )
         (full.overrides.buildArguments, full.overrides.buildAgents) = (values(.buildArg), values(.ssh))
-        full.overrides.ignoresBuildCache = has(.noCache)
+        (full.overrides.ignoresBuildCache, full.overrides.proxyVariables) = (has(.noCache), values(.proxy))
         guard verb == .run else { return full }
         var run = ComposeOverrides.Run(service: String(services[0].split(separator: "/").last ?? ""))
         (run.environment, run.volumes, run.droppedCapabilities) = (

@@ -109,11 +109,16 @@ struct ProjectRequest {
     /// - Parameter receiver: set if another machine has sent the files.
     func answer(from receiver: ProjectReceiver? = nil) throws -> CommandOutput {
         switch verb {
-        case .plan: try PlanReport.answer(try RequestedProject(self, receiver))
-        case .apply: inDialect(try ProjectApplication(try RequestedProject(self, receiver)).answer())
+        case .plan: return try PlanReport.answer(try RequestedProject(self, receiver))
+        case .apply: return inDialect(try ProjectApplication(try RequestedProject(self, receiver)).answer())
         case .down, .start, .pull, .build:
-            inDialect(try ServiceChange(try RequestedProject(self, receiver)).answer())
-        case .run: CommandOutput(text: try RunPreparation(self, receiver).prepare().save() + "\n")
+            if verb == .start { try receiver?.installEdits(paths) }
+            return inDialect(try ServiceChange(try RequestedProject(self, receiver)).answer())
+        case .restart where receiver != nil:
+            // A `ServiceRequest` follows with the restart itself.
+            try receiver?.installEdits(paths)
+            return CommandOutput(text: "")
+        case .run: return CommandOutput(text: try RunPreparation(self, receiver).prepare().save() + "\n")
         default:
             throw CommandError(
                 "\(verb.rawValue) does not accept a project sent from another machine",
@@ -122,13 +127,16 @@ struct ProjectRequest {
     }
 
     /// With whole paths, and with the files that are found if none is named.
-    func namedFiles() throws(CommandError) -> SentProject.Named {
-        func whole(_ paths: [String]) -> [String] { paths.map { FilePath.resolved(UnitSearch.path(of: $0)) } }
+    func namedFiles(of compose: AppliedCompose?) throws(CommandError) -> SentProject.Named {
+        func whole(_ paths: [String]) -> [String] {
+            paths.map(UnitSearch.path).map { compose?.sentPath($0) ?? FilePath.resolved($0) }
+                .filter { FileStatus($0)?.isCharacterDevice != true }
+        }
         let found: [String] =
             files.isEmpty && selection.file.isEmpty ? try ComposeDirectory.named([], selection) : files
         return SentProject.Named(
             files: whole(found), composeFiles: whole(selection.file),
-            envFiles: selection.envFile.map(ComposeDirectory.wholePath))
+            envFiles: compose?.envFiles ?? selection.envFile.map(TypedPath.whole))
     }
 }
 

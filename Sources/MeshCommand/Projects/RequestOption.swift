@@ -6,7 +6,7 @@ enum RequestOption: String, CaseIterable {
     // Flags.
     case json, diff, pull, build, wait, local, volumes, replace, detach, deps, timestamps, force, stop, all,
         quiet
-    case services, networks, profiles, images, follow, archive, short
+    case services, networks, profiles, images, follow, archive, short, interactive, tty
     /// docker compose's defaults and exit codes.
     case compose
     case removeOrphans = "remove-orphans"
@@ -39,6 +39,8 @@ enum RequestOption: String, CaseIterable {
     case file, profile, scale, timeout, attach, rmi, signal, env, user, workdir, volume, entrypoint, index,
         status
     case filter, format, tail, since, until, output, policy, ssh, `protocol`
+    /// The variables for the key `proxies` of docker's config file.
+    case proxy
     case projectName = "project-name"
     case projectDirectory = "project-directory"
     case envFile = "env-file"

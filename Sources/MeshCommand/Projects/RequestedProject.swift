@@ -56,6 +56,7 @@ final class RequestedProject {
     }
 
     func writeFiles(of names: [WorkloadName]) throws {
+        try files.compose?.record(in: paths)
         let chosen = Set(names)
         try ComposeNeeds(paths: paths, isFresh: false).writeFiles(
             files.workloads.filter { chosen.contains($0.spec.workload) })

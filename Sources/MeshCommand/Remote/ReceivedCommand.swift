@@ -21,7 +21,11 @@ enum ReceivedCommand {
     /// - Returns: false if the words name no such subcommand.
     static func runIfNamed(_ words: [String]) throws -> Bool {
         switch words {
-        case [subcommand, probeOption], [ServiceRequest.subcommand, probeOption]: break
+        case [subcommand, probeOption], [ServiceRequest.subcommand, probeOption],
+            [HostInquiry.subcommand, probeOption]:
+            break
+        case [HostInquiry.subcommand]:
+            try StandardOutput.write(try HostInquiry.answer(try ProjectReceiver.frame()))
         case [ServiceRequest.subcommand]:
             guard let request = try? ServiceRequest.receive(try ProjectReceiver.frame()) else {
                 throw unreadable

@@ -25,6 +25,12 @@ struct RemoteCommand {
     /// Returns only for commands that run here, and call others for their work.
     func run(_ command: any ParsableCommand) throws {
         try RemoteCommand.refuseBinaryArguments()
+        if let restart = command as? Restart, let project = try ProjectNames(.current()),
+            restart.names.isEmpty || restart.names.contains(where: { $0.hasPrefix(project.namespace + "/") })
+        {
+            let request = ProjectRequest(verb: .restart, directories: restart.options.directories.value)
+            try RemoteProject.sendEdits(for: request, to: host)
+        }
         switch command {
         case is Completion, is Cp: return
         case let forward as Forward: try run(forward)
@@ -33,6 +39,10 @@ struct RemoteCommand {
             try execute(
                 words + ["--port", "\(port)"], options: RemoteCommand.tunnel("127.0.0.1:\(port)", to: port))
         case let exec as Exec: try run(exec)
+        case let prune as PruneDocker where prune.project == nil:
+            try execute(
+                words + [try ManagedNames.project().identity.writtenName], options: streams(readsInput: false)
+            )
         case is Stop where (command as? Stop)?.names.isEmpty == true,
             is Restart where (command as? Restart)?.names.isEmpty == true:
             try execute(words + [try ManagedNames.wholeProject()], options: streams(readsInput: false))
@@ -175,6 +185,7 @@ struct RemoteCommand {
         try RemoteCommand.refuseBinaryArguments()
         if request.verb == .run { try runOnce(request) }
         let project = try RemoteProject(request, to: host, words: words)
+        if request.verb == .apply { NewerImages.noteUnsent(project.files.workloads, request) }
         let attachment: Attachment? = request.attaches ? try Attachment(request, project.files) : nil
         let (code, output): (Int32, [UInt8]) = try project.send() ?? (EarlierServer(project).send(), [])
         try StandardOutput.write(output)

@@ -9,6 +9,7 @@ import HostClient
 import HostSupport
 import Primitives
 import SystemIO
+import Workloads
 
 struct RemoteProject {
     let host: SSHHost
@@ -24,11 +25,30 @@ struct RemoteProject {
         self.files = files
         // A refused service's files wouldn't be sent, and a host of 0.3.0 would delete them before it refused too.
         if request.installsFiles { try files.compose?.refuse(isForOtherHost: true) }
-        sender = try ProjectSender(
+        var sender = try ProjectSender(
             files.workloads, compose: files.compose,
             otherFiles: (files.manifests?.files ?? []) + [files.alerts?.source].compactMap { $0 },
-            named: try request.namedFiles(), words: words, runs: request.needsSecrets)
+            named: try request.namedFiles(of: files.compose), words: words, runs: request.needsSecrets)
+        if request.verb == .restart { sender.dropSeeds() }
+        self.sender = sender
         for note in sender.notes { Notices.send(Table.visible(note) + "\n") }
+    }
+
+    /// Sends the project's read-only files before a restart, which then uses their edits as it does on one machine.
+    static func sendEdits(for given: ProjectRequest, to host: SSHHost) throws {
+        var request = ProjectRequest(
+            verb: .restart, selection: given.selection, directories: given.directories)
+        request.services = given.services
+        guard let compose = try? request.readCompose(), compose.workloads.contains(where: \.hasReadOnlyFiles)
+        else {
+            return
+        }
+        guard try HostInquiry.projects(of: host) != nil else {
+            return Notices.send(
+                "warning: \(host.name) has an earlier release, so only up -d sends edits of mounted files\n")
+        }
+        let code: Int32 = try RemoteProject(request, to: host, words: []).send()?.exitCode ?? 1
+        guard code == 0 else { throw ExitCode(ExitCodes.own(code)) }
     }
 
     /// - Returns: the command's exit code and output; nil if the host has release 0.3.0, which has then received nothing.
@@ -72,5 +92,17 @@ struct RemoteProject {
             try sender.write(by: send)
         }
         return isOpen ? result : nil
+    }
+}
+
+extension AppliedWorkload {
+    /// Whether the workload reads files of the project that a user may edit.
+    fileprivate var hasReadOnlyFiles: Bool {
+        !readFiles.isEmpty
+            || configuration.images.flatMap(\.volumes).contains { volume in
+                guard volume.isReadOnly, case .path(let path) = volume.source else { return false }
+                return !MountRoles.isOfHost(
+                    path, isReadOnly: true, isInProject: path.isWithin(path: spec.directory))
+            }
     }
 }

@@ -51,6 +51,12 @@ struct SSHHost {
         program = found
     }
 
+    /// The user doesn't count, since docker and mesh may have different ones.
+    func isSameMachine(as other: SSHHost, comparingPorts: Bool) -> Bool {
+        name.split(separator: "@").last == other.name.split(separator: "@").last
+            && (!comparingPorts || port ?? 22 == other.port ?? 22)
+    }
+
     /// The words of an ssh that runs nothing there.
     func words(options further: [String]) -> [String] {
         // Without these probes a cut connection would hang for hours.
@@ -67,7 +73,9 @@ struct SSHHost {
     func words(_ script: String, _ arguments: [String] = [], options: [String] = ["-T"]) -> [String] {
         let whole = "PATH=$PATH:$HOME/.local/bin:/usr/local/bin:/usr/sbin:/sbin; " + script
         let encoded: [String] = ([whole] + arguments).map(SSHHost.encoded)
-        return words(options: options) + ["sh -c '\(SSHHost.decoder)' sh " + encoded.joined(separator: " ")]
+        return words(options: options) + [
+            "exec sh -c '\(SSHHost.decoder)' sh " + encoded.joined(separator: " ")
+        ]
     }
 
     /// Between single quotes fish still reads backslashes, and csh reads `!` and line ends. Such bytes become octal escapes.
@@ -81,7 +89,8 @@ struct SSHHost {
         return "'\(parts.joined())'"
     }
 
-    /// The words that run mesh there. sh turns an end by a signal into an exit code, which ssh passes on.
+    /// The words that run mesh there. sh turns an end by a signal into an exit code, which ssh passes on. It outlasts
+    /// Ctrl-C, which the program may handle.
     ///
     /// - Parameters:
     ///   - marksOutput: whether `marker` precedes mesh's output.
@@ -96,7 +105,7 @@ struct SSHHost {
         let mark: String = marksOutput ? "printf %s '\(SSHHost.marker)'; " : ""
         let script = """
             command -v mesh >/dev/null || { echo "mesh: $(uname -n) has no mesh; add it with mesh hosts add" >&2; exit 127; }; \
-            unset \(SSHHost.variable) SSH_CONNECTION; \(trial)\(mark)env "$@"; exit
+            trap : INT QUIT; unset \(SSHHost.variable) SSH_CONNECTION; \(trial)\(mark)env "$@"; exit
             """
         return words(script, variables + ["mesh"] + arguments, options: options)
     }

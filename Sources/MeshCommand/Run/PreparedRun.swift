@@ -2,6 +2,7 @@
 //
 // With `MESH_HOST` a first connection sends the project and saves this value. A second one, which has the terminal, runs it.
 
+import AgentLogic
 import Applications
 import Glibc
 import HostClient
@@ -128,8 +129,13 @@ struct PreparedRun {
             digests[image] = digest
             setenv(MeshPaths.orderedImageName, digests.text, 0)
         }
+        var record = OneOffRun(
+            workload: run.name, id: try KeyFiles.random().withUnsafeBytes { Array($0).hex })
+        (record.volumes, record.image) = (configuration.namedVolumes(), configuration.image.name)
+        record.startedAt = WallTime.currentSeconds()
         try launch.execute(
-            configuration, as: "run", in: spec.directory, options: command.isEmpty ? [] : ["--"] + command)
+            configuration, as: "run", in: spec.directory, options: command.isEmpty ? [] : ["--"] + command,
+            run: record)
     }
 
     /// Nobody calls a run, and the run may call its own service.

@@ -58,13 +58,16 @@ final class RunPreparation: ProjectSource {
                 exitCode: OrderedRun.ownFailure)
         }
         // A service that the file defines but can't run must not lead to another project's.
-        if ProjectNames(given.paths)?.workload(called: service) != nil { try project.files.compose?.refuse() }
+        if try ProjectNames(given.paths)?.workload(called: service) != nil {
+            try project.files.compose?.refuse()
+        }
         return nil
     }
 
     func prepare() throws -> PreparedRun {
         if let project, let workload = project.files.service(called: service) {
             try project.files.refuseEscapes(paths)
+            try NewerImages(request, project.files).take(for: [workload])
             try ComposeNeeds(
                 paths: paths, isFresh: request.pulls, rebuilds: request.builds, received: project.received
             ).bringImages(
@@ -123,7 +126,7 @@ final class RunPreparation: ProjectSource {
         func failure(_ what: String, fix: String) -> CommandError {
             CommandError(what, fix: fix, exitCode: OrderedRun.ownFailure)
         }
-        let text: String = ProjectNames(paths)?.workload(called: service) ?? service
+        let text: String = try ProjectNames(paths)?.workload(called: service) ?? service
         guard let runner = try RunnerClient.connectIfWorkloadsExist(request.directories) else {
             throw failure(
                 "no compose file here has a service \"\(text)\", and no managed workload has that name",

@@ -1,7 +1,9 @@
+import Applications
 import ArgumentParser
 import Deployments
 import HostSupport
 import Identity
+import Workloads
 
 struct Cp: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -42,7 +44,7 @@ struct Cp: ParsableCommand {
             argument: ProjectNames(directories.paths)?.workload(called: name) ?? name)
         let selection = ServiceRequest(
             ProjectRequest(verb: .ps, directories: directories.value),
-            ProjectOutline(name: workload.namespace))
+            ProjectOutline(ProjectIdentity(writtenName: workload.namespace)))
         try copy.run(at: try selection.instances(of: selection.outline.selected([workload.name])[0]))
     }
 }

@@ -22,7 +22,7 @@ final class ServiceChange: ProjectSource {
                 "none of the files is a compose file", fix: "use mesh apply, mesh rm and mesh restart",
                 exitCode: 2)
         }
-        try compose.refuseOutsiders(in: project.paths)
+        if [.down, .start].contains(project.request.verb) { try compose.refuseOutsiders(in: project.paths) }
         (self.project, self.compose) = (project, compose)
     }
 
@@ -106,18 +106,21 @@ final class ServiceChange: ProjectSource {
 
     func intent() throws -> Intent {
         let names: [WorkloadName] = try chosen(withNeeds: false).map(\.spec.workload)
+        var options: LifecycleOptions = request.lifecycle
         guard request.verb == .down else {
+            if project.received == nil { options.checkout = FilePath.directory(of: compose.source) }
             return .start(
                 try chosen(withNeeds: true).map(\.spec.workload),
-                named: request.services.isEmpty ? [] : Set(names), request.lifecycle)
+                named: request.services.isEmpty ? [] : Set(names), options)
         }
         let volumes: [String] = compose.plan.project.namedVolumes.filter {
             request.has(.volumes) && !$0.isExternal
         }
         .map { "\(compose.plan.namespace)/\($0.meshName)" }
+        if request.has(.removeOrphans) { options.endsRunsIn = compose.plan.namespace }
         return .down(
             names + (request.has(.removeOrphans) ? compose.departed(in: project.paths) : []),
-            volumes: volumes, request.lifecycle)
+            volumes: volumes, options)
     }
 
     func perform(_ operation: ProjectOperation, _ outcomes: inout ManagedOutcomes) throws {

@@ -23,12 +23,13 @@ enum BareNames {
     }
 
     /// - Returns: the words with full names, and their command.
-    static func qualify(_ given: [String], of parsed: any ParsableCommand) -> ([String], any ParsableCommand)
-    {
+    static func qualify(_ given: [String], of parsed: any ParsableCommand) throws -> (
+        [String], any ParsableCommand
+    ) {
         guard var command = parsed as? any NamingCommand,
             command.subjectNames.contains(where: { $0?.contains("/") == false || isBind($0, of: parsed) })
         else { return (given, parsed) }
-        let project: ProjectNames? = ProjectNames(.current())
+        let project: ProjectNames? = try ProjectNames(.current())
         var words: [String] = given
         for case (let position, let name?) in command.subjectNames.enumerated() {
             guard

@@ -32,7 +32,7 @@ enum CommandList {
           watch:    top page history alerts metrics records bundle socket version
           network:  flows edges explain ping forward site tap trace whois drill
           setup:    upgrade eject config reload shutdown trust identity node completion
-          compose:  up down start pull build cp compose
+          compose:  up down start pull build cp compose prune-docker
         Run mesh help COMMAND for details, or mesh help all to list all commands.
 
         """

@@ -34,7 +34,7 @@ enum LeadingOptions {
         }
         request.selection = try request.takeSelection()
         let files: [String] = request.selection.file
-        if let name = request.selection.projectName ?? (try? request.readCompose())?.plan.namespace {
+        if let name = request.selection.projectName ?? (try? request.readCompose())?.plan.project.name {
             setenv("COMPOSE_PROJECT_NAME", name, 1)
         }
         if !files.isEmpty { setenv("COMPOSE_FILE", files.joined(separator: ":"), 1) }

@@ -46,7 +46,9 @@ extension HostStatus {
         package static let projectsGeneration: UInt64 = 1
         /// Such a host also runs workloads with HTTP ports.
         package static let httpGeneration: UInt64 = 2
-        package static let currentGeneration: UInt64 = httpGeneration
+        /// The host lists and ends one-off runs.
+        package static let runsGeneration: UInt64 = 3
+        package static let currentGeneration: UInt64 = runsGeneration
 
         package init() {}
 
@@ -158,5 +160,12 @@ extension HostStatus {
             }
             runs = try [Slot: RunRecord](runs: fields.optionalArray(Key.runs, name))
         }
+    }
+}
+
+extension HostStatus {
+    /// Whether the host has an instance of the workload that hasn't ended.
+    package func runs(_ name: WorkloadName) -> Bool {
+        assignments.contains { $0.key.workload == name && !$0.value.isOver }
     }
 }

@@ -36,7 +36,7 @@ package struct RegistryLogin {
 extension RegistryLogin {
     /// The login that podman, skopeo or docker has for an image, in the order in which skopeo looks.
     ///
-    /// - Returns: also whether skopeo finds it by itself, which it doesn't behind docker's `credsStore`.
+    /// - Returns: also whether skopeo finds it by itself, which it doesn't behind docker's `credsStore` or variable.
     static func find(for name: ImageName) -> (login: RegistryLogin, isKnownToSkopeo: Bool)? {
         let variables: [String: String] = ProcessEnvironment.environment()
         let home: String = variables["HOME"] ?? ""
@@ -48,6 +48,12 @@ extension RegistryLogin {
             (variables["XDG_CONFIG_HOME"] ?? home + "/.config") + "/containers/auth.json",
             (variables["DOCKER_CONFIG"] ?? home + "/.docker") + "/config.json",
         ]
+        let given: JSON? = variables["DOCKER_AUTH_CONFIG"].flatMap { JSON(parsing: Array($0.utf8)) }
+        if let entry = given.flatMap({ member(of: $0["auths"], for: name) }),
+            let login = RegistryLogin(encoded: entry.value["auth"].text)
+        {
+            return (login, false)
+        }
         for case let content? in files.map({ FileBytes.read($0).flatMap(JSON.init(parsing:)) }) {
             let entry: JSON.Member? = member(of: content["auths"], for: name)
             if let helper = member(of: content["credHelpers"], for: name),

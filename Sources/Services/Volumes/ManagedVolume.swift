@@ -85,10 +85,12 @@ package struct ManagedVolume {
     }
 
     /// The path that its link names; nil where it is no link.
-    package var linkTarget: String? {
+    package var linkTarget: String? { ManagedVolume.target(ofLink: directory) }
+
+    static func target(ofLink path: String) -> String? {
         var buffer = [UInt8](repeating: 0, count: 4_096)
         let count = buffer.withUnsafeMutableBytes {
-            readlink(directory, $0.baseAddress!.assumingMemoryBound(to: CChar.self), $0.count)
+            readlink(path, $0.baseAddress!.assumingMemoryBound(to: CChar.self), $0.count)
         }
         return count > 0 ? String(decoding: buffer.prefix(count), as: UTF8.self) : nil
     }

@@ -8,6 +8,9 @@ mark() {
     readlink "$1" || echo none
 }
 state="image=$(cat /version) tag=$TAG data=$(mark /data/marker)"
+# The test edits these files between the commands.
+# shellcheck disable=SC2086
+[ -z "${MOUNTED:-}" ] || state="$state files=$(cat $MOUNTED)"
 if [ "${1:-}" = report ]; then
     echo "$state${DETAILS:+ user=$(id -u) in $(pwd)}"
     exit "$2"

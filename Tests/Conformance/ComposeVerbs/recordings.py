@@ -10,6 +10,7 @@ from typing import Any
 
 import dialect
 import differences
+import places
 import projects
 from projects import Service
 from session import Session
@@ -22,12 +23,12 @@ Step = dict[str, Any]
 Sequences = dict[int, list[Step]]
 
 
-def path(is_plain: bool) -> Path:
-    return HERE / ("recorded.json" if is_plain else "recorded-compose.json")
+def path(family: str) -> Path:
+    return HERE / ("recorded.json" if family == "plain" else f"recorded-{family}.json")
 
 
-def load(is_plain: bool) -> Sequences:
-    stored = json.loads(path(is_plain).read_text()) if path(is_plain).exists() else {}
+def load(family: str) -> Sequences:
+    stored = json.loads(path(family).read_text()) if path(family).exists() else {}
     return {int(seed): steps for seed, steps in stored.items()}
 
 
@@ -36,8 +37,11 @@ def changed_fields(service: Service) -> dict[str, Any]:
     return {key: value for key, value in asdict(service).items() if value != defaults[key]}
 
 
-def record(stage: Stage, directory: Path, seed: int, is_plain: bool) -> list[Step]:
+def record(stage: Stage, directory: Path, seed: int, family: str) -> list[Step]:
     """A step has `services` if the project was edited before it."""
+    if family == "places":
+        return places.record(stage, directory, seed)
+    is_plain = family == "plain"
     numbers = random.Random(seed)
     source = projects if is_plain else dialect
     known = differences.OF_PLAIN_VERBS if is_plain else differences.OF_COMPOSE
@@ -67,16 +71,16 @@ def record(stage: Stage, directory: Path, seed: int, is_plain: bool) -> list[Ste
     return steps
 
 
-def record_all(seeds: list[int], is_plain: bool) -> None:
-    sequences = load(is_plain)
+def record_all(seeds: list[int], family: str) -> None:
+    sequences = load(family)
     with tempfile.TemporaryDirectory(prefix="verbs.") as name:
         stage = DockerStage(Path(name))
         try:
             with ThreadPoolExecutor(PARALLEL) as pool:
-                found = pool.map(lambda seed: record(stage, Path(name), seed, is_plain), seeds)
+                found = pool.map(lambda seed: record(stage, Path(name), seed, family), seeds)
                 sequences.update(zip(seeds, found, strict=True))
         finally:
             stage.close()
             blocks = [f'"{seed}": [\n' + ",\n".join(json.dumps(step, separators=(",", ":")) for step in steps) + "\n]"
                       for seed, steps in sorted(sequences.items())]
-            path(is_plain).write_text("{\n" + ",\n".join(blocks) + "\n}\n")
+            path(family).write_text("{\n" + ",\n".join(blocks) + "\n}\n")

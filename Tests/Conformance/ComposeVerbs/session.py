@@ -115,12 +115,14 @@ class Session:
                  for path in sorted(back.rglob("*"))]
         return {"exit code": codes, "output": files}
 
+    def summary(self, row: dict[str, Any]) -> str:
+        return f"{row['Name'].split('-', 1)[1]} {row['State']} {row['ExitCode']}"
+
     def listed(self, expected: Result | None) -> list[str]:
         """Another host reports the end of a program a moment after the program's own event."""
         deadline = time.monotonic() + SETTLING_TIMEOUT / 4
         while True:
-            found = sorted(f"{row['Name'].split('-', 1)[1]} {row['State']} {row['ExitCode']}"
-                           for row in self.containers())
+            found = sorted(map(self.summary, self.containers()))
             if expected is None or found == expected["containers"] or time.monotonic() > deadline:
                 return found
             time.sleep(0.2)

@@ -71,6 +71,9 @@ class Stage:
     program: list[str]
     # The words that give a program the stage's variables.
     start: list[str]
+    # The same for a user who has only docker's settings, and the words with which that user calls compose.
+    linked_start: list[str]
+    linked: list[str]
     is_mesh = True
     is_domain = False
 
@@ -106,6 +109,7 @@ class DockerStage(Stage):
         start = ["env", "-i", f"PATH={Path(COMPOSE).parent}:{SYSTEM_PATH}", f"HOME={directory}",
                  f"DOCKER_HOST=unix://{engine}/docker.sock"]
         self.start, self.program = start, [*start, COMPOSE]
+        self.linked_start, self.linked = start, [COMPOSE]
         while subprocess.run([*start, f"{engine}/docker", "info"], capture_output=True, check=False).returncode != 0:
             if self.engine.poll() is not None:
                 raise StageError(f"the docker engine has ended: {(engine / 'log').read_text()[-500:]}")
@@ -124,7 +128,8 @@ class MeshStage(Stage):
     def __init__(self, directory: Path, route: str) -> None:
         self.directory = directory
         (directory / "links").mkdir()
-        (directory / "links/docker-compose").symlink_to(EXECUTABLES / "mesh")
+        for name in ("docker", "docker-compose"):
+            (directory / "links" / name).symlink_to(EXECUTABLES / "mesh")
         self.is_domain = route == "three"
         execute(["sh", "-ec", "ip link set lo up; ip link add bridge type bridge; ip link set bridge up; "
                  "ip address add 10.99.0.1/24 dev bridge"])
@@ -135,6 +140,8 @@ class MeshStage(Stage):
         if route == "ssh":
             self.serve_ssh()
         self.start = self.program[:-1]
+        self.linked_start = [word.replace("MESH_HOST=", "DOCKER_HOST=") for word in self.start]
+        self.linked = ["docker", "compose"]
 
     def import_tree(self, image: str) -> None:
         layout = self.directory / image.replace(":", "-")

@@ -51,3 +51,13 @@ extension WorkloadSpec {
         (typed?.images ?? []).compactMap { try? ImageName(parsing: $0.name) }
     }
 }
+
+extension WorkloadConfiguration {
+    /// Whether the directory in which the launch begins has a meaning. For programs of images only relative binds give it one.
+    package var dependsOnDirectory: Bool {
+        images.isEmpty || programs.contains { !$0.hasImage }
+            || images.flatMap(\.volumes).contains { volume in
+                if case .path(let path) = volume.source { !path.hasPrefix("/") } else { false }
+            }
+    }
+}

@@ -21,6 +21,7 @@ extension WorkloadSpec {
         open.restart = restart
         open.hasPrivateAddresses = hasPrivateAddresses
         open.addressing = addressing
+        open.composeOrigin = composeOrigin
         open.statedLaunchVersion = version
         (open.placement.count, open.placement.range, open.placement.budget) = (
             placement.count, placement.range, placement.budget

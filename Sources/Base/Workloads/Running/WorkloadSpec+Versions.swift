@@ -30,6 +30,8 @@ extension WorkloadSpec {
         spec.imageOrigins = [:]
         spec.hasInit = nil
         spec.addressing = nil
+        spec.composeOrigin = nil
+        spec.fileOrigins = []
         return CBOR.array([.bytes(spec.encoded()), .unsigned(turn)]).shortHash
     }
 

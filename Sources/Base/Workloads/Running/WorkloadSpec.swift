@@ -77,6 +77,10 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var hasInit: Bool?
     /// Nil for a plain config, and for a service that an earlier release began. It is no part of the version.
     package var addressing: InstanceAddressing?
+    /// Nil unless the spec is a compose service's, and in specs of earlier releases. It is no part of the version.
+    @Boxed package var composeOrigin: ComposeOrigin?
+    /// The sources of `files`. They are no part of the version.
+    package var fileOrigins: [FileOrigin] = []
 
     package var isProcessOne: Bool { hasInit == false }
 
@@ -127,6 +131,8 @@ extension WorkloadSpec {
         static let addressing: UInt64 = 100
         /// Positions in `published`, whose lines earlier releases read too.
         static let ownHostPorts: UInt64 = 102
+        static let composeOrigin: UInt64 = 104
+        static let fileOrigins: UInt64 = 106
     }
 
     package func encoded() -> [UInt8] {
@@ -154,6 +160,8 @@ extension WorkloadSpec {
         if !imageOrigins.isEmpty { fields.known[Key.imageOrigins] = .members(imageOrigins, as: \.item) }
         fields.known[Key.hasInit] = hasInit.map { .bool($0) }
         fields.known[Key.addressing] = addressing?.item
+        fields.known[Key.composeOrigin] = composeOrigin?.item
+        if !fileOrigins.isEmpty { fields.known[Key.fileOrigins] = .array(fileOrigins.map(\.item)) }
         if !labels.isEmpty { fields.known[Key.labels] = .texts(labels) }
         let required: [String] = paths + (hasHTTPPorts ? [Self.httpPortsPath] : [])
         if !required.isEmpty { fields.known[Key.paths] = .texts(required) }
@@ -184,6 +192,7 @@ extension WorkloadSpec {
                 Key.schedule, Key.readiness, Key.labels, Key.hasPrivateAddresses, Key.networks,
                 Key.published, Key.compiled, Key.checks, Key.launchVersion, Key.ignoredSettings, Key.mounts,
                 Key.job, Key.appliedSource, Key.imageOrigins, Key.hasInit, Key.addressing, Key.ownHostPorts,
+                Key.composeOrigin, Key.fileOrigins,
             ]
         ).known
         do throws(CBORError) {
@@ -228,6 +237,8 @@ extension WorkloadSpec {
                 published[Int(index)].isOnOwnHost = true
             }
             if let item = fields[Key.addressing] { addressing = try InstanceAddressing(item) }
+            if let item = fields[Key.composeOrigin] { composeOrigin = try ComposeOrigin(item) }
+            fileOrigins = try fields.optionalArray(Key.fileOrigins, "file origins").map(FileOrigin.init)
             compiled = fields[Key.compiled]?.asBytes ?? []
             if fields.has(Key.programs) { programs = try fields.texts(Key.programs, "programs") }
             statedLaunchVersion = fields[Key.launchVersion]?.asUnsigned

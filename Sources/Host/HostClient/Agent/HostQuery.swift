@@ -16,6 +16,8 @@ package struct HostQuery: Equatable {
         case ownFiles
         // A `DataDiscard`.
         case discard
+        // Answered once, by `RunRecords`.
+        case runs
         // An `UpgradeRequest`.
         case upgrade
     }

@@ -2,6 +2,7 @@
 
 import Glibc
 import HostSupport
+import SystemIO
 
 package struct PseudoTerminal {
     /// The master side: takes typed input, and yields the program's output.
@@ -9,28 +10,17 @@ package struct PseudoTerminal {
     package let programs: Int32
 
     package init(owner: UInt32) throws(CommandError) {
-        // As posix_openpt(3), unlockpt(3) and ptsname(3) do, which Swift's Glibc leaves out.
-        own = open("/dev/ptmx", O_RDWR | O_NOCTTY | O_CLOEXEC | O_NONBLOCK)
-        var unlocked: Int32 = 0
-        var number: Int32 = 0
-        guard own >= 0, ioctl(own, PseudoTerminal.setLock, &unlocked) == 0,
-            ioctl(own, PseudoTerminal.getNumber, &number) == 0
-        else { throw PseudoTerminal.failure() }
-        programs = open("/dev/pts/\(number)", O_RDWR | O_NOCTTY | O_CLOEXEC)
-        guard programs >= 0 else { throw PseudoTerminal.failure() }
+        guard let pair = TerminalPair() else {
+            throw CommandError(
+                "can't open a terminal: \(errorText(errno))", fix: "mount /dev/pts, or omit -t")
+        }
+        (own, programs) = (pair.master, pair.slave)
         if geteuid() == 0 { fchown(programs, owner, .max) }
     }
 
     package func resize(to size: winsize) {
         var size = size
         _ = ioctl(own, UInt(TIOCSWINSZ), &size)
-    }
-
-    private static let setLock: UInt = 0x4004_5431
-    private static let getNumber: UInt = 0x8004_5430
-
-    private static func failure() -> CommandError {
-        CommandError("can't open a terminal: \(errorText(errno))", fix: "mount /dev/pts, or omit -t")
     }
 }
 

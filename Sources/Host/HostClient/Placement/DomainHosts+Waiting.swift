@@ -63,6 +63,11 @@ extension DomainHosts {
                     "was not ready within 10 min of the update",
                     fix: "see mesh ps, or mesh rollback \(name)")
             }
+            if duration > Limits.trialDuration.milliseconds, waitReason == nil, scope == .host,
+                !view.newestInstances(of: name).contains(where: { $0.claim.signs.contains(.started) })
+            {
+                return .failed("has not started within 10 min", fix: "see mesh ps, and mesh logs \(name)")
+            }
             if duration > DomainHosts.silentMilliseconds, !isTold, waitReason != nil || scope == .domain {
                 isTold = true
                 let says = try waitReason.map { (waitReason) throws(CommandError) in
@@ -97,6 +102,7 @@ extension DomainHosts {
     ///
     /// - Returns: the reason if it won't be.
     package func wait(for need: Need) throws(CommandError) -> String? {
+        let begin: Int = MonotonicTime.awakeMilliseconds()
         var failure: String?
         try runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
             let view: HostPlacer = try view()
@@ -106,9 +112,27 @@ extension DomainHosts {
                 $0.claim.signs.contains(.failed)
             }
             if reason.isStuck || hasFailed { failure = try wording(of: reason) }
+            if MonotonicTime.awakeMilliseconds() - begin > DomainHosts.examinationMilliseconds,
+                let held = try pendingDependency(from: need, view)
+            {
+                failure = "\(need.wording) (\(held.reason))"
+            }
             return failure != nil
         }
         return failure
+    }
+
+    /// The needed workload, or one that it needs in turn, if its home doesn't start it. Such a workload looks as if it were starting.
+    private func pendingDependency(from first: Need, _ view: HostPlacer) throws(CommandError)
+        -> PendingWorkload?
+    {
+        var chain: [WorkloadName] = [first.workload]
+        while case .need(let next, _)? = view.waitReason(of: chain[chain.count - 1], in: scope),
+            !chain.contains(next.workload)
+        {
+            chain.append(next.workload)
+        }
+        return try PendingWorkload.onHome(self).first { chain.contains($0.workload) }
     }
 
     /// Why the order of this version no longer holds.
@@ -149,6 +173,11 @@ extension DomainHosts {
         }
     }
 
+    /// The hosts that don't answer, and that ran the workload when they were last heard.
+    package func silentHosts(running name: WorkloadName) throws(CommandError) -> [String] {
+        try all().filter { !$0.isAlive && $0.hostStatus.runs(name) }.map(\.hostStatus.host).sorted()
+    }
+
     /// - Parameter hasSettled: whether a volume's hold is likely to come from an examination for this order.
     private func failure(
         of name: WorkloadName, _ progress: Progress, _ waitReason: WaitReason?, _ view: HostPlacer,
@@ -175,6 +204,13 @@ extension DomainHosts {
                 hasSettled || !waiting.isHeld
             {
                 return .failed("waits: \(waiting.reason)", fix: waiting.advice.joined(separator: "; "))
+            }
+            if hasSettled, case .need(let need, _)? = waitReason,
+                let held = try pendingDependency(from: need, view)
+            {
+                return .failed(
+                    "waits for \(held.workload), which cannot start: \(held.reason)",
+                    fix: held.advice.joined(separator: "; "))
             }
             guard let waitReason, waitReason.isStuck else { return nil }
             return .failed("waits \(try wording(of: waitReason))", fix: fix)

@@ -60,7 +60,13 @@ package struct LineageRecords {
     }
 
     func forget(_ volume: String) {
+        unlink(parentLink(of: volume))
         if unlink(file(volume)) == 0 { _ = Durable.syncName(file(volume)) }
+    }
+
+    /// A link to the real directory that contained a bind at its last start.
+    package func parentLink(of volume: String) -> String {
+        "\(FilePath.directory(of: file(volume)))/.\(volume.drop { $0 != "/" }.dropFirst()).parent"
     }
 
     private func file(_ volume: String) -> String { "\(paths.lineageDirectory)/\(volume)" }

@@ -28,6 +28,8 @@ package struct ComposeOverrides: Sendable {
     package var buildArguments: [String] = []
     package var buildAgents: [String] = []
     package var ignoresBuildCache: Bool = false
+    /// `NAME=value`: the defaults that docker's config file gives to all services and builds.
+    package var proxyVariables: [String] = []
     package var run: Run?
 
     package init() {}
@@ -36,7 +38,7 @@ package struct ComposeOverrides: Sendable {
         namedServices.flatMap { root["services"]?[$0]?["profiles"]?.items.compactMap(\.text) ?? [] }
     }
 
-    func applied(to root: ComposeValue, ofProject project: String) throws(FileNote) -> ComposeValue {
+    func applied(to root: ComposeValue, of project: ProjectIdentity) throws(FileNote) -> ComposeValue {
         guard let services = root["services"], case .mapping(let entries) = services.content else {
             return root
         }
@@ -57,7 +59,8 @@ package struct ComposeOverrides: Sendable {
             let name: String = String(text.prefix { $0 != ":" })
             let declared: ComposeValue = whole["volumes"] ?? root.with(.mapping([]))
             let isDeclared: Bool = declared.entries.contains { $0.key == name }
-            let key: String = name.hasPrefix(project + "_") ? String(name.dropFirst(project.count + 1)) : name
+            let prefix: String? = [project.name + "_", project.writtenName + "_"].first(where: name.hasPrefix)
+            let key = String(name.dropFirst(prefix?.count ?? 0))
             if !isDeclared {
                 whole = whole.setting(
                     "volumes", to: declared.setting(name, to: root.implying(["name": root.implying(key)])))
@@ -66,7 +69,9 @@ package struct ComposeOverrides: Sendable {
         return whole
     }
 
-    private func applied(to entry: ComposeValue.Entry, _ project: String) throws(FileNote) -> ComposeValue {
+    private func applied(to entry: ComposeValue.Entry, _ project: ProjectIdentity) throws(FileNote)
+        -> ComposeValue
+    {
         var service: ComposeValue = entry.value
         var over: ComposeValue = service.with(.mapping([]))
         func list(_ texts: [String]) -> ComposeValue? {
@@ -79,7 +84,7 @@ package struct ComposeOverrides: Sendable {
         }
         if forbidsPulls { over = over.setting("pull_policy", to: text("never")) }
         if service["build"] != nil, forbidsBuilds {
-            let built: String = "\(ProgramName.label(project))-\(ProgramName.label(entry.key)):latest"
+            let built: String = "\(project.namespace)-\(ProgramName.label(entry.key)):latest"
             service = service.setting("build", to: nil).setting("image", to: service["image"] ?? text(built))
         } else if service["build"] != nil {
             let build: ComposeValue = service.with(.mapping([])).setting("args", to: list(buildArguments))

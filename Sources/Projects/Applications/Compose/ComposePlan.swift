@@ -19,7 +19,7 @@ package struct ComposePlan {
     package init(_ project: ComposeProject, _ readerContext: ComposeProject.ReaderContext, host: ComposeHost)
     {
         self.project = project
-        namespace = ProgramName.label(project.name)
+        namespace = project.identity.namespace
         var inspection = ComposeInspection()
         let root = project.root
         inspection.inspect(root.entries, by: ComposeKey.file, at: "", skips: ["services"])

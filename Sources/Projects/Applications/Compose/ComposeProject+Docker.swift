@@ -1,5 +1,7 @@
 // The names that docker compose gives to the parts of a project, beside mesh's.
 
+import Workloads
+
 extension ComposeProject {
     package struct NamedVolume: Sendable {
         /// Below `volumes:`.
@@ -9,7 +11,7 @@ extension ComposeProject {
         package let isExternal: Bool
     }
 
-    package var dockerName: String { ComposeProject.normalized(name) }
+    package var dockerName: String { ProjectIdentity.normalized(identity.name) }
 
     /// The named volumes, except those that `driver_opts` puts in a host's directory or in memory.
     package var namedVolumes: [NamedVolume] { volumes(withOptions: false) }

@@ -14,6 +14,8 @@ package struct ComposeProject: Sendable {
         package var profiles: Set<String>
         /// The project name that the user gave, which overrides the files'.
         package var name: String?
+        /// Replaces the name, once the project is identified.
+        @Boxed package var identity: ProjectIdentity?
         package var home: String
         /// The trees of a file's documents, of which a later one overrides those before it.
         package var tree: (ComposeSource) throws(FileNote) -> [ComposeValue]
@@ -41,7 +43,19 @@ package struct ComposeProject: Sendable {
         }
     }
 
-    package let name: String
+    package struct GivenName {
+        package let text: String
+        /// False if the name is that of the directory.
+        package let isExplicit: Bool
+
+        package init(_ text: String, isExplicit: Bool) {
+            self.text = text
+            self.isExplicit = isExplicit
+        }
+    }
+
+    @Boxed package private(set) var identity: ProjectIdentity
+    package var name: String { identity.writtenName }
     package let directory: String
     /// All files as one.
     package let root: ComposeValue
@@ -63,18 +77,22 @@ package struct ComposeProject: Sendable {
     package init(_ paths: [String], directory: String, _ readerContext: ReaderContext) throws(FileNote) {
         var loader = Loader(readerContext)
         let trees = try loader.trees(paths, directory: directory)
-        let named = try loader.name(in: trees, directory: directory)
+        let identity: ProjectIdentity =
+            if let known = readerContext.identity { known } else {
+                ProjectIdentity(writtenName: try loader.name(in: trees, directory: directory).text)
+            }
+        let named: String = identity.writtenName
         loader.writtenName = named
-        loader.variables["COMPOSE_PROJECT_NAME"] = ComposeProject.normalized(named)
+        loader.variables["COMPOSE_PROJECT_NAME"] = ProjectIdentity.normalized(named)
         let joined: ComposeValue = try readerContext.overrides.applied(
-            to: try loader.joined(trees), ofProject: named)
+            to: try loader.joined(trees), of: identity)
         let (root, steps) = try ComposeSteps.expanded(
-            joined.namingServices(ofProject: ComposeProject.normalized(named)))
+            joined.namingServices(ofProject: ProjectIdentity.normalized(named)))
         // An unreadable `profiles` would leave its service without profiles, and so start it.
         for service in root["services"]?.entries ?? [] {
             _ = try service.value["profiles"]?.strings("profiles")
         }
-        name = named
+        self.identity = identity
         self.directory = directory
         self.root = root
         profiles = readerContext.profiles.union(readerContext.overrides.profiles(in: root))
@@ -89,12 +107,12 @@ package struct ComposeProject: Sendable {
             + loader.missing.values.sorted { ($0.file ?? "", $0.line) < ($1.file ?? "", $1.line) }
     }
 
-    /// `myapp` for the directory `My.App`, as docker compose tells it to files.
-    static func normalized(_ name: String) -> String {
-        let kept = name.lowercased().filter {
-            $0.isASCII && ($0.isLetter || $0.isNumber || "_-".contains($0))
-        }
-        return String(kept.drop { "_-".contains($0) })
+    /// Reads no more than the project's name.
+    package static func name(of paths: [String], directory: String, _ readerContext: ReaderContext)
+        throws(FileNote) -> GivenName
+    {
+        var loader = Loader(readerContext)
+        return try loader.name(in: try loader.trees(paths, directory: directory), directory: directory)
     }
 
     /// A variable that a value names without `$`. The `.env` of an included project counts for its files.
@@ -170,15 +188,18 @@ private struct Loader {
     }
 
     /// The project's name, in compose's order: the given one, the variables', the last file's that has one, the directory's.
-    func name(in trees: [ComposeValue], directory: String) throws(FileNote) -> String {
-        if let name = readerContext.name ?? variables["COMPOSE_PROJECT_NAME"], !name.isEmpty { return name }
+    func name(in trees: [ComposeValue], directory: String) throws(FileNote) -> ComposeProject.GivenName {
+        if let name = readerContext.name ?? variables["COMPOSE_PROJECT_NAME"], !name.isEmpty {
+            return ComposeProject.GivenName(name, isExplicit: true)
+        }
         for tree in trees.reversed() {
             guard let value = tree["name"], let text = value.text, !text.isEmpty else { continue }
             let interpolation = Interpolation(value: lookup, missed: { _ in })
             let name = try value.checked { () throws(ConfigurationError) in try interpolation.expand(text) }
-            if !name.isEmpty { return name }
+            if !name.isEmpty { return ComposeProject.GivenName(name, isExplicit: true) }
         }
-        return directory.split(separator: "/").last.map(String.init) ?? "default"
+        return ComposeProject.GivenName(
+            directory.split(separator: "/").last.map(String.init) ?? "default", isExplicit: false)
     }
 
     /// - Parameter including: files that lead here, to find a circle.

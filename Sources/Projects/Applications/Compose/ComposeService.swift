@@ -83,6 +83,20 @@ package struct ComposeService {
             for doubt in configuration.httpDoubts() { tell(.otherwise("\(doubt.error)")) }
         }
         offerState()
+        addProxyVariables()
+    }
+
+    private mutating func addProxyVariables() {
+        guard !configuration.image.name.isEmpty else { return }
+        for variable in readerContext.overrides.proxyVariables {
+            let name = String(variable.prefix { $0 != "=" })
+            if !configuration.image.environment.contains(where: { $0.hasPrefix(name + "=") }) {
+                configuration.image.environment.append(variable)
+            }
+            if workload.build?.arguments[name] == nil {
+                workload.build?.arguments[name] = String(variable.dropFirst(name.count + 1))
+            }
+        }
     }
 
     private mutating func attempt(

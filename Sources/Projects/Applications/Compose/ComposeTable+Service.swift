@@ -1,5 +1,7 @@
 // The keys of a service.
 
+import Workloads
+
 extension ComposeKey {
     package static let service: [ComposeKey] = program + files + network + life + place + rights + idle
 
@@ -340,6 +342,16 @@ extension ComposeKey {
         ComposeKey(
             "uts", .asWritten, "",
             read: { (service, value) throws(FileNote) in try service.readSharing(value, "hostname") }),
+        ComposeKey(
+            "stdin_open", .asWritten, "the program's input stays open, and nothing writes to it",
+            read: { (service, value) throws(FileNote) in
+                if try value.flag("stdin_open") { service.workload.openInput = .pipe }
+            }),
+        ComposeKey(
+            "tty", .asWritten, "the program's input is a terminal; its output still goes to the log",
+            read: { (service, value) throws(FileNote) in
+                if try value.flag("tty") { service.workload.openInput = .terminal }
+            }),
         ComposeKey("group_add", .otherwise("the program has the groups that its image gives its user")),
     ]
 
@@ -353,8 +365,8 @@ extension ComposeKey {
             ComposeKey("annotations", .withoutEffect(.notes)),
             ComposeKey("label_file", .withoutEffect(.notes)),
             ComposeKey("develop", .withoutEffect(.development)),
+            ComposeKey("attach", .withoutEffect(.terminals)),
         ]
-        + ["attach", "stdin_open", "tty"].map { ComposeKey($0, .withoutEffect(.terminals)) }
         + [
             "blkio_config", "cpu_count", "cpu_percent", "cpu_shares", "cpu_quota", "cpu_period",
             "cpu_rt_period",

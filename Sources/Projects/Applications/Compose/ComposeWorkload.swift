@@ -74,6 +74,9 @@ package struct ComposeWorkload: Sendable {
     package var stopTimeout: MonotonicTime.Duration?
     package var limits: [Preparation.Limit] = []
     package var job = JobSettings()
+    package var openInput: OpenInput?
+    /// The key `container_name`.
+    package let containerName: String?
     /// Whether the file itself forbids a restart, which is also compose's default.
     package var forbidsRestart = false
     /// Directories and files of the host's that lie in its tree.
@@ -113,6 +116,7 @@ package struct ComposeWorkload: Sendable {
         service = entry.key
         file = entry.value.source.path
         line = entry.line
+        containerName = entry.value["container_name"]?.text
         configuration = WorkloadConfiguration(workload: name)
     }
 }

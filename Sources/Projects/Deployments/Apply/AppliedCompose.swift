@@ -19,24 +19,34 @@ package struct AppliedCompose {
     /// Files that volumes name, and that aren't there.
     package private(set) var missing: [ComposeFinding] = []
     package let networks: SharedNetworks
+    @Boxed package private(set) var known: KnownProject
     let inputs: ComposeInputs
+    private let typedDirectory: String
+    private let hasExplicitName: Bool
     private let received: ReceivedProject?
 
     /// - Parameters:
     ///   - files: whole paths; a later file overrides those before it.
+    ///   - isSearched: whether the command named no file.
     ///   - directories: where kept specs lie.
     ///   - runsCommands: whether the commands of secrets run now, so that a new value is a change.
     package init(
-        _ files: [String], _ options: ComposeSelection, trustDomain: String?, directories: MeshPaths,
-        runsCommands: Bool = false
+        _ files: [String], _ options: ComposeSelection, isSearched: Bool, trustDomain: String?,
+        directories: MeshPaths, runsCommands: Bool = false
     ) throws {
-        let directory = ComposeDirectory(
-            files, isExact: !options.file.isEmpty, directory: options.projectDirectory)
-        source = directory.files[0]
-        inputs = directory.inputs
+        let typed = ComposeDirectory(files, options, isSearched: isSearched)
+        let directory: ComposeDirectory
         received = options.received
+        typedDirectory = typed.directory
         do {
-            let surroundings = try directory.readerContext(options)
+            let found = try typed.identified(options, directories) { files, followsVariables in
+                try ComposeProject.name(
+                    of: files.files, directory: files.directory,
+                    try files.readerContext(options, followsVariables: followsVariables))
+            }
+            (directory, known, hasExplicitName) = (found.files, found.project, found.hasExplicitName)
+            var surroundings = try directory.readerContext(options)
+            surroundings.identity = found.project.identity
             let project = try ComposeProject(directory.files, directory: directory.directory, surroundings)
             let ports = ComposePorts(directories, trustDomain: trustDomain)
             plan = ComposePlan(
@@ -44,11 +54,11 @@ package struct AppliedCompose {
                 host: ComposeHost(
                     freePort: ports.free, stateRelay: StateRelayProgram.command,
                     trustDomain: trustDomain))
-        } catch {
+        } catch let note as FileNote {
             throw ConfigurationFailure(
-                file: error.file ?? directory.files[0],
-                problems: [ConfigurationProblem(line: error.line, error.error)])
+                file: note.file ?? files[0], problems: [ConfigurationProblem(line: note.line, note.error)])
         }
+        (source, inputs) = (directory.files[0], directory.inputs)
         networks = try SharedNetworks(plan, in: directories)
         for workload in networks.workloads {
             missing += AppliedCompose.missingFiles(of: workload, in: source, directories)
@@ -57,6 +67,7 @@ package struct AppliedCompose {
                     workload, called: "the service \(workload.service)", source: directory.files[0],
                     directory: plan.project.directory, way: " by moving some to a file in a volume"))
         }
+        for index in workloads.indices { workloads[index].noteOrigin(in: plan.project.identity) }
         SharedVolumes.complete(&workloads, in: directories)
         if runsCommands, refusals.isEmpty {
             for case .output(let command) in networks.workloads.flatMap(\.files).map(\.content) {
@@ -102,6 +113,14 @@ package struct AppliedCompose {
         } == true
     }
 
+    /// The paths with which another machine reads the same project.
+    package func sentPath(_ path: String) -> String {
+        known.identity.followsLinks ? FilePath.resolved(TypedPath.whole(path)) : TypedPath.whole(path)
+    }
+
+    /// The files of `--env-file` or `COMPOSE_ENV_FILES`.
+    package var envFiles: [String] { inputs.envFiles }
+
     /// Whether `mesh config export` has written these files, of a project of this name.
     package var isExport: Bool { inputs.shell[ComposeInputs.exportVariable] == plan.namespace }
 
@@ -124,34 +143,39 @@ package struct AppliedCompose {
         }
     }
 
-    /// Another project of the same name would lose its workloads to this one.
+    /// Records the project's identity. Call this before the project gets orders or volumes.
+    package func record(in paths: MeshPaths, isEjected: Bool = false) throws(CommandError) {
+        let projects = KnownProjects(paths)
+        var notes: KnownProjects.LocalNotes = projects.notes(on: plan.namespace)
+        (notes.typedDirectory, notes.isEjected) = (typedDirectory, isEjected)
+        for volume in plan.project.namedVolumes { notes.volumeNames[volume.meshName] = volume.dockerName }
+        try projects.record(known.identity, notes)
+    }
+
+    /// Two directories may have the same name by chance, and the project in one would lose its workloads or data to the other.
     package func refuseOutsiders(in paths: MeshPaths) throws(CommandError) {
+        guard !hasExplicitName, known.typedDirectory != typedDirectory else { return }
         for (name, spec) in kept(in: paths) where spec.source != source {
-            let isOfCompose = ComposeDirectory.isNamed(String(spec.source.split(separator: "/").last ?? ""))
-            guard isOfCompose, FilePath.directory(of: spec.source) != plan.project.directory else { continue }
+            let directory: String = FilePath.directory(of: spec.source)
+            let ownName: String = directory.split(separator: "/").last.map(String.init) ?? ""
+            // The other project has an explicit name, or its directory has been renamed or is another host's.
+            guard spec.isOfCompose, ProgramName.label(ownName) == ProgramName.label(plan.project.name),
+                FileStatus(spec.source) != nil,
+                FilePath.resolved(directory) != FilePath.resolved(plan.project.directory)
+            else { continue }
             // The domain's project may have been applied on another host, from another directory.
             let isOwn = StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec == nil
             // A project that was sent here has another directory than the one that it was first applied from.
             let hasBinds: Bool = spec.mounts.contains {
                 !$0.isReadOnly && $0.path?.isWithin(path: spec.directory) == true
             }
-            if let received,
-                !isOwn || !hasBinds || FilePath.directory(of: spec.source) == received.directory
-            {
-                continue
-            }
-            // After the loss of that host its orders are signed here, and its file is gone.
-            guard
-                isOwn
-                    || !isExport && StoredOrders.isSignedHere(name, in: paths)
-                        && FileStatus(spec.source) != nil
-            else {
-                continue
-            }
+            if let received, !isOwn || !hasBinds || directory == received.directory { continue }
+            guard isOwn || !isExport && StoredOrders.isSignedHere(name, in: paths) else { continue }
             throw CommandError(
-                "\(spec.source) already uses the project name \(plan.namespace), "
-                    + "and owns the workload \(name)",
-                fix: "set a different name: in one of the files, or use -p NAME", exitCode: 2)
+                "\(spec.source) already uses the project name \(known.identity.name), and owns the workload "
+                    + "\(name); nothing was changed",
+                fix: "use -p \(known.identity.name) if this is the same project, and otherwise another name",
+                exitCode: 2)
         }
     }
 
@@ -166,20 +190,29 @@ package struct AppliedCompose {
     package func leftovers(in paths: MeshPaths, includesProfiles: Bool) -> [String] {
         let inactive: [WorkloadName] = includesProfiles ? [] : ProjectOutline(self).services.workloads
         let names = Set(workloads.map(\.configuration.workload) + inactive)
-        return kept(in: paths).filter { $0.1.source == source && !names.contains($0.0) }.map {
+        return kept(in: paths).filter { isOfSameFile($0.1) && !names.contains($0.0) }.map {
             "\(source): note: \($0.0) is no longer in the file but is still deployed; "
                 + "remove it with mesh rm \($0.0)"
         }
     }
 
     /// Those of them that no profile would bring back.
-    package func departed(in paths: MeshPaths) -> [WorkloadName] {
+    ///
+    /// - Parameter ofAllFiles: whether the services count that were applied from another file of this project, as with docker.
+    package func departed(in paths: MeshPaths, ofAllFiles: Bool = false) -> [WorkloadName] {
         let known: [String] = (plan.project.root["services"]?.entries ?? []).map { ProgramName.label($0.key) }
         let names = Set(workloads.map(\.configuration.workload))
-        return kept(in: paths).filter {
-            ($0.1.source == source || received != nil) && !names.contains($0.0)
-                && !known.contains($0.0.name)
+        return kept(in: paths).filter { name, spec in
+            (isOfSameFile(spec) || received != nil || ofAllFiles && spec.isOfCompose) && !names.contains(name)
+                && !known.contains(name.name)
         }.map(\.0)
+    }
+
+    /// The file may have moved to another directory, or have got another of compose's default names.
+    private func isOfSameFile(_ spec: WorkloadSpec) -> Bool {
+        let names: [String] = [source, spec.source].map { String($0.split(separator: "/").last ?? "") }
+        return spec.source == source
+            || spec.isOfCompose && (names[0] == names[1] || names.allSatisfy(ComposeDirectory.names.contains))
     }
 
     /// mesh's own settings that have no effect where or as they are written.
@@ -201,7 +234,12 @@ package struct AppliedCompose {
             return "\(finding.file):\(finding.line): note: \(finding.key): \(how)"
         }
         let unset = plan.project.missing.map { "\($0.file ?? ""):\($0.line): note: \($0.error)" }
-        return others + unset
+        let identity: ProjectIdentity = plan.project.identity
+        let isSeparate: Bool = identity.namespace != ProgramName.label(identity.writtenName)
+        let note: String =
+            "note: \(identity.name) has the namespace \(identity.namespace), because another project had "
+            + ProgramName.label(identity.writtenName)
+        return others + unset + (isSeparate ? [note] : [])
     }
 }
 

@@ -18,7 +18,11 @@ package enum AppliedSites {
     private static let graceMilliseconds = 4_000
 
     /// Gives each site its port, files and password hashes, and lets `mesh/sites` call the workloads.
-    package static func complete(_ applied: [AppliedWorkload], _ directories: MeshDirectories) throws
+    ///
+    /// - Parameter removed: the workloads that the same command removes, and whose addresses are therefore free.
+    package static func complete(
+        _ applied: [AppliedWorkload], removing removed: [WorkloadName] = [], _ directories: MeshDirectories
+    ) throws
         -> [AppliedWorkload]
     {
         var workloads = applied
@@ -37,10 +41,10 @@ package enum AppliedSites {
         let runner: RunnerClient? =
             routes.isEmpty && applied.allSatisfy(\.configuration.publish.isEmpty)
             ? nil : try RunnerClient.connectIfWorkloadsExist(directories)
-        if let runner { try ClaimChecks.refuse(workloads, runner) }
+        if let runner { try ClaimChecks.refuse(workloads, removing: removed, runner) }
         guard !routes.isEmpty else { return workloads }
-        try refuseConflicts(
-            &routes, with: try runner.map { try SitePlan.standing($0).routes } ?? [], &workloads)
+        let standing: [SitePlan.Route] = try runner.map { try SitePlan.standing($0).routes } ?? []
+        try refuseConflicts(&routes, with: standing.filter { !removed.contains($0.workload) }, &workloads)
         for call in routes.filter({ !$0.site.isClosed }).flatMap({ [$0.call, $0.login].compactMap { $0 } }) {
             guard let index = workloads.firstIndex(where: { $0.spec.workload == call.target }),
                 let port = call.port

@@ -37,5 +37,18 @@ extension AppliedWorkload {
         if let timeout = workload.stopTimeout { spec.stopTimeout = timeout }
         compose = workload
         isUnchecked = workload.isUnchecked
+        var inputs: [String: OpenInput] = [:]
+        for service in workload.services {
+            inputs[workload.members.isEmpty ? "" : service.configuration.workload.name] = service.openInput
+        }
+        spec.environment += [OpenInput.variable(for: inputs)].compactMap { $0 }
+    }
+
+    mutating func noteOrigin(in project: ProjectIdentity) {
+        spec.composeOrigin = ComposeOrigin(
+            project: project,
+            services: (compose?.services ?? []).map {
+                ComposeOrigin.Service(name: $0.service, containerName: $0.containerName)
+            })
     }
 }

@@ -11,8 +11,12 @@ import Workloads
 
 enum ClaimChecks {
     /// `SitePlan` finds the conflicts between sites that this host can read.
-    static func refuse(_ applied: [AppliedWorkload], _ runner: RunnerClient) throws {
-        let names = Set(applied.map(\.spec.workload))
+    ///
+    /// - Parameter removed: the workloads that the same command removes.
+    static func refuse(_ applied: [AppliedWorkload], removing removed: [WorkloadName], _ runner: RunnerClient)
+        throws
+    {
+        let names = Set(applied.map(\.spec.workload) + removed)
         let works: [PlacedList.Work] = try [DomainHosts(runner), DomainHosts(own: runner)].compactMap { $0 }
             .flatMap { try $0.placed().works }
         let others: [PlacedList.Work] = works.filter { !names.contains($0.workload) }

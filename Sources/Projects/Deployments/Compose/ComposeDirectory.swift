@@ -1,9 +1,7 @@
 // Which files are a compose project, and what its reader gets of the host: other files, variables, the user's home.
 
 import Applications
-import CLinuxShims
 import ConfigFiles
-import Glibc
 import HostSupport
 import Primitives
 import Workloads
@@ -16,16 +14,29 @@ package struct ComposeDirectory {
     let files: [String]
     let directory: String
     let inputs = ComposeInputs()
+    private let given: [String]
+    /// Whether the command named no file.
+    private let isSearched: Bool
 
     /// - Parameters:
-    ///   - files: whole paths.
-    ///   - isExact: whether they are all; otherwise the override of one that stands alone is a part.
-    ///   - directory: the base of relative paths; nil for the directory of the first file.
-    init(_ files: [String], isExact: Bool, directory: String? = nil) {
-        self.directory =
-            directory.map { FilePath.resolved(ComposeDirectory.wholePath($0)) }
-            ?? FilePath.directory(of: files.first ?? "/")
-        self.files = files.count == 1 && !isExact ? files + ComposeDirectory.override(of: files[0]) : files
+    ///   - files: whole paths, with their links.
+    ///   - followsLinks: reads the paths as releases up to 0.4 did. Those also added the override to a file of `COMPOSE_FILE`.
+    init(_ files: [String], _ options: ComposeSelection, isSearched: Bool, followsLinks: Bool = false) {
+        func place(_ path: String) -> String { followsLinks ? FilePath.resolved(path) : path }
+        (given, self.isSearched) = (files, isSearched)
+        let placed: [String] = files.map(place)
+        directory =
+            options.projectDirectory.map { place(TypedPath.whole($0)) }
+            ?? FilePath.directory(of: placed.first ?? "/")
+        let overrides: [String] =
+            placed.count == 1 && options.file.isEmpty ? ComposeDirectory.override(of: placed[0]) : []
+        let isListed: Bool =
+            !overrides.isEmpty && isSearched && !followsLinks && !ComposeDirectory.listed(options).isEmpty
+        self.files = placed + (isListed ? [] : overrides)
+    }
+
+    func followingLinks(_ options: ComposeSelection) -> ComposeDirectory {
+        ComposeDirectory(given, options, isSearched: isSearched, followsLinks: true)
     }
 
     package static func project(in directory: String) -> String? {
@@ -46,21 +57,15 @@ package struct ComposeDirectory {
     {
         let given = paths + (options?.file ?? [])
         guard given.isEmpty else { return given }
-        let here: String = wholePath(options?.projectDirectory ?? ".")
-        let variables = (try? ComposeInputs.shell(in: here)) ?? ProcessEnvironment.environment()
-        let own = try? text(here + "/.env").map { try DotEnv.read($0, outer: { variables[$0] }) }
-        func variable(_ name: String) -> String? {
-            variables[name] ?? own?.last { $0.name == name }?.value
-        }
-        if let list = variable("COMPOSE_FILE"), !list.isEmpty {
-            let separator = variable("COMPOSE_PATH_SEPARATOR")?.first ?? ":"
-            return list.split(separator: separator).map(String.init)
-        }
-        var directory: String = here
-        while true {
-            if let project = project(in: directory) { return [project] }
-            guard directory != "/", !directory.isEmpty else { break }
-            directory = FilePath.directory(of: directory)
+        let selection: ComposeSelection = options ?? ComposeSelection()
+        if case let files = listed(selection), !files.isEmpty { return files }
+        let here: String = ComposeEnvironment.firstDirectory(selection)
+        for var directory in [here, FilePath.resolved(here)] {
+            while true {
+                if let project = project(in: directory) { return [project] }
+                guard directory != "/" else { break }
+                directory = FilePath.directory(of: directory)
+            }
         }
         throw CommandError(
             "no compose.yaml found in this directory or its parents",
@@ -68,6 +73,13 @@ package struct ComposeDirectory {
                 "specify a file; mesh config export PROJECT DIRECTORY recovers the files of "
                 + "a running project",
             exitCode: 64)
+    }
+
+    /// The files of `COMPOSE_FILE`.
+    private static func listed(_ options: ComposeSelection) -> [String] {
+        let variables: [String: String] = ComposeEnvironment.ofCommand(options)
+        let separator: String = variables["COMPOSE_PATH_SEPARATOR"].flatMap { $0.isEmpty ? nil : $0 } ?? ":"
+        return (variables["COMPOSE_FILE"] ?? "").split(separator: separator).map(String.init)
     }
 
     /// `compose.override.yaml` beside `compose.yaml`, in any of the spellings of both.
@@ -78,6 +90,25 @@ package struct ComposeDirectory {
             ["\(base)\($0).override.yml", "\(base)\($0).override.yaml"]
         }
         return paths.first { FileStatus($0) != nil }.map { [$0] } ?? []
+    }
+
+    /// The first line that isn't a comment; nil if there is none.
+    private static func firstLine(_ bytes: [UInt8]) -> String? {
+        let lines: [ArraySlice<UInt8>] = ((try? SavedText.utf8(bytes)) ?? bytes).split(
+            separator: UInt8(ascii: "\n"))
+        return lines.first { line in
+            line.first { !" \t\r".utf8.contains($0) }.map { $0 != UInt8(ascii: "#") } ?? false
+        }.map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    /// Whether a file has nothing but comments. Scripts pass such a file, or `/dev/null`, for an override that they don't need.
+    package static func isEmpty(_ bytes: [UInt8]) -> Bool { firstLine(bytes) == nil }
+
+    /// Whether a file without services begins as a compose file does, and so can override another one.
+    package static func isOverride(_ bytes: [UInt8]) -> Bool {
+        let keys: [String] = ["name:", "version:", "volumes:", "networks:", "secrets:", "configs:", "x-"]
+        return firstLine(bytes).map { keys.contains(where: $0.hasPrefix) } == true
+            && !bytes.contains("\nmesh:".utf8)
     }
 
     /// Whether a file is a compose file, judged by its keys, or by its name if it can't be read.
@@ -100,70 +131,75 @@ package struct ComposeDirectory {
 
     // MARK: Surroundings
 
-    func readerContext(_ options: ComposeSelection) throws(FileNote) -> ComposeProject.ReaderContext {
-        let shell = try ComposeInputs.shell(in: directory, received: options.received)
-        let inputs: ComposeInputs = inputs
-        var variables = shell
-        var missing: [FileNote] = []
-        let exported: Substring? = shell[ComposeInputs.exportVariable].flatMap { _ in
-            shell["COMPOSE_ENV_FILES"]?[...]
+    /// - Parameter followsVariables: see `ComposeEnvironment`.
+    func environment(
+        _ options: ComposeSelection, followsVariables: Bool = true, read: ComposeEnvironment.Reader
+    )
+        throws(FileNote) -> ComposeEnvironment
+    {
+        var environment = try ComposeEnvironment(options, in: directory, followsVariables: followsVariables)
+        let first: String = ComposeEnvironment.firstDirectory(options)
+        // The `.env` of the command's directory takes precedence over the project's, as the shell's variables do.
+        if isSearched, followsVariables, environment.namedFiles.isEmpty,
+            FilePath.resolved(first) != FilePath.resolved(directory)
+        {
+            environment.shell.merge(try ComposeEnvironment(options, in: first).variables(read: read)) { $1 }
         }
-        let named: [String] =
-            options.envFile.isEmpty
-            ? (exported ?? "").split(separator: ",").map { MountRoles.whole(String($0), in: directory) }
-            : options.envFile.map(ComposeDirectory.wholePath)
+        return environment
+    }
+
+    func readerContext(_ options: ComposeSelection, followsVariables: Bool = true) throws(FileNote)
+        -> ComposeProject.ReaderContext
+    {
+        let environment: ComposeEnvironment = try environment(
+            options, followsVariables: followsVariables, read: ComposeDirectory.text)
+        let (shell, inputs): ([String: String], ComposeInputs) = (environment.shell, inputs)
+        var missing: [FileNote] = []
         func read(_ path: String) throws(FileNote) -> String? {
             inputs.files.insert(path)
             return try ComposeDirectory.text(path)
         }
-        for path in named.isEmpty ? [MountRoles.whole(".env", in: directory)] : named {
-            guard let text = try read(path) else {
-                if named.isEmpty { continue }
-                throw FileNote(
-                    1, ConfigurationError("cannot read the file", fix: "check its name and permissions"),
-                    file: path)
-            }
-            do throws(FileNote) {
-                let found = try DotEnv.read(
-                    text,
-                    outer: {
-                        inputs.usedNames.insert($0)
-                        return shell[$0]
-                    }, earlier: variables,
-                    missed: { missing.append(FileNote($0.line, $0.error, file: path)) })
-                for variable in found where shell[variable.name] == nil {
-                    variables[variable.name] = variable.value ?? variables[variable.name]
-                }
-            } catch { throw FileNote(error.line, error.error, file: path) }
-        }
-        let chosen =
-            options.profile + (variables["COMPOSE_PROFILES"] ?? "").split(separator: ",").map(String.init)
+        let variables: [String: String] = try environment.variables(
+            read: read, used: { inputs.usedNames.insert($0) }, missed: { missing.append($0) })
+        let chosen: [String] =
+            options.profile.isEmpty
+            ? (variables["COMPOSE_PROFILES"] ?? "").split(separator: ",").map(String.init) : options.profile
         var surroundings = ComposeProject.ReaderContext(
             variables: variables, profiles: Set(chosen.map { $0.filter { $0 != " " } }),
             name: options.projectName,
             home: variables["HOME"] ?? "/",
-            tree: { (source) throws(FileNote) in
+            tree: { [files] (source) throws(FileNote) in
                 inputs.files.insert(source.path)
-                return try ComposeDirectory.tree(source)
+                let key: String = "\(source.path) \(source.directory)"
+                if let trees = inputs.trees[key] { return trees }
+                let trees: [ComposeValue] = try ComposeDirectory.tree(
+                    source, mayBeEmpty: files.dropFirst().contains(source.path))
+                inputs.trees[key] = trees
+                return trees
             }, read: read)
         surroundings.noteUse = { inputs.usedNames.insert($0) }
+        if !environment.readsDefaultFile { inputs.usedNames.insert(ComposeEnvironment.disablingVariable) }
         let isFound: Bool =
             ComposeDirectory.names.contains { files[0].hasSuffix("/" + $0) }
             && files.dropFirst().allSatisfy(ComposeDirectory.override(of: files[0]).contains)
         inputs.shell = shell
         inputs.profiles =
             options.profile.isEmpty && shell["COMPOSE_PROFILES"] == nil ? [] : surroundings.profiles
-        inputs.choices = [("COMPOSE_FILE", isFound ? [] : files, ":"), ("COMPOSE_ENV_FILES", named, ",")]
+        inputs.choices = [
+            ("COMPOSE_FILE", isFound ? [] : files, ":"), ("COMPOSE_ENV_FILES", environment.namedFiles, ","),
+        ]
+        inputs.envFiles = environment.namedFiles
         surroundings.missing = missing
         surroundings.overrides = options.overrides
         surroundings.decryption = SOPSFile.decryption(of:)
         return surroundings
     }
 
-    private static func tree(_ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
+    private static func tree(_ source: ComposeSource, mayBeEmpty: Bool) throws(FileNote) -> [ComposeValue] {
         do {
             // Reading one extra byte detects a file that is too long.
             let bytes = try FileContent.read(source.path, atMost: Limits.composeFileBytesMaximum + 1)
+            if mayBeEmpty, isEmpty(bytes) { return [] }
             return try ComposeDocument.read(try SOPSFile.plain(bytes, at: source.path), source)
         } catch let note as FileNote {
             throw note
@@ -189,14 +225,5 @@ package struct ComposeDirectory {
         } catch {
             throw FileNote(error.line, error.error, file: path)
         }
-    }
-
-    /// From the root on, without `.` and `..`.
-    package static func wholePath(_ path: String) -> String { MountRoles.whole(whole(path), in: "/") }
-
-    private static func whole(_ path: String) -> String {
-        guard !path.hasPrefix("/"), let current = getcwd(nil, 0) else { return path }
-        defer { free(current) }
-        return String(cString: current) + "/" + path
     }
 }

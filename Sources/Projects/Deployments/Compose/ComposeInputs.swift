@@ -10,6 +10,10 @@ final class ComposeInputs: @unchecked Sendable {
     static let exportVariable = "MESH_EXPORT_OF"
 
     var files: Set<String> = []
+    /// The files that replace `.env`.
+    var envFiles: [String] = []
+    /// The parsed files, which are read once for the project's name and once for the rest.
+    var trees: [String: [ComposeValue]] = [:]
     var usedNames: Set<String> = []
     /// The variables of the shell, and those of an export that stand in for them.
     var shell: [String: String] = [:]

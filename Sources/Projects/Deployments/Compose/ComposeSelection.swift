@@ -9,6 +9,8 @@ package struct ComposeSelection {
     /// Nil for the directory of the first file.
     package var projectDirectory: String?
     package var overrides = ComposeOverrides()
+    /// Set behind mesh's links. After `mesh eject` the user expects docker there, and mesh's data is outdated.
+    package var refusesEjected: Bool = false
     /// Set if another machine has sent the files.
     package var received: ReceivedProject?
 

@@ -7,49 +7,52 @@ import ConfigFiles
 import HostClient
 import HostSupport
 import Identity
+import Planning
 import Primitives
 import SystemIO
 import Workloads
 
 package struct ProjectNames {
-    package let namespace: String
-    /// Nil if only `COMPOSE_PROJECT_NAME` names the project. Every bare name is the project's then.
+    package let identity: ProjectIdentity
+    package var namespace: String { identity.namespace }
+    /// The directory of the first file; nil if only `COMPOSE_PROJECT_NAME` names the project. Every bare name is the project's then.
+    package private(set) var checkout: String?
     private var services: Set<String>?
     private var volumes: Set<String>?
     /// Stored names are read only for a name that the files lack.
     private let paths: MeshPaths
 
     /// Nil outside a project.
-    package init?(_ paths: MeshPaths) {
+    ///
+    /// - Throws: if the project is ambiguous, or if the machine that has it can't be asked.
+    package init?(_ paths: MeshPaths) throws {
         self.paths = paths
-        var variables: [String: String] = ProcessEnvironment.environment()
-        let files: [String] = ((try? ComposeDirectory.named([], nil)) ?? []).map {
-            FilePath.resolved(ComposeDirectory.wholePath($0))
-        }
+        let options = ComposeSelection()
+        let files: [String] = ((try? ComposeDirectory.named([], nil)) ?? []).map(TypedPath.whole)
         guard !files.isEmpty else {
-            guard let name = variables["COMPOSE_PROJECT_NAME"], !name.isEmpty else { return nil }
-            namespace = ProgramName.label(name)
+            guard let name = ComposeEnvironment.ofCommand(options)["COMPOSE_PROJECT_NAME"], !name.isEmpty
+            else {
+                return nil
+            }
+            identity = try KnownProjects(paths).project(for: ProjectChoice(writtenName: name)).identity
             return
         }
-        let directory = ComposeDirectory(files, isExact: false)
-        variables = (try? ComposeInputs.shell(in: directory.directory)) ?? variables
-        let shell: [String: String] = variables
-        let saved: String = ProjectNames.text(directory.directory + "/.env") ?? ""
-        for variable in (try? DotEnv.read(saved, outer: { shell[$0] })) ?? []
-        where shell[variable.name] == nil {
-            variables[variable.name] = variable.value
+        let found = try ComposeDirectory(files, options, isSearched: true).identified(options, paths) {
+            ProjectNames.name(of: $0, ProjectNames.context(of: $0, followsVariables: $1), paths)
         }
-        if let project = ProjectNames.project(directory, variables), !ProjectNames.isEncrypted(project.name) {
-            namespace = ProgramName.label(project.name)
-            services = Set((project.root["services"]?.entries ?? []).map { ProgramName.label($0.key) })
+        let directory: ComposeDirectory = found.files
+        (identity, checkout) = (found.project.identity, FilePath.directory(of: directory.files[0]))
+        var context: ComposeProject.ReaderContext = ProjectNames.context(
+            of: directory, followsVariables: true)
+        context.identity = found.project.identity
+        if let project = try? ComposeProject(directory.files, directory: directory.directory, context),
+            let entries = project.root["services"]?.entries, !entries.isEmpty
+        {
+            services = Set(entries.map { ProgramName.label($0.key) })
             volumes = Set(project.namedVolumes.map(\.meshName))
             return
         }
-        let lines: [Substring] = directory.files.compactMap(ProjectNames.text).flatMap {
-            $0.split(whereSeparator: \.isNewline)
-        }
-        namespace = ProgramName.label(ProjectNames.guessName(directory, lines, variables, paths))
-        let keys: [String] = lines.flatMap(ProjectNames.keys)
+        let keys: [String] = ProjectNames.lines(of: directory).flatMap(ProjectNames.keys)
         (services, volumes) = (Set(keys.map { ProgramName.label($0) }), Set(keys))
     }
 
@@ -92,32 +95,54 @@ package struct ProjectNames {
             ?? String(decoding: bytes, as: UTF8.self)
     }
 
-    private static func project(_ directory: ComposeDirectory, _ variables: [String: String])
-        -> ComposeProject?
-    {
-        let context = ComposeProject.ReaderContext(
-            variables: variables, home: variables["HOME"] ?? "/",
-            tree: { (source) throws(FileNote) in
-                try ComposeDocument.read(Array((text(source.path) ?? "").utf8), source)
-            }, read: { text($0) })
-        let project: ComposeProject? = try? ComposeProject(
-            directory.files, directory: directory.directory, context)
-        return project?.root["services"]?.entries.isEmpty == false ? project : nil
+    private static func lines(of directory: ComposeDirectory) -> [Substring] {
+        directory.files.compactMap(text).flatMap { $0.split(whereSeparator: \.isNewline) }
     }
 
-    /// The project's name if its files can't be parsed.
-    private static func guessName(
-        _ directory: ComposeDirectory, _ lines: [Substring], _ variables: [String: String], _ paths: MeshPaths
-    ) -> String {
-        if let name = variables["COMPOSE_PROJECT_NAME"], !name.isEmpty, !isEncrypted(name) { return name }
-        let written: String? = lines.last { $0.hasPrefix("name:") }?.dropFirst("name:".count)
+    private static func context(of directory: ComposeDirectory, followsVariables: Bool)
+        -> ComposeProject.ReaderContext
+    {
+        let environment: ComposeEnvironment? = try? directory.environment(
+            ComposeSelection(), followsVariables: followsVariables, read: { text($0) })
+        let variables: [String: String] =
+            (try? environment?.variables(read: { text($0) })) ?? environment?.shell
+            ?? ProcessEnvironment.environment()
+        return ComposeProject.ReaderContext(
+            variables: variables, home: variables["HOME"] ?? "/",
+            tree: { [inputs = directory.inputs] (source) throws(FileNote) in
+                let key: String = "\(source.path) \(source.directory)"
+                if let trees = inputs.trees[key] { return trees }
+                let trees: [ComposeValue] = try ComposeDocument.read(
+                    Array((text(source.path) ?? "").utf8), source)
+                inputs.trees[key] = trees
+                return trees
+            }, read: { text($0) })
+    }
+
+    /// Guesses the project's name if its files can't be parsed.
+    private static func name(
+        of directory: ComposeDirectory, _ context: ComposeProject.ReaderContext, _ paths: MeshPaths
+    ) -> ComposeProject.GivenName {
+        if let name = try? ComposeProject.name(of: directory.files, directory: directory.directory, context),
+            !isEncrypted(name.text)
+        {
+            return name
+        }
+        let written: String? = lines(of: directory).last { $0.hasPrefix("name:") }?.dropFirst("name:".count)
             .split { $0.isWhitespace || "\"'".contains($0) }.first.map(String.init)
-        if let written, !written.contains("$"), !isEncrypted(written) { return written }
         let applied = Set(
-            StoredOrders.specs(in: paths).values.filter { $0.source == directory.files[0] }.map(
-                \.workload.namespace))
-        if applied.count == 1, let only = applied.first { return only }
-        return directory.directory.split(separator: "/").last.map(String.init) ?? "default"
+            StoredOrders.specs(in: paths).values.filter { $0.source == directory.files[0] }.map {
+                $0.composeOrigin?.project.writtenName ?? $0.workload.namespace
+            })
+        let guesses: [String?] = [
+            context.variables["COMPOSE_PROJECT_NAME"], written?.contains("$") == true ? nil : written,
+            applied.count == 1 ? applied.first : nil,
+        ]
+        if let name = guesses.compactMap({ $0 }).first(where: { !$0.isEmpty && !isEncrypted($0) }) {
+            return ComposeProject.GivenName(name, isExplicit: true)
+        }
+        return ComposeProject.GivenName(
+            directory.directory.split(separator: "/").last.map(String.init) ?? "default", isExplicit: false)
     }
 
     /// The words of a line that a colon follows.

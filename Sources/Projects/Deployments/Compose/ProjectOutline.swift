@@ -46,9 +46,8 @@ package struct ProjectOutline {
     /// docker's names of the volumes, by `NAMESPACE/NAME`.
     private var volumeNames: [String: String] = [:]
 
-    package init(name: String) {
-        self.name = name
-        namespace = ProgramName.label(name)
+    package init(_ identity: ProjectIdentity) {
+        (name, namespace) = (identity.name, identity.namespace)
         isChosenByName = true
     }
 
@@ -125,11 +124,18 @@ package struct ProjectOutline {
         {
             // A workload's name has lost its capitals and underscores, but the aliases have the file's spelling.
             let written: String? = spec.networks.first?.aliases.first { ProgramName.label($0) == name.name }
-            var service = Service(name: written ?? name.name, workload: name)
-            (service.isActive, service.isOrphan) = (isChosenByName, source != nil)
-            (service.needs, service.image) = (spec.needs.map(\.workload), spec.typed?.image.name ?? "")
-            service.hasReplicas = spec.placement.count != .number(0)
-            services.append(service)
+            let earlier = ComposeOrigin.Service(name: written ?? name.name, containerName: nil)
+            for applied in spec.composeOrigin?.services ?? [earlier] {
+                let label: String = ProgramName.label(applied.name)
+                var service = Service(
+                    name: applied.name, workload: name, program: label == name.name ? nil : label)
+                (service.isActive, service.isOrphan) = (isChosenByName, source != nil)
+                (service.needs, service.image) = (spec.needs.map(\.workload), spec.typed?.image.name ?? "")
+                (service.hasReplicas, service.containerName) = (
+                    spec.placement.count != .number(0), applied.containerName
+                )
+                services.append(service)
+            }
         }
     }
 
@@ -199,7 +205,8 @@ extension [ProjectOutline.Service] {
 extension WorkloadSpec {
     /// Earlier releases noted no networks, so the name of the file counts too.
     package var isOfCompose: Bool {
-        !networks.isEmpty || ComposeDirectory.isNamed(String(source.split(separator: "/").last ?? ""))
+        composeOrigin != nil || !networks.isEmpty
+            || ComposeDirectory.isNamed(String(source.split(separator: "/").last ?? ""))
     }
 }
 

@@ -3,31 +3,54 @@
 import Glibc
 import HostClient
 import HostSupport
+import Identity
 import Images
+import Primitives
 import SystemIO
 import Workloads
 
 package struct DockerClient {
     private let command: [String]
 
-    /// Fails unless the engine answers.
-    package init(_ line: String) throws(CommandError) {
-        command = Spelling.words(line)
+    /// Runs no command, so the engine may still turn out to be unreachable.
+    package init(unchecked line: String) throws(CommandError) {
+        // `docker` may be one of mesh's links, also after `sudo`, which drops the variable that turns them off.
+        let words: [String] = Spelling.words(line).map { $0 == "docker" ? RealDocker.program($0) ?? $0 : $0 }
         let path = getenv("PATH").map { String(cString: $0) } ?? ""
-        guard let program = command.first,
+        guard let program = words.first, program != "docker",
             ProgramSearch.find(program, directory: ".", searchPath: path) != nil
         else {
             throw CommandError(
-                "\"\(command.first ?? "")\" isn't installed, so nothing was changed",
+                "\"\(words.first ?? "")\" isn't installed, so nothing was changed",
                 fix: "install docker, or specify its command with --docker")
         }
-        let run = try ToolRun.run(command + ["version"])
+        command = ["env", RealDocker.bypass] + words
+    }
+
+    /// Fails unless the engine answers.
+    package init(_ line: String) throws(CommandError) {
+        try self.init(unchecked: line)
+        let run = try ToolRun.run(command + ["version"], hasStalled: DockerClient.timeout())
         guard run.hasSucceeded else {
             throw CommandError(
                 "docker is not responding, so nothing was changed: "
                     + "\(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "start the docker daemon; if it requires root, add --docker 'sudo docker'")
         }
+    }
+
+    /// Returns a check of whether a question to the engine has taken too long. The time allows for a password of sudo.
+    private static func timeout(seconds: Int = 60) -> () -> Bool {
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + seconds * 1_000
+        return { MonotonicTime.awakeMilliseconds() > deadline }
+    }
+
+    /// Describes an image. Returns null if the engine lacks it or isn't running, and nil if the engine doesn't answer in time.
+    package func image(_ name: String) throws(CommandError) -> JSON? {
+        let isLate: () -> Bool = DockerClient.timeout(seconds: 10)
+        let run = try ToolRun.run(command + ["image", "inspect", name], hasStalled: isLate)
+        guard run.hasSucceeded else { return isLate() ? nil : .null }
+        return JSON(parsing: run.output)?.list.first ?? .null
     }
 
     /// - Returns: the lines of its output.
@@ -65,8 +88,28 @@ package struct DockerClient {
         try run(words, through: ToolRun.Pipe(STDOUT_FILENO) { DockerClient.pass($0, to: descriptor) })
     }
 
-    /// Gives mesh one of docker's images. A name that leads to an image already isn't moved.
-    package func saveImage(_ id: String, as name: ImageName, in store: ImageStore) throws -> StoredImage {
+    /// Runs docker, and returns the SHA-256 of its output. The output also goes to the descriptor, if there is one.
+    func digest(of words: [String], writingTo descriptor: Int32? = nil) throws(CommandError) -> String {
+        var hash = SHA256.Incremental()
+        let pipe = ToolRun.Pipe(STDOUT_FILENO) { output in
+            var isOpen: Bool = descriptor != nil
+            DockerClient.read(output) { bytes in
+                hash.update(bytes)
+                // tar stops reading at the end of the archive, which padding may follow.
+                if isOpen, let descriptor { isOpen = FileBytes.write(bytes, to: descriptor) }
+                return true
+            }
+        }
+        try run(words, through: pipe)
+        return hash.finalize().hex
+    }
+
+    /// Gives mesh one of docker's images.
+    ///
+    /// - Parameter replaces: whether the image gets the name even if the name leads to another image already.
+    package func saveImage(_ id: String, as name: ImageName, in store: ImageStore, replaces: Bool = false)
+        throws -> StoredImage
+    {
         try store.paths.makeImageDirectories()
         let path = "\(store.paths.comingImagesDirectory)/\(getpid()).docker"
         let file: Int32 = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
@@ -78,7 +121,8 @@ package struct DockerClient {
         try write(["save", id], to: file)
         let saved = try SavedImages(path, store)
         defer { saved.close() }
-        return try store.bring(saved.images[0].source, as: name, takesName: store.image(name) == nil)
+        return try store.bring(
+            saved.images[0].source, as: name, takesName: replaces || store.image(name) == nil)
     }
 
     package enum Source {
@@ -89,11 +133,16 @@ package struct DockerClient {
 
     /// Until either side ends; its exit code tells why.
     private static func pass(_ output: Int32, to input: Int32) {
+        read(output) { FileBytes.write($0, to: input) }
+    }
+
+    /// - Parameter take: returns false to stop reading.
+    private static func read(_ output: Int32, take: ([UInt8]) -> Bool) {
         var buffer = [UInt8](repeating: 0, count: 1 << 16)
         while true {
-            let count = read(output, &buffer, buffer.count)
+            let count = Glibc.read(output, &buffer, buffer.count)
             if count < 0, errno == EINTR { continue }
-            guard count > 0, FileBytes.write(Array(buffer[..<count]), to: input) else { return }
+            guard count > 0, take(Array(buffer[..<count])) else { return }
         }
     }
 }

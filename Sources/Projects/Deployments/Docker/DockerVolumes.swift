@@ -73,7 +73,7 @@ package struct DockerVolumes {
         if let user = users.first(where: { !own.contains($0) }) {
             throw CommandError(
                 "the docker container \(user) blocks the copy of \(volume.title)",
-                fix: "remove it with docker compose down, without --volumes")
+                fix: "remove it: \(RealDocker.bypass) docker rm --force \(user)")
         }
         let kind = ["volume", "inspect", "--format", "{{.Driver}} {{len .Options}}", volume.name]
         guard isReplaced, try docker.run(kind) != ["local 0"] else { return }
@@ -182,7 +182,9 @@ package struct DockerVolumes {
         """
 
     /// Makes a volume of docker's the content of mesh's, with its owners. A former content is kept aside.
-    package func copy(_ name: String, to volume: ManagedVolume, _ paths: MeshPaths) throws {
+    ///
+    /// - Returns: the digest of the copied files.
+    package func copy(_ name: String, to volume: ManagedVolume, _ paths: MeshPaths) throws -> String {
         try volume.refuseMounted()
         let home: String = FilePath.directory(of: volume.directory)
         try PrivateDirectory.make(home, in: paths)
@@ -190,19 +192,31 @@ package struct DockerVolumes {
         let draft = "\(home)/.\(volume.name).coming"
         defer { _ = try? UserNamespaceRun.removeTrees([draft]) }
         let source: [String] = ["cp", try holder(of: name, labels: []) + ":/volume", "-"]
-        var read: Result<Void, CommandError> = .success(())
+        var read: Result<String, CommandError> = .success("")
         let run: ToolRun = try UserNamespaceRun.unpack(
             DockerVolumes.unpacking, [draft], into: home,
             through: ToolRun.Pipe(STDIN_FILENO) { input in
-                read = Result { () throws(CommandError) in try docker.write(source, to: input) }
+                read = Result { () throws(CommandError) in try docker.digest(of: source, writingTo: input) }
             })
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot copy docker's volume \(name): \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "check free disk space; files not owned by root require subordinate ids (mesh check)")
         }
-        try read.get()
+        let digest: String = try read.get()
         try volume.replace(by: draft + "/volume", paths)
+        return digest
+    }
+
+    /// The digest of a volume's files with their names, owners, modes and times, as `copy` returns it.
+    package func digest(of name: String) throws(CommandError) -> String {
+        defer { try? clean() }
+        return try docker.digest(of: ["cp", try holder(of: name, labels: []) + ":/volume", "-"])
+    }
+
+    /// The ids of the containers that have a volume, whether they run or not.
+    package func users(of name: String) throws(CommandError) -> [String] {
+        try docker.run(["ps", "--all", "--quiet", "--no-trunc", "--filter", "volume=\(name)"])
     }
 
     // MARK: Volumes without a name

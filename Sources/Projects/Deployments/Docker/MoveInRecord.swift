@@ -15,6 +15,10 @@ package struct MoveInRecord {
     package private(set) var volumes: [String] = []
     /// The last run of each container when the copies were whole; nil before.
     package private(set) var runs: [String]?
+    /// docker's volumes that were copied. Earlier releases kept no such list.
+    package private(set) var imports: [ImportedVolume] = []
+    /// docker's name of the project; nil in a record of an earlier release.
+    package private(set) var project: String?
 
     package var isUnfinished: Bool { !stopped.isEmpty || !volumes.isEmpty && runs != nil }
 
@@ -35,6 +39,11 @@ package struct MoveInRecord {
         }
         volumes = json["volumes"].list.compactMap(\.text)
         runs = json["runs"] == .null ? nil : json["runs"].list.compactMap(\.text)
+        project = json["project"].text
+        imports = json["imports"].list.map {
+            ImportedVolume(
+                name: $0["name"].text ?? "", title: $0["title"].text ?? "", digest: $0["digest"].text ?? "")
+        }
     }
 
     /// The project has gone back to docker.
@@ -48,8 +57,12 @@ package struct MoveInRecord {
         try save()
     }
 
-    package mutating func finish(_ containers: [ComposeContainer]) throws(CommandError) {
-        runs = containers.map(\.run)
+    package mutating func finish(
+        _ containers: [ComposeContainer], of project: String, imports: [ImportedVolume]
+    )
+        throws(CommandError)
+    {
+        (runs, self.project, self.imports) = (containers.map(\.run), project, imports)
         try save()
     }
 
@@ -79,6 +92,11 @@ package struct MoveInRecord {
         let json = JSON.object([
             "stopped": .list(containers), "volumes": .list(volumes.map(JSON.text)),
             "runs": runs.map { .list($0.map(JSON.text)) } ?? .null,
+            "project": project.map(JSON.text) ?? .null,
+            "imports": .list(
+                imports.map {
+                    .object(["name": .text($0.name), "title": .text($0.title), "digest": .text($0.digest)])
+                }),
         ])
         try KeyFiles.replace(file, Array("\(json)\n".utf8))
     }

@@ -20,7 +20,7 @@ extension ChangePlan {
 
     /// A line for each operation that changes something, for `--dry-run`.
     package var changes: String {
-        let kinds: Set<String> = ["run", "stop", "remove", "remove-data", "discard-data"]
+        let kinds: Set<String> = ["run", "stop", "remove", "remove-data", "discard-data", "end-runs"]
         return flattened.flatMap(\.rows).flatMap { row -> [String] in
             guard let kind = row["operation"].text, kinds.contains(kind) else { return [] }
             return row["subjects"].list.compactMap(\.text).map {
@@ -69,7 +69,8 @@ extension PlannedOperation {
                     "discard-data", data.volumes + data.removedStates.map(\.description),
                     cause: host.map { "on \($0)" })
             ]
-        case .awaitDiscard, .report, .fail, .remark, .unlessFailed: return []
+        case .endRuns(let runs, _): return [row("end-runs", runs.map(\.workload))]
+        case .awaitDiscard, .confirmEnd, .report, .fail, .remark, .unlessFailed: return []
         case .project(.installFiles): return [row("install-files")]
         case .project(.invite): return [row("invite")]
         case .project(.stopDocker): return [row("stop-docker")]

@@ -129,6 +129,7 @@ struct FactGatherer {
         case .lasts(let name, let scope): return .flag(try lasts(name, in: scope))
         case .knowsDomain: return .flag(try domain?.knowsDomain() ?? true)
         case .managerAdvice: return .text((try? DomainManagers(paths))?.wayOut)
+        case .runs(let namespace): return .runs(try OneOffRuns(in: namespace, domain, paths))
         case .addressBook: return .addressBook(AddressBook(paths))
         case .policy: return .policy((try? HeldPolicy.compiled(paths)) ?? nil)
         }

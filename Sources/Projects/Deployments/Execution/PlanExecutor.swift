@@ -147,6 +147,18 @@ package struct PlanExecutor {
         case .awaitEnd(let names, let scope):
             try hosts(of: scope).waitUntilEnded(names)
             try GatewayWait(hosts: try hosts(of: scope)).untilClosed(names)
+        case .confirmEnd(let name, let scope, let report, let isRemark):
+            if scope == .domain, let host = try hosts(of: scope).silentHosts(running: name).first {
+                outcomes.fail(
+                    name,
+                    "may still run on \(host), which doesn't answer; it ends once that host is reachable",
+                    fix: "if that host is off, declare it off: mesh hosts drain \(host) --off")
+            } else if isRemark {
+                remarks.append("\(name): \(report)")
+            } else {
+                outcomes.add(name, report)
+            }
+        case .endRuns(let runs, let timeout): try OneOffRuns.end(runs, timeout: timeout, paths)
         case .awaitNeed(let need, let scope):
             if let reason = try hosts(of: scope).wait(for: need) {
                 outcomes.fail(

@@ -37,7 +37,11 @@ struct StateWait {
             fix: "make a service depend on its completion, or omit --wait")
     }
 
-    func report(_ outcome: DomainHosts.Outcome, _ outcomes: inout ManagedOutcomes) throws {
+    func report(_ first: DomainHosts.Outcome, _ outcomes: inout ManagedOutcomes) throws {
+        var outcome: DomainHosts.Outcome = first
+        if case .failed = outcome, state.acceptsOnlyInstance, try acceptOnlyInstance() {
+            outcome = try self.outcome()
+        }
         switch state.reason {
         case .linked: return
         case .restarted: outcomes.add(name, try afterStart(outcome), hosts)
@@ -58,12 +62,8 @@ struct StateWait {
     }
 
     private func report(
-        _ first: DomainHosts.Outcome, _ change: SpecChange, isSame: Bool, _ outcomes: inout ManagedOutcomes
+        _ outcome: DomainHosts.Outcome, _ change: SpecChange, isSame: Bool, _ outcomes: inout ManagedOutcomes
     ) throws {
-        var outcome: DomainHosts.Outcome = first
-        if case .failed = outcome, state.acceptsOnlyInstance, try acceptOnlyInstance() {
-            outcome = try self.outcome()
-        }
         guard let order = try hosts.acceptedOrder(.order(name)), let spec = order.spec else {
             return outcomes.add(name, outcome, hosts)
         }
@@ -108,7 +108,7 @@ struct StateWait {
     }
 
     private func isReset(_ held: HeldVolume) -> Bool {
-        guard case .applied(.new, _) = state.reason, !held.location.isEmpty else {
+        guard state.isFirstStart, !held.location.isEmpty else {
             return held.isOnlyInstance
         }
         return held.isOnlyInstance || held.hold.reason == .emptied

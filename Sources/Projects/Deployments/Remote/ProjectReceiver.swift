@@ -38,7 +38,8 @@ package final class ProjectReceiver {
     package var received: ReceivedProject {
         ReceivedProject(
             variables: project.variables, top: top, currentTop: isInstalled ? top : staging,
-            contexts: coming + "/context", directory: "\(top)/\(project.directory)")
+            contexts: coming + "/context", directory: "\(top)/\(project.directory)",
+            identity: project.identity)
     }
 
     /// Reads standard input to the project's end. Waits while another command has the project.
@@ -145,6 +146,15 @@ package final class ProjectReceiver {
         try enter(top)
     }
 
+    /// Installs the files that the sender has edited since the last apply, if the project runs from this place.
+    package func installEdits(_ paths: MeshPaths) throws {
+        guard StoredOrders.specs(in: paths).values.contains(where: { $0.source.isWithin(path: top) }) else {
+            return Notices.send(
+                "note: \(project.name) wasn't sent to this host, so edits of your files aren't sent either\n")
+        }
+        try install(seeding: [], sparing: spared, keepsOwnEdits: true)
+    }
+
     /// The place at which the content of a path of the lasting place can be read now.
     package func location(of path: String) -> String {
         guard !isInstalled, path.hasPrefix(top + "/") else { return path }
@@ -208,7 +218,10 @@ package final class ProjectReceiver {
             .map { FileArchive.digest(of: $0.content) }
     }
 
-    private func install(seeding binds: [String], sparing unsent: [String]) throws {
+    /// - Parameter keepsOwnEdits: whether a file that was changed only on this host stays, instead of failing the command.
+    private func install(seeding binds: [String], sparing unsent: [String], keepsOwnEdits: Bool = false)
+        throws
+    {
         let list: String = top + "/sent"
         let former = Set(
             (FileBytes.read(list, limit: Limits.projectBytesMaximum) ?? []).split(separator: 0).map {
@@ -218,7 +231,9 @@ package final class ProjectReceiver {
             hash(at: path).map { former.contains("\($0) \(path)") } == true
         }
         let files: [String: String] = kept.filter { !$0.value.isDirectory }.mapValues(\.hash)
-        let changed: [String] = files.keys.filter { hash(at: $0) != files[$0] }.sorted()
+        let changed: [String] = files.filter { path, sent in
+            hash(at: path) != sent && !(keepsOwnEdits && former.contains("\(sent) \(path)"))
+        }.keys.sorted()
         // A service may have replaced a directory of its writable bind by a link.
         func isInside(_ path: String) -> Bool {
             FilePath.resolved(FilePath.directory(of: "\(top)/\(path)")).isWithin(path: top)
@@ -235,7 +250,10 @@ package final class ProjectReceiver {
         }
         func path(in line: String) -> String { String(line.drop { $0 != " " }.dropFirst()) }
         let spared: Set<String> = former.filter { line in
-            files[path(in: line)] == nil && unsent.contains(where: path(in: line).isWithin(path:))
+            let file: String = path(in: line)
+            // The sender of edits may have read other compose files than the last apply did.
+            let isOutside: Bool = keepsOwnEdits && kept[FilePath.directory(of: file)] == nil
+            return files[file] == nil && (isOutside || unsent.contains(where: file.isWithin(path:)))
         }
         let present: Set<String> = spared.union(files.map { "\($0.value) \($0.key)" })
         try KeyFiles.replace(list, former.union(present).flatMap { $0.utf8 + [0] })

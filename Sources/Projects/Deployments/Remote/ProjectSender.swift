@@ -36,9 +36,12 @@ package struct ProjectSender {
             compose?.plan.project.directory
             ?? AppliedSources.commonDirectory(of: others.map(FilePath.directory(of:)))
         let last: String = origin.split(separator: "/").last.map(String.init) ?? "project"
-        let name: String = compose?.plan.project.dockerName ?? last
+        // The name is part of the paths of the binds there, so another name for the project doesn't change it.
+        let written: String? = compose.map { ProjectIdentity.normalized($0.plan.project.name) }
+        let name: String = (written?.isEmpty == true ? compose?.plan.namespace : written) ?? last
         project = SentProject(
             name: name, namespace: compose?.plan.namespace ?? "", words: words, origin: origin)
+        project.identity = compose?.plan.project.identity
         project.named = SentProject.Named(
             files: try named.files.map(relative), composeFiles: try named.composeFiles.map(relative),
             envFiles: named.envFiles.map { MountRoles.relative(envPlace(of: $0), to: origin) })
@@ -68,8 +71,15 @@ package struct ProjectSender {
 
     /// Whether a path means the same file there, in the project's place, and not that host's own.
     private func travels(_ path: String) -> Bool {
-        path.isWithin(path: project.origin)
+        inOrigin(path).isWithin(path: project.origin)
             || project.place(of: path) != nil && compose?.spellsOut(path) == false
+    }
+
+    /// Other files than compose's are known by their real paths, and the project's directory may be a link.
+    private func inOrigin(_ path: String) -> String {
+        let real: String = FilePath.resolved(project.origin)
+        return real != project.origin && path.isWithin(path: real)
+            ? project.origin + path.dropFirst(real.count) : path
     }
 
     private func relative(_ path: String) throws(CommandError) -> String {
@@ -78,12 +88,13 @@ package struct ProjectSender {
                 "cannot send \(path) to another host with the project",
                 fix: "use a path relative to the project directory, with at most two ../", exitCode: 2)
         }
-        return MountRoles.relative(path, to: project.origin).nonEmpty ?? "."
+        return MountRoles.relative(inOrigin(path), to: project.origin).nonEmpty ?? "."
     }
 
     /// A file of `--env-file` may lie anywhere, and then goes beside the project.
     private func envPlace(of path: String) -> String {
-        travels(path) ? path : MountRoles.whole("../env" + path.replacing("/", with: "_"), in: project.origin)
+        travels(path)
+            ? inOrigin(path) : MountRoles.whole("../env" + path.replacing("/", with: "_"), in: project.origin)
     }
 
     /// - Returns: the binds of single files, and those that are the other host's own.
@@ -151,6 +162,9 @@ package struct ProjectSender {
             sources.append((.context, path, IgnoredFiles("")))
         }
     }
+
+    /// Leaves out the first content of writable binds, which only an apply uses.
+    package mutating func dropSeeds() { sources.removeAll { $0.part == .seed } }
 
     /// The writable binds that others than their owner and group may write to. Release 0.3.0 drops that permission.
     package var openBinds: [String] {

@@ -52,6 +52,8 @@ package struct SentProject: Sendable {
     var unsent: [String] = []
     /// The sender's user, unless a service runs as that number. A receiver that isn't root takes this user's files for its own.
     var ownUser: UInt32?
+    /// Nil from an earlier release, and for files that are no compose project.
+    var identity: ProjectIdentity?
 
     /// The project's directory below the top.
     var directory: String { "files/of/\(name)" }
@@ -68,12 +70,16 @@ package struct SentProject: Sendable {
         let commands: [CBOR] = secrets.map {
             .array([.texts($0.key.words), .text($0.key.directory), .text($0.key.subject), .bytes($0.value)])
         }
-        return CBOR.array([
-            .text(name), .text(namespace), .texts(words), .text(origin), .texts(named.files),
-            .texts(named.composeFiles), .texts(named.envFiles),
-            .texts(variables.flatMap { [$0.key, $0.value] }),
-            .array(commands), .texts(binds), .texts(unsent), ownUser.map { .unsigned(UInt64($0)) } ?? .null,
-        ]).encoded()
+        return CBOR.array(
+            [
+                .text(name), .text(namespace), .texts(words), .text(origin), .texts(named.files),
+                .texts(named.composeFiles), .texts(named.envFiles),
+                .texts(variables.flatMap { [$0.key, $0.value] }),
+                .array(commands), .texts(binds), .texts(unsent),
+                ownUser.map { .unsigned(UInt64($0)) } ?? .null,
+            ]
+                + [identity?.item].compactMap { $0 }
+        ).encoded()
     }
 }
 
@@ -92,6 +98,7 @@ extension SentProject {
         binds = try fields.texts(9)
         if fields.count > 10 { unsent = try fields.texts(10) }
         ownUser = fields[11]?.asUnsigned.flatMap { UInt32(exactly: $0) }
+        identity = try fields[12].map(ProjectIdentity.init)
         try fields.require(name.isPlainRelativePath && !name.contains("/"), "name")
         try fields.require((binds + unsent).allSatisfy(\.isPlainRelativePath), "binds")
     }

@@ -58,12 +58,22 @@ struct ProjectPlanner {
         try NetworkLinks(project.workloads.map(\.spec)).addOrders(for: project.neighbours, draft)
         // Hosts that lack a directory refuse its workload, so the files go before the orders.
         if !directories.new.isEmpty { draft.add(.offerFiles(directories.new, isForManagers: false)) }
+        let orphans: [WorkloadName] = options.removesOrphans ? project.departed : []
+        let displaced: [WorkloadName] = orphans.filter { isInTheWay($0, of: workloads) }
+        var cleanup: [PlannedOperation] = []
+        for operation in try removal(of: displaced) {
+            // The successor may need the orphan's secrets and archives, which no order names until the successor has one.
+            if case .removeFiles = operation { cleanup.append(operation) } else { draft.add(operation) }
+        }
         stopFormerWriters(of: rollout.newVolumes)
         removeRelays(replacedIn: parts)
         rollout.addOperations()
         let waits: [PlannedOperation] = options.awaitedNeeds.map { .awaitNeed($0, scope(of: $0.workload)) }
         if !waits.isEmpty { draft.add(.unlessFailed(nil, subject: nil, waits)) }
-        try finish(workloads)
+        finish(workloads)
+        draft.plan.operations += cleanup
+        let rest: [PlannedOperation] = try removal(of: orphans.filter { !displaced.contains($0) })
+        if !rest.isEmpty { draft.add(.unlessFailed(nil, subject: nil, rest)) }
     }
 
     private func scope(of name: WorkloadName) -> OrderScope { facts.mayOperate(name) ? .domain : .host }
@@ -195,7 +205,7 @@ struct ProjectPlanner {
         }
     }
 
-    private func finish(_ workloads: [AppliedWorkload]) throws(PlanRefusal) {
+    private func finish(_ workloads: [AppliedWorkload]) {
         var sources: [String: [WorkloadName]] = [:]
         for spec in workloads.map(\.spec) where scope(of: spec.workload) == .domain {
             guard let digest = spec.appliedSource?.digest,
@@ -208,15 +218,31 @@ struct ProjectPlanner {
         if !sites.isEmpty, options.starts { draft.add(.project(.awaitSites(sites))) }
         if project.hasAlerts { draft.add(.project(.setAlerts)) }
         draft.add(.sweepArchives(workloads.compactMap { currentSpec(of: $0.spec.workload) }))
-        guard options.removesOrphans, !project.departed.isEmpty else { return }
-        let removal: [PlannedOperation] = try draft.collect { () throws(PlanRefusal) in
-            try LifecyclePlanner(draft, options.lifecycle).down(project.departed, volumes: [])
+    }
+
+    // MARK: Orphans
+
+    private func removal(of orphans: [WorkloadName]) throws(PlanRefusal) -> [PlannedOperation] {
+        guard !orphans.isEmpty else { return [] }
+        return try draft.collect { () throws(PlanRefusal) in
+            try LifecyclePlanner(draft, options.lifecycle).down(orphans, volumes: [])
         }.map { operation in
             // Scripts read the lines about the file's own services.
-            guard case .report(let name, let text) = operation else { return operation }
-            return .remark("\(name): \(text)")
+            guard case .confirmEnd(let name, let scope, let text, _) = operation else { return operation }
+            return .confirmEnd(name, scope, report: text, isRemark: true)
         }
-        draft.add(.unlessFailed(nil, subject: nil, removal))
+    }
+
+    /// Whether an orphan has a port or the address of a site that one of the applied workloads asks for.
+    private func isInTheWay(_ orphan: WorkloadName, of workloads: [AppliedWorkload]) -> Bool {
+        func claims(_ sites: [Site], _ lines: [Publication]) -> [Claim] {
+            lines.map { .published($0.port) } + sites.flatMap { $0.names.map($0.claim) }
+        }
+        let wanted = Set(workloads.flatMap { claims($0.spec.placement.sites, $0.configuration.publish) })
+        return [orphan, orphan.portRelay].compactMap(currentSpec).contains { spec in
+            let lines: [Publication] = spec.published + (spec.typedWithoutPeers?.publish ?? [])
+            return !wanted.isDisjoint(with: claims(spec.placement.sites, lines))
+        }
     }
 }
 

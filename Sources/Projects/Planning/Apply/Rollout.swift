@@ -19,8 +19,6 @@ struct Rollout {
         var needsOrder: Bool = true
         /// The former order, if it works and can come back should the new version fail.
         var fallback: PlacementOrder.Subject?
-        /// Whether the workload was stopped or removed, after which its owner may have replaced its files on purpose.
-        var wasDown: Bool = false
         /// Whether the data of a bind is known to be on its home, so that no other host can stand in.
         var hasOrigin: Bool = false
         /// The StatefulSet whose other members have to run while this one restarts.
@@ -145,7 +143,6 @@ struct Rollout {
             && old?.placement == spec.placement && old?.mounts == spec.mounts
         step.needsOrder = !step.isSame || needsOrder(although: step, isSameAs: current)
         if draft.defect == .previewsCrashedAsSame, hasEnded { step.isSame = true }
-        step.wasDown = old == nil || isStopped
         if old != nil, change.needsStart || follows { step.stopTimeout = options.lifecycle.stopTimeout }
         if !options.starts {
             step.isStopped = !goesOn || hasEnded || follows
@@ -230,7 +227,15 @@ struct Rollout {
         // Other commands read these members, such as the files that were applied.
         return old.appliedSource != spec.appliedSource || old.imageOrigins != spec.imageOrigins
             || old.job != spec.job || old.hasInit != spec.hasInit || old.addressing != spec.addressing
-            || old.needs != spec.needs
+            || old.needs != spec.needs || old.composeOrigin != spec.composeOrigin
+            || old.environment != spec.environment || hasMoved(from: old, to: spec)
+    }
+
+    /// Whether this host has applied the files from another path before. The same files of another host change nothing.
+    private func hasMoved(from old: WorkloadSpec, to spec: WorkloadSpec) -> Bool {
+        let here: String? = facts.domain?.here
+        return old.source != spec.source && old.appliedSource?.host == here
+            || old.fileOrigins != spec.fileOrigins && old.fileOrigins.allSatisfy { $0.host == here }
     }
 
     /// Nil unless the former spec serves now. A job doesn't: its former version would run once more, and count as completed.
@@ -298,13 +303,7 @@ struct Rollout {
                 options.lifecycle, for: step.spec,
                 among: options.lifecycle.followsCompose ? steps.map(\.spec) : [])
         }
-        state.acceptsOnlyInstance = step.wasDown
-        if step.change == .new {
-            // A directory of the project that has to be created is no mount point, so no disk can be missing there.
-            state.newDirectories = step.spec.mounts.compactMap(\.origin?.path).filter {
-                $0.isWithin(path: step.spec.sourceDirectory) && draft.makesDirectory($0)
-            }
-        }
+        draft.acceptReplacedDirectories(of: step.spec, for: &state)
         if movable.contains(step.name), !step.spec.placement.home.isEmpty { state.movable = movable }
         return state
     }

@@ -12,7 +12,40 @@ struct TravellingFiles {
     init(_ draft: PlanDraft) { self.draft = draft }
 
     func added(to workload: AppliedWorkload, in scope: OrderScope) -> AppliedWorkload {
-        scope == .host ? withOwnFiles(workload) : carrying(workload)
+        var result: AppliedWorkload = scope == .host ? withOwnFiles(workload) : carrying(workload)
+        // A crash or a restart must not change the image, so each order pins its digests.
+        result.spec.orderImages()
+        result.spec.fileOrigins = origins(
+            from: workload, to: result, on: scope == .host ? "" : draft.facts.domain?.here ?? "")
+        return result
+    }
+
+    /// Lists the user's files that have become volumes of the workload.
+    private func origins(from applied: AppliedWorkload, to carrying: AppliedWorkload, on host: String)
+        -> [FileOrigin]
+    {
+        let spec: WorkloadSpec = applied.spec
+        var found: [FileOrigin] = spec.fileOrigins
+        for index in found.indices { found[index].host = host }
+        for (before, after) in zip(applied.configuration.programImages, carrying.configuration.programImages)
+        {
+            for (volume, carried) in zip(before.image.volumes, after.image.volumes) {
+                guard case .named(let name) = carried.source else { continue }
+                var path: String?
+                if case .path(let given) = volume.source {
+                    path = MountRoles.whole(given, in: spec.directory)
+                }
+                if case .copy(let file)? = applied.compose?.files.first(where: { $0.name == name })?.content {
+                    path = file
+                }
+                guard let path else { continue }
+                found.append(
+                    FileOrigin(
+                        program: before.program, target: volume.target, path: path,
+                        confinement: spec.mounts.first { $0.path == path }?.confinement, host: host))
+            }
+        }
+        return found
     }
 
     /// On one host only the files that mesh writes are needed. Only root can write them again with another owner.
@@ -31,7 +64,6 @@ struct TravellingFiles {
         var workload: AppliedWorkload = applied
         workload.spec.paths += workload.configuration.devices.map(\.onHost)
         guard !workload.configuration.images.isEmpty else { return workload }
-        workload.spec.orderImages()
         var room: Int = Limits.carriedBytesMaximum
         let generated: Set<String>? = applied.generatedVolumes
         var spec: WorkloadSpec = workload.spec

@@ -73,11 +73,16 @@ struct LifecyclePlanner {
                 fix: "run mesh down, and then on that host: mesh volume remove \(title)")
         }
         if draft.defect != .refusesLate { try refuseUsers(of: own, besides: Set(names)) }
+        endRuns()
         try plan(.remove, WorkloadSelection(names.filter(exists)))
         // An interrupted command may have left programs that are still ending.
         for scope in OrderScope.allCases {
             let ending: [WorkloadName] = names.filter { !exists($0) && facts[scope]?.assignments[$0] != nil }
             if !ending.isEmpty { draft.add(.awaitEnd(ending, scope)) }
+        }
+        let silent: [HostStatus] = facts.domain?.view.hosts.filter { !$0.isAlive }.map(\.hostStatus) ?? []
+        for name in names where !exists(name) && silent.contains(where: { $0.runs(name) }) {
+            draft.add(.confirmEnd(name, .domain, report: "is removed"))
         }
         let unasked: [String] =
             draft.defect == .removesDataUnasked
@@ -85,6 +90,23 @@ struct LifecyclePlanner {
         guard !(own + unasked).isEmpty else { return }
         draft.plan.mayRepeat = false
         draft.add(.project(.removeData(own + unasked)))
+    }
+
+    /// The one-off runs of a namespace that outlive the command.
+    func remainingRuns(in namespace: String) -> [OneOffRun] {
+        options.endsRunsIn == namespace ? [] : draft.runs(in: namespace).all
+    }
+
+    func endRuns() {
+        guard let namespace = options.endsRunsIn else { return }
+        let runs: OneOffRuns = draft.runs(in: namespace)
+        if !runs.all.isEmpty {
+            draft.add(.endRuns(runs.all, timeout: options.stopTimeout ?? Limits.endingDuration))
+        }
+        for host in runs.silentHosts.sorted() {
+            draft.plan.notes.append(
+                "warning: \(host) doesn't answer, so one-off runs on that host aren't ended")
+        }
     }
 
     // MARK: Names and scopes
@@ -161,6 +183,13 @@ struct LifecyclePlanner {
                     fix: "run mesh stop \(work.workload) first")
             }
         }
+        for title in volumes {
+            let runs: [OneOffRun] = remainingRuns(in: String(title.prefix { $0 != "/" }))
+            guard let run = runs.first(where: { $0.volumes.contains(title) }) else { continue }
+            throw .invalid(
+                "\(title) is in use by a one-off run of \(run.workload), and nothing was changed",
+                fix: "wait until the run has ended, or end it with --remove-orphans")
+        }
     }
 
     // MARK: Orders
@@ -204,7 +233,7 @@ struct LifecyclePlanner {
 
     private func stop(_ names: [WorkloadName], in scope: OrderScope) {
         for level in levels(of: names) { end(level, in: scope, because: "stop") }
-        for name in names { draft.add(.report(name, "has ended")) }
+        for name in names { draft.add(.confirmEnd(name, scope, report: "has ended")) }
     }
 
     /// Dependents are only stopped at first, so that their names still exist if the command has to be repeated.
@@ -222,7 +251,7 @@ struct LifecyclePlanner {
         draft.place(orders, in: scope, isAtomic: true)
         draft.add(.awaitEnd(withRelays(names), scope))
         draft.add(.removeFiles(specs))
-        for name in names { draft.add(.report(name, "is removed")) }
+        for name in names { draft.add(.confirmEnd(name, scope, report: "is removed")) }
     }
 
     /// - Parameters:
@@ -238,6 +267,7 @@ struct LifecyclePlanner {
             names.compactMap { draft.spec(of: $0, in: scope).map(withAllNeeds) }
         ) { $0 }
         if scope == .domain { try UnusedDirectories(draft).deliverEdits(for: specs) }
+        for spec in specs { try refuseMovedProject(of: spec, in: scope) }
         let starting: Set<WorkloadName> = awaited.union(names)
         var orders: [PlannedOrder] = []
         for name in specs.map(\.workload) {
@@ -252,6 +282,9 @@ struct LifecyclePlanner {
                 if options.followsCompose, part == name {
                     spec.needs = draft.reachable(withAllNeeds(spec).needs, starting: starting)
                 }
+                if part == name {
+                    spec = try EditedFiles(draft, scope, checkout: options.checkout).refreshed(spec)
+                }
                 let next: UInt64 = part == name && startsNewTurn(spec, isStopped) ? turn + 1 : turn
                 var order = PlannedOrder(part, .run(spec, isStopped: false, turn: next), because: "start")
                 order.stopTimeout = options.stopTimeout
@@ -262,9 +295,42 @@ struct LifecyclePlanner {
         let all: [WorkloadSpec] = facts.specs
         for spec in specs { draft.addWaits(for: spec, in: scope, .restarted, options, among: all) }
     }
+
+    /// After a rename of the project's directory, a restart would stop the service, and then miss its binds.
+    private func refuseMovedProject(of spec: WorkloadSpec, in scope: OrderScope) throws(PlanRefusal) {
+        let directory: String = spec.sourceDirectory
+        let binds: [String] =
+            scope == .host
+            ? (spec.typedWithoutPeers?.images ?? []).flatMap(\.volumes).compactMap {
+                if case .path(let path) = $0.source { path } else { nil }
+            }
+            : spec.mounts.compactMap(\.origin).filter {
+                $0.host == facts.domain?.here && $0.host == spec.placement.home
+            }.map(\.path)
+        guard let bind = binds.first(where: { $0.isWithin(path: directory) }), !draft.exists(directory) else {
+            return
+        }
+        throw .invalid(
+            "\(spec.workload) mounts \(bind), but \(directory) no longer exists; nothing was changed",
+            fix: "run up -d in the project's new directory")
+    }
 }
 
 extension PlanDraft {
+    /// The owner of a workload that was stopped or removed may have replaced its files on purpose.
+    func acceptReplacedDirectories(of spec: WorkloadSpec, for awaited: inout AwaitedState) {
+        let order: PlacementOrder? = facts[awaited.scope]?.orders[spec.workload]
+        awaited.acceptsOnlyInstance = order?.subject.isStopped ?? true
+        awaited.isFirstStart = order?.isUnstarted ?? true
+        guard awaited.isFirstStart else { return }
+        // A directory of the project that has to be created is no mount point, so no disk can be missing there.
+        // For a workload that was only created, the earlier command has made that directory.
+        awaited.newDirectories = spec.mounts.compactMap(\.origin?.path).filter {
+            $0.isWithin(path: spec.sourceDirectory)
+                && (makesDirectory($0) || order != nil && state(of: $0) == .emptyDirectory)
+        }
+    }
+
     /// Waits for a workload, and for the port relay that opens its ports if no gateway does.
     func addWaits(
         for spec: WorkloadSpec, in scope: OrderScope, _ reason: AwaitedState.Reason,
@@ -272,6 +338,7 @@ extension PlanDraft {
     ) {
         var state = AwaitedState(spec.workload, scope, reason)
         state.follow(options, for: spec, among: others)
+        if case .restarted = reason { acceptReplacedDirectories(of: spec, for: &state) }
         add(.awaitState(state))
         if spec.published.isEmpty, subject(of: spec.workload.portRelay, in: scope) != nil {
             add(.awaitState(AwaitedState(spec.workload.portRelay, scope, .restarted)))

@@ -25,6 +25,7 @@ struct RemovalPlanner {
     private let lifecycle: LifecyclePlanner
     private let names: [WorkloadName]
     private var facts: DomainFacts { draft.facts }
+    private var namespace: String { names.first?.namespace ?? "" }
     private var otherHosts: [ViewedHost] {
         facts.domain?.view.hosts.filter { $0.hostStatus.host != facts.domain?.here } ?? []
     }
@@ -64,7 +65,8 @@ struct RemovalPlanner {
             let stop: [PlannedOperation] = try draft.collect { () throws(PlanRefusal) in
                 try lifecycle.plan(.stop, WorkloadSelection(specs.filter { !$0.isOutline }.map(\.workload)))
             }
-            draft.plan.operations += stop.filter { if case .report = $0 { false } else { true } }
+            draft.plan.operations += stop.filter { if case .confirmEnd = $0 { false } else { true } }
+            lifecycle.endRuns()
             add(early)
         }
         try lifecycle.down(names, volumes: [])
@@ -74,10 +76,13 @@ struct RemovalPlanner {
     /// docker keeps a volume that another container has, even a stopped one.
     private func unused(_ volumes: [String]) -> [String] {
         guard !volumes.isEmpty else { return [] }
-        var users: [String: WorkloadName] = [:]
+        var users: [String: String] = [:]
+        for run in lifecycle.remainingRuns(in: namespace) {
+            for title in run.volumes { users[title] = "a one-off run of \(run.workload)" }
+        }
         for spec in facts.specs where !names.contains(spec.workload) {
             for title in spec.volumes + (spec.typedWithoutPeers?.namedVolumes() ?? []) {
-                users[title] = spec.workload
+                users[title] = spec.workload.description
             }
         }
         return Set(volumes).sorted().filter { title in
@@ -101,7 +106,8 @@ struct RemovalPlanner {
     /// Returns the reason why a host can't be asked, and the way out.
     private func obstacle(at host: ViewedHost) -> (reason: String, fix: String)? {
         let name: String = host.hostStatus.host
-        if !host.isAlive {
+        // A host that was just cut off still counts as alive, but doesn't answer the question about its runs.
+        if !host.isAlive || draft.runs(in: namespace).silentHosts.contains(name) {
             return ("is unreachable", "bring it back, or remove it: mesh hosts remove \(name)")
         }
         if host.hostStatus.details.generation < HostStatus.Details.projectsGeneration {
@@ -116,8 +122,8 @@ struct RemovalPlanner {
         let states: [WorkloadName] = data.removedStates.filter(facts.mayOperate)
         for host in otherHosts {
             let volume: String? = data.removedVolumes.first { has(host, anyOf: [$0]) }
-            guard let (reason, fix) = obstacle(at: host),
-                let subject = volume ?? states.first.map({ "the state of \($0)" })
+            guard let subject = volume ?? states.first.map({ "the state of \($0)" }),
+                let (reason, fix) = obstacle(at: host)
             else { continue }
             throw .invalid(
                 "\(subject) may be on \(host.hostStatus.host), which \(reason); nothing was changed", fix: fix

@@ -45,6 +45,9 @@ package indirect enum PlannedOperation {
     case awaitState(AwaitedState)
     /// Waits until no living host runs the workloads, and their ports are closed.
     case awaitEnd([WorkloadName], OrderScope)
+    /// Reports the end of a workload, or fails if a host that doesn't answer may still run it.
+    case confirmEnd(WorkloadName, OrderScope, report: String, isRemark: Bool = false)
+    case endRuns([OneOffRun], timeout: MonotonicTime.Duration)
     case awaitNeed(Need, OrderScope)
     /// The host is nil for this one.
     case discardData(DataDiscard, host: String?)
@@ -141,6 +144,8 @@ package struct AwaitedState {
     package internal(set) var endsFallback: Bool = false
     /// Whether a replaced directory is accepted if no host has anything to compare it with.
     package internal(set) var acceptsOnlyInstance: Bool = false
+    /// Whether the workload starts for the first time since it was created.
+    package internal(set) var isFirstStart: Bool = false
     /// The directories of a new workload's binds that the user has removed, or that never existed.
     package internal(set) var newDirectories: [String] = []
     /// The workloads that may get another home if theirs refuses them; empty if this one may not.

@@ -36,6 +36,10 @@ package struct LifecycleOptions {
     package var awaitsHealth: Bool = false
     /// docker compose's rules: jobs that have ended run again, and a start has succeeded once the program was executed.
     package var followsCompose: Bool = false
+    /// The namespace whose one-off runs a `down` ends too.
+    package var endsRunsIn: String?
+    /// The directory of the compose file that the command has read, for `EditedFiles`.
+    package var checkout: String?
 
     package init() {}
 }
@@ -61,7 +65,7 @@ package struct Project {
     package var workloads: [AppliedWorkload]
     /// The volumes of binds that a wider bind takes in, each with the wider path.
     package var absorbed: [String: String] = [:]
-    /// Workloads of the same file that the file no longer names.
+    /// The project's services that its files no longer name.
     package var departed: [WorkloadName] = []
     /// Workloads of other projects that share a network with this one.
     package var neighbours: [WorkloadName] = []

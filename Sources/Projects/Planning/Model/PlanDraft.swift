@@ -178,6 +178,10 @@ final class PlanDraft {
         if case .archive(let archive)? = ask(.archive(of: directory)) { archive } else { nil }
     }
 
+    func runs(in namespace: String) -> OneOffRuns {
+        if case .runs(let runs)? = ask(.runs(namespace: namespace)) { runs } else { OneOffRuns() }
+    }
+
     func formerOrder(of name: WorkloadName, in scope: OrderScope) -> PlacementOrder? {
         if case .order(let order)? = ask(.formerOrder(name, scope)) { order } else { nil }
     }

@@ -44,6 +44,8 @@ package enum PlanQuestion: Hashable {
     case knowsDomain
     /// The way to a new manager, if none is left; answered by `text`.
     case managerAdvice
+    /// The one-off runs of a namespace; answered by `runs`.
+    case runs(namespace: String)
     case addressBook
     case policy
 }
@@ -86,6 +88,7 @@ package indirect enum PlanAnswer {
     case files([CarriedFile])
     case order(PlacementOrder?)
     case configuration(WorkloadConfiguration?)
+    case runs(OneOffRuns)
     case addressBook(AddressBook?)
     case policy(CompiledPolicy?)
 }

@@ -141,9 +141,7 @@ struct RunPlanner {
         return homes.isEmpty ? Set((holders.isEmpty ? permitted : holders).map(\.host)) : homes
     }
 
-    private func runs(_ host: ViewedHost) -> Bool {
-        host.hostStatus.assignments.contains { $0.key.workload == name && !$0.value.isOver }
-    }
+    private func runs(_ host: ViewedHost) -> Bool { host.hostStatus.runs(name) }
 
     private func mayRun(_ work: PlacedList.Work, on host: ViewedHost) -> Bool {
         let status: HostStatus = host.hostStatus

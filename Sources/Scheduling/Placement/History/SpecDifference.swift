@@ -25,7 +25,9 @@ package struct SpecDifference: Hashable, Sendable {
         // Hosts of earlier releases read `names` at the start alone.
         if old.ownNames(of: before) != spec.ownNames(of: after) { fixed.append("names") }
         if before.httpProgramPorts != after.httpProgramPorts { fixed.append("its http ports") }
-        if old.directory != spec.directory { fixed.append("its directory") }
+        if old.directory != spec.directory, after.dependsOnDirectory { fixed.append("its directory") }
+        // A service of an earlier release gets its input at its next start.
+        if old.composeOrigin != nil, old.openInput != spec.openInput { fixed.append("its input") }
         if old.writtenEnvironment != spec.writtenEnvironment { fixed.append("its variables") }
         if old.filesGeneration != spec.filesGeneration { fixed.append("a new container") }
         if spec.images.differs(from: old.images) { fixed.append("its image") }
@@ -63,11 +65,14 @@ extension WorkloadSpec {
         environment.first { $0.hasPrefix(WorkloadSpec.filesMarkName + "=") }
     }
 
+    fileprivate var openInput: String? { environment.first { $0.hasPrefix(OpenInput.variableName + "=") } }
+
     /// The variables that its source sets.
     fileprivate var writtenEnvironment: [String] {
         ownEnvironment.filter {
             !$0.hasPrefix(WorkloadSpec.filesMarkName + "=")
                 && !$0.hasPrefix(MeshPaths.filesGenerationName + "=")
+                && !$0.hasPrefix(OpenInput.variableName + "=")
         }
     }
 

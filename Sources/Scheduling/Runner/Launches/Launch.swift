@@ -55,7 +55,8 @@ struct Launch {
             Launch.give("cannot record the process ID: \(String(cString: strerror(errno)))")
         }
         _ = mesh_close_range(3, .max)
-        guard chdir(spec.directory) == 0 else {
+        // The user may have renamed the directory of a project since it was applied.
+        guard chdir(spec.directory) == 0 || spec.typed?.dependsOnDirectory == false && chdir("/") == 0 else {
             Launch.give("cannot change to directory \(spec.directory): \(String(cString: strerror(errno)))")
         }
         do throws(RunnerFailure) {

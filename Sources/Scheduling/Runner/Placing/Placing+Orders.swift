@@ -230,6 +230,9 @@ extension Placing {
         case .run(let spec, let isStopped, let turn):
             if !spec.isOutline { trackRun(spec.runID(turn: turn), of: spec.workload) }
             refreshLiveFiles(of: spec)
+            if scope == .domain, spec.composeOrigin?.project.namespace == spec.workload.namespace {
+                spec.composeOrigin?.project.saveIfNew(paths)
+            }
             let work = work(of: spec, version: order.version, isStopped: isStopped)
             works[spec.workload] = work
             updates.schedule(spec.workload, by: work.isWanted ? order : nil)

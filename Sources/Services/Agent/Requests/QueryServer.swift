@@ -51,6 +51,7 @@ final class QueryServer {
         case .ownFiles:
             try send(JSON.list(OwnFiles.here(paths).filter { covers($0.workload) }.map(\.json)).bytes)
         case .discard: try discard(try DataDiscard(query))
+        case .runs: try send(try RunRecords(paths).answer(query, covers: covers).bytes)
         case .upgrade: try upgrade(query)
         }
         try link.send(.done)

@@ -66,7 +66,8 @@ extension HostQuery {
         case .watch: .stream
         case .logs: (try? LogSelection(details))?.follows == true ? .stream : .work
         case .top: details["milliseconds"].integer == nil ? .work : .stream
-        case .flows, .endedFlows, .refusals, .edges, .status, .ends, .ports, .ownFiles, .processes, .discard,
+        case .flows, .endedFlows, .refusals, .edges, .status, .ends, .ports, .ownFiles, .processes, .runs,
+            .discard,
             .upgrade:
             .work
         }

@@ -26,7 +26,7 @@ package final class LogFilter {
 
     deinit { regfree(&compiled) }
 
-    func matches(_ text: ArraySlice<UInt8>) -> Bool {
+    package func matches(_ text: ArraySlice<UInt8>) -> Bool {
         // The range says where it ends, so it may hold any byte.
         var range = regmatch_t(rm_so: 0, rm_eo: regoff_t(text.count))
         return (text + [0]).withUnsafeBytes {

@@ -36,7 +36,7 @@ package struct PsRow {
                 return row
             }
         }
-        let taken = Set((rows + told).filter { !$0.isLost }.map(\.kept.slot))
+        let taken = Set((rows + told).filter { !$0.isLost && !$0.isPlaceless }.map(\.kept.slot))
         rows += told.filter {
             !$0.isLost
                 || !taken.contains($0.kept.slot) && $0.kept.state != .stopped && $0.isOwed(files, others)

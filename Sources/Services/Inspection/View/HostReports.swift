@@ -38,7 +38,7 @@ package struct HostReports {
                 "ended": .list(lastRights(of: name).map { .text($0.hex) }),
             ])
         case .processes: return try InstanceProcesses.answer(query, paths, covers: covers)
-        case .logs, .watch, .top, .exec, .run, .ports, .ownFiles, .discard, .upgrade:
+        case .logs, .watch, .top, .exec, .run, .ports, .ownFiles, .discard, .runs, .upgrade:
             throw HostMessage.unexpected
         }
     }

@@ -29,6 +29,13 @@ package struct VolumeRemoval {
         for volume in volumes {
             try volume.refuseRunning(directories)
             try volume.refuseMounted()
+            // Removing the link to a user's directory deletes no file.
+            guard volume.isUsersDirectory || VolumeWriters(of: [volume.title], in: paths).launches.isEmpty
+            else {
+                throw CommandError(
+                    "\(volume.title) is in use by a program that isn't managed, such as one of mesh run",
+                    fix: "find the program with mesh status, and stop it first")
+            }
         }
         for name in copied {
             for record in records.copies(of: [name]) {

@@ -198,9 +198,7 @@ package struct VolumeExaminer {
                 gate.isInUse = isInUse
                 gate.epoch = epoch
                 record = gate.examine(stored, nonce: .random(in: 0 ... .max))
-                if record.hold?.reason == .foreign, let origin, gate.sighting?.marker == nil,
-                    GitCheckout.hasMade(origin)
-                {
+                if let origin, isIntended(record, of: managed, at: origin, gate, prepares: prepares) {
                     let highest: UInt64 = max(self.epoch, VolumeExaminer.highestEpoch(of: volume, paths))
                     let accepted: LineageRecord = gate.accept(
                         stored, over: highest, nonce: .random(in: 0 ... .max))
@@ -223,6 +221,16 @@ package struct VolumeExaminer {
             if record != stored { try? records.write(record, of: volume) }
             return record.hold
         }
+    }
+
+    /// Whether the user has chosen the other directory for which a bind is held.
+    private func isIntended(
+        _ record: LineageRecord, of volume: ManagedVolume, at origin: String, _ gate: VolumeGate,
+        prepares: Bool
+    ) -> Bool {
+        guard let reason = record.hold?.reason, [.foreign, .missing].contains(reason) else { return false }
+        if prepares, BindLocation(volume, paths).hasMoved(from: record.location, to: origin) { return true }
+        return reason == .foreign && gate.sighting?.marker == nil && GitCheckout.hasMade(origin)
     }
 
     private func mount(of volume: ManagedVolume) -> Mount? {
@@ -272,6 +280,7 @@ package struct VolumeExaminer {
         if let origin {
             try OriginDirectory.link(volume, to: origin, paths)
             record.location = origin
+            BindLocation(volume, paths).note(origin)
         }
         // The launcher fills any other new volume from the image.
         if !isThere, mount(of: volume)?.path != nil {

@@ -1,0 +1,78 @@
+// The compose project that a spec belongs to, with the names that docker would use.
+//
+//   STATE/compose/NAMESPACE    the `ProjectIdentity`, which outlives the project's orders
+
+import Identity
+import Primitives
+
+package struct ProjectIdentity: Hashable, Sendable {
+    package var namespace: String
+    /// The name by which docker compose knows the project.
+    package var name: String
+    /// The name with which the files are read. The names of volumes and networks depend on it.
+    package var writtenName: String
+    /// Whether a release that followed links in the project's path has created the project. Its paths keep that meaning.
+    package var followsLinks: Bool
+
+    package init(namespace: String, name: String, writtenName: String, followsLinks: Bool) {
+        self.namespace = namespace
+        self.name = name
+        self.writtenName = writtenName
+        self.followsLinks = followsLinks
+    }
+
+    package var item: CBOR {
+        .array([.text(namespace), .text(name), .text(writtenName), .bool(followsLinks)])
+    }
+
+    package init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "project", atLeast: 4)
+        try self.init(
+            namespace: fields.text(0), name: fields.text(1), writtenName: fields.text(2),
+            followsLinks: fields.bool(3))
+        // The namespace becomes the name of a file.
+        try fields.require(WorkloadName.isLabel(namespace), "namespace")
+    }
+}
+
+package struct ComposeOrigin: Hashable, Sendable {
+    package struct Service: Hashable, Sendable {
+        /// As the file has it.
+        package let name: String
+        /// The key `container_name`.
+        package let containerName: String?
+
+        package init(name: String, containerName: String?) {
+            self.name = name
+            self.containerName = containerName
+        }
+    }
+
+    package let project: ProjectIdentity
+    /// The workload's own service, followed by the services that share its network.
+    package let services: [Service]
+
+    package init(project: ProjectIdentity, services: [Service]) {
+        self.project = project
+        self.services = services
+    }
+
+    var item: CBOR {
+        .array([project.item, .array(services.map { .texts([$0.name, $0.containerName ?? ""]) })])
+    }
+
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "compose origin", atLeast: 2)
+        project = try ProjectIdentity(fields.item(0))
+        services = try fields.array(1).map { (item) throws(CBORError) in
+            let row = try CBORFields(array: item, of: "service", atLeast: 2)
+            let containerName: String = try row.text(1)
+            return Service(name: try row.text(0), containerName: containerName.isEmpty ? nil : containerName)
+        }
+    }
+}
+
+extension MeshPaths {
+    package var composeDirectory: String { state + "/compose" }
+    package func projectIdentityFile(_ namespace: String) -> String { "\(composeDirectory)/\(namespace)" }
+}

@@ -1,0 +1,32 @@
+import Primitives
+
+/// The user's file from which a `CarriedFile` was read. A restart reads that file again.
+package struct FileOrigin: Hashable, Sendable {
+    /// Empty for the workload's first program.
+    package let program: String
+    /// The mount point of the carried file.
+    package let target: String
+    package let path: String
+    /// The directory that links in the path must not leave.
+    package let confinement: String?
+    /// The applying host; empty in an order for one host alone.
+    package var host: String
+
+    package init(program: String, target: String, path: String, confinement: String?, host: String) {
+        self.program = program
+        self.target = target
+        self.path = path
+        self.confinement = confinement
+        self.host = host
+    }
+
+    var item: CBOR { .texts([program, target, path, confinement ?? "", host]) }
+
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "file origin", atLeast: 5)
+        let confinement: String = try fields.text(3)
+        try self.init(
+            program: fields.text(0), target: fields.text(1), path: fields.text(2),
+            confinement: confinement.isEmpty ? nil : confinement, host: fields.text(4))
+    }
+}

@@ -1,0 +1,21 @@
+/// A standard input that never ends, for compose's keys `stdin_open` and `tty`.
+package enum OpenInput: String, Sendable {
+    case pipe
+    case terminal
+
+    /// The launcher's variable, which has `PROGRAM:KIND` for each program. Earlier releases ignore the variable.
+    package static let variableName: String = "MESH_OPEN_INPUT"
+
+    /// - Parameter inputs: by the program's name, which is empty in a workload with a single program.
+    package static func variable(for inputs: [String: OpenInput]) -> String? {
+        let entries: [String] = inputs.map { "\($0):\($1.rawValue)" }.sorted()
+        return entries.isEmpty ? nil : "\(variableName)=\(entries.joined(separator: ","))"
+    }
+
+    package init?(of program: String, in value: String) {
+        guard let entry = value.split(separator: ",").first(where: { $0.hasPrefix(program + ":") }) else {
+            return nil
+        }
+        self.init(rawValue: String(entry.dropFirst(program.count + 1)))
+    }
+}

@@ -1,0 +1,103 @@
+// The one-off runs of this host. Each has a record beside its config in `STATE/runs`, named after the launcher's process id.
+
+import AgentLogic
+import CLinuxShims
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+package struct RunRecords {
+    private let paths: MeshPaths
+
+    package init(_ paths: MeshPaths) { self.paths = paths }
+
+    package var directory: String { paths.state + "/runs" }
+
+    /// The file of the record that belongs to a launch's config file.
+    package static func file(beside configuration: String) -> String {
+        configuration.dropLast(".yaml".count) + ".json"
+    }
+
+    package func runs(in namespace: String) -> [OneOffRun] { launches(in: namespace).map(\.run) }
+
+    private func launches(in namespace: String) -> [(run: OneOffRun, process: pid_t)] {
+        FileBytes.names(in: directory).filter { $0.hasPrefix(namespace + ".") && $0.hasSuffix(".yaml") }
+            .compactMap { name in
+                // Another process may have got the id since, so the launcher's arguments have to name the config.
+                guard let process = name.split(separator: ".").dropLast().last.flatMap({ pid_t($0) }),
+                    FileBytes.read("/proc/\(process)/cmdline")?.contains("/runs/\(name)\0".utf8) == true,
+                    let bytes = FileBytes.read(RunRecords.file(beside: "\(directory)/\(name)")),
+                    let run = JSON(parsing: bytes).flatMap(OneOffRun.init)
+                else { return nil }
+                return (run, process)
+            }
+    }
+
+    /// Stops the runs, and kills those that are left after the timeout.
+    package func end(_ ids: [String], in namespace: String, timeoutMilliseconds: Int) throws(CommandError) {
+        let processes: [(id: pid_t, handle: Int32)] = launches(in: namespace).filter {
+            ids.contains($0.run.id)
+        }
+        .map { ($0.process, mesh_pidfd_open($0.process)) }.filter { $0.1 >= 0 }
+        defer { for process in processes { close(process.handle) } }
+        for (signal, milliseconds) in [(SIGTERM, timeoutMilliseconds), (SIGKILL, 10_000)] {
+            let deadline: Int = MonotonicTime.awakeMilliseconds() + milliseconds
+            for process in processes where Poll.events(of: .input(process.handle)) == 0 {
+                kill(process.id, signal)
+            }
+            let haveEnded: Bool = processes.allSatisfy {
+                Poll.wait(
+                    for: .input($0.handle), milliseconds: max(0, deadline - MonotonicTime.awakeMilliseconds())
+                )
+                    == .ready
+            }
+            if haveEnded { return }
+        }
+        throw CommandError("a one-off run of \(namespace) doesn't end", fix: "see mesh status")
+    }
+
+    // MARK: For other hosts
+
+    /// - Parameter ended: these runs are ended before the answer.
+    package static func query(
+        about namespace: String, ending ended: [String] = [], timeoutMilliseconds: Int = 0
+    )
+        -> HostQuery
+    {
+        HostQuery(
+            kind: .runs, name: namespace,
+            details: .object(["end": .list(ended.map(JSON.text)), "timeout": .number(timeoutMilliseconds)]))
+    }
+
+    /// - Parameter covers: whether the caller may operate a workload.
+    package func answer(_ query: HostQuery, covers: (String) -> Bool) throws(CommandError) -> JSON {
+        let namespace: String = query.name ?? ""
+        func permitted() -> [OneOffRun] { runs(in: namespace).filter { covers($0.workload.description) } }
+        let ended: [String] = query.details["end"].list.compactMap(\.text)
+        try end(
+            permitted().map(\.id).filter(ended.contains), in: namespace,
+            timeoutMilliseconds: min(max(0, query.details["timeout"].integer ?? 0), 3_600_000))
+        return .list(permitted().map(\.json))
+    }
+}
+
+extension OneOffRun {
+    package var json: JSON {
+        .object([
+            "workload": .text(workload.description), "id": .text(id), "image": .text(image),
+            "volumes": .list(volumes.map(JSON.text)), "started": .number(startedAt),
+        ])
+    }
+
+    package init?(_ json: JSON) {
+        guard let workload = json["workload"].text.flatMap({ try? WorkloadName(argument: $0) }),
+            let id = json["id"].text
+        else { return nil }
+        self.init(workload: workload, id: id)
+        (image, startedAt) = (json["image"].text ?? "", json["started"].integer ?? 0)
+        volumes = json["volumes"].list.compactMap(\.text)
+    }
+}

@@ -1,0 +1,45 @@
+// The machine that docker's client would act on, for the commands that have docker's syntax.
+
+import Deployments
+import Glibc
+import HostSupport
+
+struct DockerTarget {
+    let settings: DockerSettings
+    let endpoint: DockerSettings.Endpoint
+
+    /// Puts the options of docker's client into the environment, from which mesh's own calls of docker take them too.
+    init(_ options: [String: String]) throws(CommandError) {
+        guard options["DOCKER_HOST"] == nil || options["DOCKER_CONTEXT"] == nil else {
+            throw CommandError("--host can't be combined with --context", fix: "omit one of them")
+        }
+        // The default context is the one that DOCKER_HOST describes.
+        if options["DOCKER_CONTEXT"] ?? "default" != "default" { unsetenv("DOCKER_HOST") }
+        for (name, value) in options { setenv(name, value, 1) }
+        settings = DockerSettings()
+        endpoint = try settings.endpoint()
+    }
+
+    /// Sets `MESH_HOST` for a machine that docker reaches by ssh, and refuses any other remote engine.
+    func follow() throws(CommandError) {
+        guard endpoint.socket == nil else { return }
+        let isSSH: Bool = endpoint.address.hasPrefix("ssh://")
+        let subject: String = "\(endpoint.source) names \(endpoint.address)"
+        guard let own = try SSHHost.named() else {
+            guard isSSH else {
+                throw CommandError(
+                    "\(subject), but mesh reaches other machines only by ssh; nothing was changed",
+                    fix:
+                        "set MESH_HOST=ssh://USER@MACHINE for that machine, or DOCKER_HOST=unix:///var/run/docker.sock "
+                        + "for this one")
+            }
+            setenv(SSHHost.variable, "ssh://" + endpoint.authority, 1)
+            return
+        }
+        guard (try? SSHHost(endpoint.authority))?.isSameMachine(as: own, comparingPorts: isSSH) == true else {
+            throw CommandError(
+                "\(subject), but MESH_HOST names \(own.name); nothing was changed",
+                fix: "unset MESH_HOST, or set DOCKER_HOST=unix:///var/run/docker.sock to use MESH_HOST")
+        }
+    }
+}

@@ -1,0 +1,105 @@
+// The last step of a migration: removes the containers and volumes that docker has kept.
+
+import ArgumentParser
+import Deployments
+import HostClient
+import HostSupport
+import Identity
+import Planning
+import Workloads
+
+struct PruneDocker: Command {
+    static let configuration = CommandConfiguration(
+        commandName: "prune-docker",
+        abstract: "Remove what Docker has kept of a project after mesh apply --from-docker.",
+        discussion: """
+            Removes the project's stopped containers and networks from Docker, and the volumes that were imported. A \
+            volume is kept if its files have changed in Docker since the import, if another container has it, or if \
+            mesh no longer has its copy. Images, binds and mesh's own data are never removed.
+
+            Exit codes: 0 nothing that was imported is left in Docker; 1 something was kept, or the command failed.
+            """)
+
+    @Argument(help: "The project (default: the compose project in the current directory).") var project:
+        String?
+    @Flag(help: "Show what would be removed, without changing anything.") var dryRun: Bool = false
+    @Option(help: ArgumentHelp("Command that runs Docker, such as 'sudo docker'.", valueName: "command"))
+    var docker: String = "docker"
+    @OptionGroup var directories: DirectoryOptions
+
+    func answer() throws -> CommandOutput {
+        let paths: MeshPaths = directories.paths
+        let known = KnownProjects(paths)
+        let identity: ProjectIdentity = try known.project(
+            for: ProjectChoice(writtenName: try project ?? ManagedNames.project().identity.writtenName)
+        ).identity
+        let record = try MoveInRecord(of: identity.namespace, paths, locks: true)
+        guard let runs = record.runs, !record.isUnfinished else {
+            throw CommandError(
+                "this host has completed no import of \(identity.name) from docker; nothing was changed",
+                fix: "run this command as the user and on the host that ran mesh apply --from-docker")
+        }
+        let engine = DockerVolumes(docker: try DockerClient(docker), project: record.project ?? identity.name)
+        try engine.clean()
+        let containers: [ComposeContainer] = try ComposeContainer.all(of: engine.project, engine.docker)
+        let mounted: [String] = containers.flatMap(\.mounts).filter(\.isVolume).map(\.source)
+        let names = Set(try record.imports.map(\.name) + mounted + engine.volumesOfProject()).intersection(
+            try engine.volumes())
+        let volumes: [LeftoverChoice.Volume] = try names.sorted().map { name in
+            LeftoverChoice.Volume(
+                name: name, users: try engine.users(of: name),
+                digest: record.imports.contains { $0.name == name } ? try engine.digest(of: name) : nil)
+        }
+        let choice = LeftoverChoice(
+            containers: containers, volumes: volumes, runs: runs, imports: record.imports,
+            meshVolumes: try known.volumes())
+        if !dryRun { try remove(choice, from: engine) }
+        return answer(choice, hasDigests: record.project != nil)
+    }
+
+    /// Without `--force` docker itself refuses a container that has just been started, and a volume that has just got a user.
+    private func remove(_ choice: LeftoverChoice, from engine: DockerVolumes) throws(CommandError) {
+        for container in choice.removedContainers { try engine.docker.run(["rm", container.id]) }
+        for name in choice.removedVolumes { try engine.docker.run(["volume", "rm", name]) }
+        guard choice.keptContainers.isEmpty else { return }
+        let filter: String = "label=com.docker.compose.project=\(engine.project)"
+        // A network that other containers use stays.
+        for id in try engine.docker.run(["network", "ls", "--quiet", "--filter", filter]) {
+            _ = try? engine.docker.run(["network", "rm", id])
+        }
+    }
+
+    /// - Parameter hasDigests: false after an import by an earlier release.
+    private func answer(_ choice: LeftoverChoice, hasDigests: Bool) -> CommandOutput {
+        func text(_ reason: LeftoverChoice.Reason) -> String {
+            switch reason {
+            case .notImported:
+                hasDigests ? "it was not imported" : "an earlier release didn't record its content"
+            case .lostInMesh(let title): "mesh no longer has \(title)"
+            case .changed: "its files have changed in docker since the import"
+            case .used: "docker has used it since the import"
+            case .holdsVolume(let name): "its volume \(name) is kept"
+            }
+        }
+        let removed: [String] =
+            choice.removedContainers.map { "container \($0.name)" }
+            + choice.removedVolumes.map { "volume \($0)" }
+        let kept: [String] =
+            choice.keptContainers.map { "container \($0.name) is kept, because \(text($0.reason))" }
+            + choice.keptVolumes.map { "volume \($0.name) is kept, because \(text($0.reason))" }
+        var answer = CommandOutput(
+            text: removed.map {
+                Table.visible("docker's \($0): \(dryRun ? "would be" : "is") removed") + "\n"
+            }.joined())
+        guard !kept.isEmpty else {
+            return removed.isEmpty ? CommandOutput(text: "docker has nothing of this project\n") : answer
+        }
+        answer.warning =
+            kept.map { Table.visible("mesh: docker's \($0)") + "\n" }.joined()
+            + "mesh: to delete these anyway, use \(RealDocker.bypass) docker rm NAME, and \(RealDocker.bypass) docker volume rm NAME\n"
+        answer.exitCode =
+            !hasDigests || choice.keptVolumes.contains { $0.reason != .notImported }
+                || choice.keptContainers.contains { $0.reason == .used } ? 1 : 0
+        return answer
+    }
+}

@@ -1,0 +1,161 @@
+// Finds the containers and volumes that a command line of docker's client names. Pure.
+
+import HostSupport
+
+struct DockerCommandLine {
+    enum Reference: Equatable {
+        /// A container's name or id.
+        case container(String)
+        case volume(String)
+        /// The filters of a list: a part of a name, and a compose project.
+        case containerPattern(String)
+        case volumePattern(String)
+        case project(String)
+    }
+
+    /// The variables that the options before the command stand for.
+    let variables: [String: String]
+    /// As `exec` for both `docker exec` and `docker container exec`, or as `volume rm`.
+    let verb: String
+    /// The words after the verb.
+    let arguments: [String]
+
+    private static let containerVerbs: Set<String> = [
+        "attach", "commit", "diff", "export", "inspect", "kill", "pause", "port", "rename", "restart", "rm",
+        "start",
+        "stats", "stop", "top", "unpause", "update", "wait", "network connect", "network disconnect",
+    ]
+    private static let aliases: [String: String] = [
+        "container ls": "ps", "container list": "ps", "container remove": "rm", "volume list": "volume ls",
+        "volume remove": "volume rm", "system events": "events",
+    ]
+    /// The options of `docker run` that take no value. All others take one.
+    private static let runFlags: Set<String> = [
+        "d", "i", "P", "q", "t", "detach", "disable-content-trust", "help", "init", "interactive",
+        "no-healthcheck",
+        "oom-kill-disable", "privileged", "publish-all", "quiet", "read-only", "rm", "sig-proxy", "tty",
+        "use-api-socket",
+    ]
+
+    /// Nil if the words have no command, or an option before it that only docker knows.
+    init?(_ words: [String]) {
+        guard
+            let leading = try? ComposeArguments(
+                words, options: ComposeVerb.clientOptions, endingAtOperand: true),
+            !leading.wantsHelp, let first = leading.operands.first
+        else { return nil }
+        let count: Int = ["container", "volume", "network", "system", "service"].contains(first) ? 2 : 1
+        let typed: String = leading.operands.prefix(count).joined(separator: " ")
+        variables = leading.variables
+        verb =
+            DockerCommandLine.aliases[typed]
+            ?? (first == "container" ? String(typed.dropFirst("container ".count)) : typed)
+        arguments = Array(leading.operands.dropFirst(count))
+    }
+
+    var references: [Reference] {
+        let operands: [String] = arguments.filter { !$0.hasPrefix("-") }
+        switch verb {
+        case "run", "create", "service create": return runOptions.flatMap(DockerCommandLine.references)
+        case "exec", "logs", "cp":
+            // If mesh doesn't know an option, any word may be the container.
+            let named: [String] = (try? parsed())?.operands ?? operands
+            let names: [String] =
+                verb == "cp"
+                ? named.compactMap { CopyEnd($0).workload }
+                : (try? parsed()) == nil ? named : Array(named.prefix(1))
+            return names.map(Reference.container)
+        case "inspect": return operands.flatMap { [.container($0), .volume($0)] }
+        case "volume create", "volume inspect", "volume rm", "volume update":
+            return (operands + arguments.compactMap { $0.value(after: "--name=") }).map(Reference.volume)
+        case "ps", "events", "volume ls": return arguments.compactMap(filter)
+        default:
+            return DockerCommandLine.containerVerbs.contains(verb) ? operands.map(Reference.container) : []
+        }
+    }
+
+    /// Parses the arguments of the commands that mesh serves.
+    func parsed() throws(CommandError) -> ComposeArguments {
+        let rows: [[ComposeOption]] =
+            switch verb {
+            case "exec":
+                [
+                    .flag(.detach, "d"), .flag(.interactive, "i"), .flag(.tty, "t"), .value(.env, "e"),
+                    .value(.envFromFile, "env-file"), .value(.user, "u"), .value(.workdir, "w"),
+                    .ignored("detach-keys="),
+                    .refused("privileged", fix: "add the capability with cap_add in the file"),
+                ]
+            case "logs":
+                [
+                    .flag(.follow, "f"), .value(.tail, "n"), .flag(.timestamps, "t"), .value(.since),
+                    .value(.until),
+                    .ignored("details"),
+                ]
+            default: [.flag(.archive, "a"), .flag(.followLink, "L"), .ignored("q quiet")]
+            }
+        return try ComposeArguments(arguments, options: rows.flatMap { $0 }, endingAtOperand: verb == "exec")
+    }
+
+    private func filter(_ word: String) -> Reference? {
+        let text: String = ["--filter=", "-f=", "-f"].lazy.compactMap(word.value).first ?? word
+        if let project = text.value(after: "label=com.docker.compose.project=") { return .project(project) }
+        if let volume = text.value(after: "volume=") { return .volume(volume) }
+        if let container = text.value(after: "id=") ?? text.value(after: "container=") {
+            return .container(container)
+        }
+        return text.value(after: "name=").map {
+            verb == "volume ls" ? .volumePattern($0) : .containerPattern($0)
+        }
+    }
+
+    /// The options with values before the image.
+    private var runOptions: [(name: String, value: String)] {
+        var (rest, found): (ArraySlice<String>, [(name: String, value: String)]) = (arguments[...], [])
+        while let word = rest.popFirst(), word.hasPrefix("-"), word != "--" {
+            let isLong: Bool = word.hasPrefix("--")
+            let text: Substring =
+                isLong
+                ? word.dropFirst(2) : word.dropFirst().drop { DockerCommandLine.runFlags.contains("\($0)") }
+            let name = String(isLong ? text.prefix { $0 != "=" } : text.prefix(1))
+            guard !["", "="].contains(name), !DockerCommandLine.runFlags.contains(name) else { continue }
+            let attached: Substring = text.dropFirst(name.count)
+            found.append(
+                (
+                    name,
+                    attached.isEmpty
+                        ? rest.popFirst() ?? "" : String(attached.dropFirst(attached.first == "=" ? 1 : 0))
+                ))
+        }
+        return found
+    }
+
+    private static func references(in option: (name: String, value: String)) -> [Reference] {
+        let first = String(option.value.prefix { $0 != ":" })
+        switch option.name {
+        case "v", "volume": return option.value.contains(":") ? [volume(at: first)] : []
+        case "mount":
+            return option.value.split(separator: ",").compactMap { field in
+                ["source=", "src="].lazy.compactMap(String(field).value).first.map(volume)
+            }
+        case "volumes-from", "link", "name": return [.container(first)]
+        case "network", "net", "pid", "ipc":
+            return option.value.value(after: "container:").map { [.container($0)] } ?? []
+        default: return []
+        }
+    }
+
+    /// Scripts also mount a volume by its directory in docker's data.
+    private static func volume(at source: String) -> Reference {
+        let parts: [Substring] = source.split(separator: "/")
+        guard let index = parts.firstIndex(of: "volumes"), index > 0, parts[index - 1] == "docker",
+            index + 1 < parts.count
+        else { return .volume(source) }
+        return .volume(String(parts[index + 1]))
+    }
+}
+
+extension String {
+    fileprivate func value(after prefix: String) -> String? {
+        hasPrefix(prefix) ? String(dropFirst(prefix.count)) : nil
+    }
+}

@@ -1,0 +1,83 @@
+// `mesh` under the name `docker`: serves `compose`, and `exec`, `cp` and `logs` for mesh's containers.
+//
+// Any other command that names a container or a volume of mesh is refused, since docker may have an outdated one of that name.
+// All remaining commands go to docker's own client.
+
+import ArgumentParser
+import Deployments
+import Glibc
+import HostSupport
+import Workloads
+
+struct DockerLink {
+    private let words: [String]
+
+    init(_ words: [String]) { self.words = words }
+
+    func run() throws {
+        guard let command = DockerCommandLine(words) else { try MeshLink.docker.runHiddenProgram() }
+        if command.verb == "compose" { return try ComposeCommand.run(words, isLinked: true) }
+        let isList: Bool = ["ps", "volume ls"].contains(command.verb)
+        let environment: [String: String] = ProcessEnvironment.environment()
+        if isList || !command.references.isEmpty, let names = try names(for: command) {
+            if ["exec", "logs", "cp"].contains(command.verb),
+                case .container(let text)? = command.references.first,
+                let container = names.containers.first(where: { $0.isCalled(text) })
+            {
+                return try serve(command, container)
+            }
+            if let refusal = names.refusal(of: command) { throw refusal }
+            if isList, command.verb == "ps" ? !names.containers.isEmpty : !names.volumes.isEmpty {
+                Notices.send(
+                    "note: docker lists nothing of mesh's; see mesh \(command.verb == "ps" ? "ps" : "volume list")\n"
+                )
+            }
+        }
+        // docker gets its options as they were typed, so it must not also find them in the environment.
+        for name in ["DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", SSHHost.variable] {
+            if let value = environment[name] { setenv(name, value, 1) } else { unsetenv(name) }
+        }
+        try MeshLink.docker.runHiddenProgram()
+    }
+
+    /// Nil if the command is for a machine that has no mesh, or that mesh has no way to.
+    private func names(for command: DockerCommandLine) throws -> DockerNames? {
+        guard let target = try? DockerTarget(command.variables), (try? target.follow()) != nil else {
+            return nil
+        }
+        guard let host = try SSHHost.named() else { return try DockerNames(.current()) }
+        do {
+            if let names = try HostInquiry.dockerNames(of: host) { return names }
+        } catch let code as ExitCode where code.rawValue == 127 { return nil }
+        Notices.send("warning: \(host.name) has an earlier release of mesh, so this command goes to docker\n")
+        return nil
+    }
+
+    private func serve(_ command: DockerCommandLine, _ container: DockerNames.Container) throws {
+        let arguments: ComposeArguments = try command.parsed()
+        let request: ProjectRequest = try ProjectRequest(verb: .ps, options: arguments.options)
+            .withLocalValues()
+        let operands: [String] = arguments.operands
+        guard command.verb == "exec" ? operands.count >= 2 : operands.count == (command.verb == "cp" ? 2 : 1)
+        else {
+            throw CommandError(
+                "docker \(command.verb) does not accept \(operands.count) arguments",
+                fix: "see docker \(command.verb) --help")
+        }
+        let program: [String] = container.program.map { ["--program", $0] } ?? []
+        switch command.verb {
+        case "exec":
+            if !request.has(.interactive) { ProjectRequest.closeInput() }
+            try MeshProcess.runPlain(
+                ["exec"] + request.words(for: .interactive, .tty, .detach, .env, .user, .workdir) + program
+                    + [container.instance, "--"] + operands.dropFirst())
+        case "logs":
+            try MeshProcess.runPlain(
+                ["logs", "--as-compose", "--no-prefix"] + request.logWords + program + [container.instance])
+        default:
+            var copy = try FileCopy(from: operands[0], to: operands[1])
+            copy.followDocker(request, program: container.program)
+            try copy.run(at: [container.instance])
+        }
+    }
+}

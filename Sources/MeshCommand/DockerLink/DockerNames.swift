@@ -1,0 +1,139 @@
+// The names and ids by which docker would know mesh's containers and volumes.
+
+import Applications
+import Deployments
+import HostClient
+import HostSupport
+import Identity
+import Planning
+import Primitives
+import Workloads
+
+struct DockerNames {
+    struct Container: Equatable {
+        let project: String
+        let service: String
+        /// As `mesh exec` takes it.
+        let instance: String
+        let program: String?
+        let id: String
+        let names: [String]
+        /// An order of an earlier release doesn't tell `container_name` from the service's other names.
+        let doubtfulNames: [String]
+
+        func isCalled(_ text: String) -> Bool { DockerNames.isAny(of: names + [id], text) }
+    }
+
+    struct Volume: Equatable {
+        let project: String
+        /// As `NAMESPACE/NAME`.
+        let title: String
+        let names: [String]
+    }
+
+    /// The number of containers that count for a service on every host.
+    private static let hostsMaximum: UInt32 = 64
+
+    var containers: [Container] = []
+    var volumes: [Volume] = []
+    /// The containers that docker has kept after a migration.
+    var leftovers: [(project: String, id: String)] = []
+
+    init() {}
+
+    /// Leaves out the projects that were handed to docker.
+    init(_ paths: MeshPaths) throws(CommandError) {
+        let known = KnownProjects(paths)
+        let (specs, titles): ([WorkloadName: WorkloadSpec], Set<String>) = (
+            StoredOrders.specs(in: paths), try known.volumes()
+        )
+        for project in try known.all() where !project.isEjected {
+            let identity: ProjectIdentity = project.identity
+            let record = try MoveInRecord(of: identity.namespace, paths, locks: false)
+            var outline = ProjectOutline(identity)
+            outline.addExisting(specs)
+            for service in outline.services {
+                if let spec = specs[service.workload] { add(service, of: spec, outline) }
+            }
+            leftovers += (record.runs ?? []).map { (identity.name, String($0.prefix { $0 != " " })) }
+            let dockerNames: [String: String] = known.notes(on: identity.namespace).volumeNames
+            for title in titles.sorted() where title.hasPrefix(identity.namespace + "/") {
+                let name = String(title.dropFirst(identity.namespace.count + 1))
+                let imported: [String] = record.imports.filter { $0.title == title }.map(\.name)
+                volumes.append(
+                    Volume(
+                        project: identity.name, title: title,
+                        names: [dockerNames[name] ?? "\(identity.name)_\(name)"] + imported))
+            }
+        }
+    }
+
+    private mutating func add(
+        _ service: ProjectOutline.Service, of spec: WorkloadSpec, _ outline: ProjectOutline
+    ) {
+        var count: UInt32 = DockerNames.hostsMaximum
+        if case .number(let number) = spec.placement.count {
+            count = UInt32(clamping: spec.placement.range?.most ?? number)
+        }
+        let aliases: [String] =
+            spec.composeOrigin == nil ? Array((spec.networks.first?.aliases ?? []).dropFirst().prefix(1)) : []
+        for number in 0..<count {
+            // Compose 1 has joined the parts of a name with underscores.
+            let earlier: [String] =
+                service.containerName == nil ? ["\(outline.name)_\(service.name)_\(number + 1)"] : []
+            containers.append(
+                Container(
+                    project: outline.name, service: service.name, instance: "\(spec.workload).\(number + 1)",
+                    program: service.program,
+                    id: ServiceContainer.id(
+                        of: Slot(spec.workload, number), service: service.name,
+                        launchVersion: spec.launchVersion),
+                    names: [outline.containerName(of: service, number: number)] + earlier,
+                    doubtfulNames: aliases))
+        }
+    }
+
+    /// An id counts from the twelve digits that docker prints.
+    static func isAny(of names: [String], _ text: String) -> Bool {
+        let name: Substring = text.dropFirst(text.hasPrefix("/") ? 1 : 0)
+        return names.contains {
+            $0 == name || $0.utf8.count == 64 && name.utf8.count >= 12 && $0.hasPrefix(name)
+        }
+    }
+}
+
+extension DockerNames {
+    var json: JSON {
+        func texts(_ values: [String]) -> JSON { .list(values.map(JSON.text)) }
+        let containers: [JSON] = containers.map {
+            .object([
+                "project": .text($0.project), "service": .text($0.service), "instance": .text($0.instance),
+                "program": $0.program.map(JSON.text) ?? .null, "id": .text($0.id), "names": texts($0.names),
+                "doubtful": texts($0.doubtfulNames),
+            ])
+        }
+        let volumes: [JSON] = volumes.map {
+            .object(["project": .text($0.project), "title": .text($0.title), "names": texts($0.names)])
+        }
+        return .object([
+            "containers": .list(containers), "volumes": .list(volumes),
+            "leftovers": .list(leftovers.map { texts([$0.project, $0.id]) }),
+        ])
+    }
+
+    init(_ json: JSON) {
+        func texts(_ value: JSON) -> [String] { value.list.compactMap(\.text) }
+        containers = json["containers"].list.map {
+            Container(
+                project: $0["project"].text ?? "", service: $0["service"].text ?? "",
+                instance: $0["instance"].text ?? "",
+                program: $0["program"].text, id: $0["id"].text ?? "", names: texts($0["names"]),
+                doubtfulNames: texts($0["doubtful"]))
+        }
+        volumes = json["volumes"].list.map {
+            Volume(
+                project: $0["project"].text ?? "", title: $0["title"].text ?? "", names: texts($0["names"]))
+        }
+        leftovers = json["leftovers"].list.map(texts).filter { $0.count == 2 }.map { ($0[0], $0[1]) }
+    }
+}

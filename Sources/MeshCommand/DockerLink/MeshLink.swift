@@ -1,0 +1,43 @@
+// `mesh` under one of docker's names.
+
+import Deployments
+import Glibc
+import HostSupport
+import SystemIO
+
+enum MeshLink: String {
+    case docker
+    case compose = "docker-compose"
+
+    init?(calledAs path: String?) { self.init(rawValue: String(path?.split(separator: "/").last ?? "")) }
+
+    func run(_ words: [String]) throws {
+        ExitCodes.followCompose = true
+        if RealDocker.areLinksOff { try runHiddenProgram() }
+        switch self {
+        case .compose: try ComposeCommand.run(words, isLinked: true)
+        case .docker: try DockerLink(words).run()
+        }
+    }
+
+    /// Replaces this process by the program that the link hides, with the same arguments byte for byte.
+    func runHiddenProgram() throws(CommandError) -> Never {
+        // docker's client sets this variable for a plugin, except when it asks for the plugin's description.
+        let isPlugin: Bool =
+            getenv("DOCKER_CLI_PLUGIN_ORIGINAL_CLI_COMMAND") != nil
+            || CommandLine.arguments.dropFirst().first == "docker-cli-plugin-metadata"
+        let found: String? =
+            self == .docker
+            ? RealDocker.program(rawValue)
+            : (isPlugin ? nil : RealDocker.program(rawValue)) ?? RealDocker.composePlugin
+        guard let program = found else {
+            throw CommandError(
+                "this command needs docker's own \(rawValue), which isn't installed",
+                fix: "install it, or see mesh help for mesh's commands", exitCode: 127)
+        }
+        CommandLine.unsafeArgv[0] = strdup(program)
+        execv(program, CommandLine.unsafeArgv)
+        throw CommandError(
+            "cannot execute \(program): \(errorText(errno))", fix: "check its permissions", exitCode: 126)
+    }
+}

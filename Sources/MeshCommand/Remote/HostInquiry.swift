@@ -1,0 +1,66 @@
+// Asks the machine that `MESH_HOST` names for the facts that a command needs before it can be sent there.
+
+import ArgumentParser
+import Deployments
+import HostClient
+import HostSupport
+import Planning
+import Primitives
+import SystemIO
+
+enum HostInquiry {
+    private enum Subject: String {
+        case projects
+        case dockerNames = "docker-names"
+    }
+
+    /// The hidden subcommand that answers.
+    static let subcommand: String = "receive-inquiry"
+
+    // Only the main thread uses these values.
+    nonisolated(unsafe) private static var directories = MeshDirectories()
+    nonisolated(unsafe) private static var knownProjects: [KnownProject]??
+
+    /// Makes the readers of compose files identify their project among those of the other machine, if there is one.
+    static func useForProjects(in given: MeshDirectories = MeshDirectories()) throws(CommandError) {
+        guard let host = try SSHHost.named() else { return }
+        if given.arguments != directories.arguments { (directories, knownProjects) = (given, nil) }
+        KnownProjects.ofOtherMachine = { try projects(of: host) }
+    }
+
+    /// Nil if the host has an earlier release.
+    static func projects(of host: SSHHost) throws -> [KnownProject]? {
+        if let knownProjects { return knownProjects }
+        let found: [KnownProject]? = try ask(.projects, of: host).map { bytes in
+            try CBORFields(array: CBOR(canonical: bytes)).elements.map(KnownProject.init)
+        }
+        knownProjects = .some(found)
+        return found
+    }
+
+    /// Nil if the host has an earlier release.
+    static func dockerNames(of host: SSHHost) throws -> DockerNames? {
+        try ask(.dockerNames, of: host).flatMap { JSON(parsing: $0) }.map(DockerNames.init)
+    }
+
+    private static func ask(_ subject: Subject, of host: SSHHost) throws -> [UInt8]? {
+        let question: CBOR = .texts([
+            subject.rawValue, directories.runtimeDirectory ?? "", directories.stateDirectory ?? "",
+        ])
+        let answer: (exitCode: Int32, output: [UInt8])? = try host.exchange(subcommand) {
+            _ = FileBytes.write(LengthPrefix.frame(question.encoded()), to: $0)
+        }
+        if let code = answer?.exitCode, code != 0 { throw ExitCode(code) }
+        return answer?.output
+    }
+
+    static func answer(_ frame: [UInt8]) throws -> [UInt8] {
+        let fields = try CBORFields(array: CBOR(canonical: frame), of: "inquiry", atLeast: 3)
+        let names: [String?] = try [1, 2].map { try fields.text($0) }.map { $0.isEmpty ? nil : $0 }
+        let directories = MeshDirectories(runtimeDirectory: names[0], stateDirectory: names[1])
+        switch try fields.choice(0) as Subject {
+        case .projects: return CBOR.array(try KnownProjects(directories.paths).all().map(\.item)).encoded()
+        case .dockerNames: return try DockerNames(directories.paths).json.bytes
+        }
+    }
+}

@@ -1,0 +1,96 @@
+// The variables of a compose project, from the shell and from its files of variables.
+//
+// docker compose reads those files twice: in the directory of the command to find the project, and then in the project's directory.
+
+import Applications
+import HostSupport
+import Workloads
+
+package struct ComposeEnvironment {
+    typealias Reader = (_ path: String) throws(FileNote) -> String?
+
+    static let disablingVariable: String = "COMPOSE_DISABLE_ENV_FILE"
+
+    /// These variables take precedence over those of the files.
+    var shell: [String: String]
+    let directory: String
+    /// The files of `--env-file` or `COMPOSE_ENV_FILES`, which replace `.env`.
+    private(set) var namedFiles: [String]
+    private(set) var readsDefaultFile: Bool = true
+
+    /// - Parameter followsVariables: false to choose the files as releases up to 0.4 did.
+    init(_ options: ComposeSelection, in directory: String, followsVariables: Bool = true) throws(FileNote) {
+        self.directory = directory
+        shell = try ComposeInputs.shell(in: directory, received: options.received)
+        namedFiles = options.envFile.map(TypedPath.whole)
+        let isExport: Bool = shell[ComposeInputs.exportVariable] != nil
+        if namedFiles.isEmpty, followsVariables || isExport {
+            namedFiles = (shell["COMPOSE_ENV_FILES"] ?? "").split(separator: ",").map {
+                let name = String($0.drop { $0 == " " })
+                return isExport ? MountRoles.whole(name, in: directory) : TypedPath.whole(name)
+            }
+        }
+        guard followsVariables, let text = shell[ComposeEnvironment.disablingVariable], !text.isEmpty else {
+            return
+        }
+        guard let isDisabled = ComposeEnvironment.flag(text) else {
+            let error = ConfigurationError(
+                "\(ComposeEnvironment.disablingVariable)=\(text) is neither true nor false",
+                fix: "set it to 1 or 0")
+            throw FileNote(1, error, file: MountRoles.whole(".env", in: directory))
+        }
+        readsDefaultFile = !isDisabled
+    }
+
+    /// Parses a value as docker does; nil if it is neither true nor false.
+    package static func flag(_ text: String) -> Bool? {
+        ["1", "t", "true"].contains(text.lowercased())
+            ? true : ["0", "f", "false"].contains(text.lowercased()) ? false : nil
+    }
+
+    /// The directory in which docker compose looks for `.env` before it knows the project.
+    static func firstDirectory(_ options: ComposeSelection) -> String {
+        options.projectDirectory.map(TypedPath.whole)
+            ?? options.file.first.map { FilePath.directory(of: TypedPath.whole($0)) } ?? TypedPath.whole(".")
+    }
+
+    /// The variables that choose the project and the command's defaults. The project's reader reports the errors in their files.
+    package static func ofCommand(_ options: ComposeSelection) -> [String: String] {
+        let environment: ComposeEnvironment? = try? ComposeEnvironment(options, in: firstDirectory(options))
+        return (try? environment?.variables(read: ComposeDirectory.text)) ?? environment?.shell
+            ?? ProcessEnvironment.environment()
+    }
+
+    /// - Parameters:
+    ///   - used: hears the name of each variable of the shell that a file refers to.
+    ///   - missed: hears of each variable that a file refers to, and that isn't set.
+    func variables(
+        read: Reader, used: @escaping (String) -> Void = { _ in },
+        missed: @escaping (FileNote) -> Void = { _ in }
+    )
+        throws(FileNote) -> [String: String]
+    {
+        var variables: [String: String] = shell
+        let defaultFiles: [String] = readsDefaultFile ? [MountRoles.whole(".env", in: directory)] : []
+        for path in namedFiles.isEmpty ? defaultFiles : namedFiles {
+            guard let text = try read(path) else {
+                if namedFiles.isEmpty { continue }
+                throw FileNote(
+                    1, ConfigurationError("cannot read the file", fix: "check its name and permissions"),
+                    file: path)
+            }
+            do throws(FileNote) {
+                let found = try DotEnv.read(
+                    text,
+                    outer: { [shell] in
+                        used($0)
+                        return shell[$0]
+                    }, earlier: variables, missed: { missed(FileNote($0.line, $0.error, file: path)) })
+                for variable in found where shell[variable.name] == nil {
+                    variables[variable.name] = variable.value ?? variables[variable.name]
+                }
+            } catch { throw FileNote(error.line, error.error, file: path) }
+        }
+        return variables
+    }
+}

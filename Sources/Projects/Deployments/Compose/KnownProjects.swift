@@ -1,0 +1,149 @@
+// The compose projects of the machine that a command acts on, and this host's records about them.
+//
+//   STATE/compose/NAMESPACE          the `ProjectIdentity`
+//                /NAMESPACE.json     the `LocalNotes`
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Planning
+import Primitives
+import SystemIO
+import Volumes
+import Workloads
+
+package struct KnownProjects {
+    /// The facts that only the applying host has.
+    package struct LocalNotes: Equatable {
+        package var typedDirectory: String?
+        package var isEjected: Bool = false
+        /// docker's names of the volumes, by mesh's names.
+        package var volumeNames: [String: String] = [:]
+    }
+
+    /// Set if the command acts on another machine. Returns nil if that machine's release can't list its projects.
+    /// Only the main thread uses this value.
+    nonisolated(unsafe) package static var ofOtherMachine: (() throws -> [KnownProject]?)?
+
+    private let paths: MeshPaths
+
+    package init(_ paths: MeshPaths) { self.paths = paths }
+
+    package func project(for choice: ProjectChoice, refusesEjected: Bool = false) throws -> KnownProject {
+        var known: [KnownProject]
+        if let ask = KnownProjects.ofOtherMachine {
+            guard let remote = try ask() else { return KnownProject(choice.earlierIdentity, .namespace) }
+            known = remote
+        } else if case let settled = identities().values.filter(choice.isSettled), settled.count == 1 {
+            // The usual command needn't read all orders, or ask the runner.
+            known = [withNotes(KnownProject(settled[0], .recorded))]
+        } else {
+            known = try all()
+        }
+        let identity: ProjectIdentity
+        do throws(PlanRefusal) { identity = try choice.identity(among: known) } catch {
+            throw error.error(paths)
+        }
+        known.removeAll { $0.identity.namespace != identity.namespace }
+        var project: KnownProject = known.first ?? KnownProject(identity, .recorded)
+        project.identity = identity
+        guard !refusesEjected || !project.isEjected else {
+            throw CommandError(
+                "\(identity.name) was handed to docker, but this command leads to mesh; nothing was changed",
+                fix:
+                    "use \(RealDocker.compose) for docker's project, or mesh apply to resume with mesh's older data"
+            )
+        }
+        return project
+    }
+
+    package func all() throws(CommandError) -> [KnownProject] {
+        let specs: [String: [WorkloadSpec]] = Dictionary(
+            grouping: StoredOrders.specs(in: paths).values.filter {
+                $0.isOfCompose && !IdentityPattern.meshOwn.matches($0.workload)
+            }, by: \.workload.namespace)
+        let stateDirectory: String = paths.state + "/data"
+        let states: [String] = FileBytes.names(in: stateDirectory).filter {
+            !FileBytes.names(in: "\(stateDirectory)/\($0)").isEmpty
+        }
+        let used = Set(specs.keys).union(states).union(try volumes().map { String($0.prefix { $0 != "/" }) })
+        let recorded: [String: ProjectIdentity] = identities()
+        return used.union(recorded.keys).filter(WorkloadName.isLabel).sorted().map { namespace in
+            var project = KnownProject(
+                namespace: namespace, specs: specs[namespace] ?? [], recorded: recorded[namespace])
+            project.isInUse = used.contains(namespace)
+            return withNotes(project)
+        }
+    }
+
+    /// The volumes of all hosts, as `NAMESPACE/NAME`.
+    package func volumes() throws(CommandError) -> Set<String> {
+        let hosts: [DomainHosts.Host] = try DomainHosts.ofVolumes(paths)?.all() ?? []
+        return Set(hosts.flatMap(\.hostStatus.volumes) + ManagedVolume.all(in: paths).map(\.title))
+    }
+
+    // MARK: Records
+
+    private func identities() -> [String: ProjectIdentity] {
+        var found: [String: ProjectIdentity] = [:]
+        for namespace in FileBytes.names(in: paths.composeDirectory) where WorkloadName.isLabel(namespace) {
+            found[namespace] = FileBytes.read(paths.projectIdentityFile(namespace)).flatMap {
+                try? ProjectIdentity(CBOR(canonical: $0))
+            }
+        }
+        return found
+    }
+
+    private func withNotes(_ given: KnownProject) -> KnownProject {
+        var project: KnownProject = given
+        let notes: LocalNotes = notes(on: project.identity.namespace)
+        (project.typedDirectory, project.isEjected) = (notes.typedDirectory, notes.isEjected)
+        return project
+    }
+
+    private func notesFile(_ namespace: String) -> String { paths.projectIdentityFile(namespace) + ".json" }
+
+    package func notes(on namespace: String) -> LocalNotes {
+        let json: JSON = FileBytes.read(notesFile(namespace)).flatMap { JSON(parsing: $0) } ?? .null
+        var notes = LocalNotes(
+            typedDirectory: json["directory"].text, isEjected: json["ejected"].bool == true)
+        for volume in json["volumes"].list {
+            notes.volumeNames[volume["mesh"].text ?? ""] = volume["docker"].text
+        }
+        return notes
+    }
+
+    /// Writes nothing if the record is current, so that a command with a full disk gets as far as it can.
+    package func record(_ identity: ProjectIdentity, _ notes: LocalNotes) throws(CommandError) {
+        let volumes: [JSON] = notes.volumeNames.sorted { $0.key < $1.key }.map {
+            .object(["mesh": .text($0.key), "docker": .text($0.value)])
+        }
+        let json: JSON = .object([
+            "directory": notes.typedDirectory.map(JSON.text) ?? .null, "ejected": .bool(notes.isEjected),
+            "volumes": .list(volumes),
+        ])
+        let files: [(path: String, content: [UInt8])] = [
+            (paths.projectIdentityFile(identity.namespace), identity.item.encoded()),
+            (notesFile(identity.namespace), json.bytes),
+        ]
+        for (path, content) in files where FileBytes.read(path) != content {
+            try PrivateDirectory.make(paths.composeDirectory, in: paths)
+            try KeyFiles.replace(path, content)
+        }
+    }
+}
+
+extension KnownProject {
+    /// For a client on another machine, to which this host's paths mean nothing.
+    package var item: CBOR {
+        .array([identity.item, .text(evidence.rawValue), .bool(isInUse), .bool(isEjected)])
+    }
+
+    package init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "known project", atLeast: 4)
+        try self.init(ProjectIdentity(fields.item(0)), fields.choice(1))
+        (isInUse, isEjected) = (fields.isTrue(2), fields.isTrue(3))
+    }
+}

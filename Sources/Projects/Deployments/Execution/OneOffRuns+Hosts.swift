@@ -1,0 +1,60 @@
+// Lists and ends the one-off runs of a project on all hosts.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Identity
+import Orders
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+extension OneOffRuns {
+    /// A busy host may miss the short timeout of a single call.
+    private static let timeoutMilliseconds: Int = 8_000
+
+    /// Hosts that are known to be unreachable, and hosts of earlier releases, aren't asked.
+    package init(in namespace: String, _ domain: DomainHosts?, _ paths: MeshPaths) throws {
+        self.init()
+        all = RunRecords(paths).runs(in: namespace)
+        guard let domain, domain.key != nil else { return }
+        let here: String = try domain.placed().host
+        silentHosts = Set(
+            try domain.all().filter(\.isAlive).map(\.hostStatus).filter {
+                $0.host != here && $0.details.generation >= HostStatus.Details.runsGeneration
+            }.map(\.host))
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + OneOffRuns.timeoutMilliseconds
+        while !silentHosts.isEmpty, MonotonicTime.awakeMilliseconds() < deadline {
+            let calls = try HostCalls(silentHosts.sorted(), paths)
+            for (host, answer) in calls.answers(to: { _ in RunRecords.query(about: namespace) }) {
+                silentHosts.remove(host)
+                for var run in answer.list.compactMap(OneOffRun.init) {
+                    run.host = host
+                    all.append(run)
+                }
+            }
+        }
+    }
+
+    static func end(_ runs: [OneOffRun], timeout: MonotonicTime.Duration, _ paths: MeshPaths)
+        throws(CommandError)
+    {
+        let milliseconds = Int(clamping: timeout.milliseconds)
+        for (host, own) in Dictionary(grouping: runs, by: \.host) {
+            let (namespace, ids): (String, [String]) = (own[0].workload.namespace, own.map(\.id))
+            guard let host else {
+                try RunRecords(paths).end(ids, in: namespace, timeoutMilliseconds: milliseconds)
+                continue
+            }
+            try CommandError.at(host) {
+                let link = try HostLink(to: host, paths)
+                let query: HostQuery = RunRecords.query(
+                    about: namespace, ending: ids, timeoutMilliseconds: milliseconds)
+                try link.send(.query(query.encoded))
+                _ = try link.answerBytes(within: milliseconds / 1_000 + HostLink.silenceSeconds)
+                _ = try link.answer()
+            }
+        }
+    }
+}

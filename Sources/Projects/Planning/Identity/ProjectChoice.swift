@@ -1,0 +1,160 @@
+// Decides which project a command means. Pure.
+//
+// Theory of operation
+//
+//   docker compose identifies a project by its name alone. mesh stores a project under a namespace, which is a DNS label. The first
+//   project gets the label of its name, and a later one with the same label gets a suffix.
+//
+//   Earlier releases followed the links in a project's path, and ignored some of compose's variables. The projects that they have
+//   created keep their namespaces, and the name that compose would use becomes another name for them.
+
+import Applications
+import Identity
+import Primitives
+import Workloads
+
+package struct ProjectChoice {
+    /// The project's name and directory, in one way of reading its path.
+    package struct Reading {
+        package let name: String
+        /// Nil if the name is explicit, and so means the same project in every directory.
+        package let directory: String?
+
+        package init(name: String, directory: String?) {
+            self.name = name
+            self.directory = directory
+        }
+    }
+
+    private let writtenName: String
+    private let typedDirectory: String?
+    /// The reading with all links followed; nil if the path has no links.
+    package var resolved: Reading?
+    /// The readings of the other directories in `releases`, if a link leads to one of them.
+    package var otherReleases: [Reading] = []
+    /// The name without the variables that earlier releases ignored; nil if none of them is set.
+    package var nameWithoutVariables: String?
+
+    private var name: String { ProjectIdentity.name(of: writtenName) }
+
+    package init(writtenName: String, typedDirectory: String? = nil) {
+        self.writtenName = writtenName
+        self.typedDirectory = typedDirectory
+    }
+
+    /// Whether a record of this name decides, whichever other projects exist.
+    package func isSettled(by recorded: ProjectIdentity) -> Bool {
+        resolved == nil && recorded.writtenName == writtenName
+    }
+
+    /// The identity on a host whose release doesn't list its projects.
+    package var earlierIdentity: ProjectIdentity {
+        ProjectIdentity(writtenName: resolved?.name ?? writtenName, followsLinks: true)
+    }
+
+    package func identity(among projects: [KnownProject]) throws(PlanRefusal) -> ProjectIdentity {
+        if resolved != nil, typedDirectory != nil,
+            let same = projects.first(where: {
+                $0.identity.name == name && $0.typedDirectory == typedDirectory
+            })
+        {
+            return same.identity
+        }
+        if let found = try earlierProject(read: [resolved].compactMap { $0 }, among: projects) {
+            return found
+        }
+        let named: [KnownProject] = projects.filter {
+            $0.identity.name == name || $0.wasCreated(as: writtenName)
+                || $0.identity.namespace == name && name != ProgramName.label($0.identity.writtenName)
+        }
+        if let found = try choose(among: named, createdAs: writtenName) {
+            return continuing(found, as: writtenName)
+        }
+        if let found = try earlierProject(read: otherReleases, among: projects) { return found }
+        try refuseNamesake(among: projects)
+
+        var identity = ProjectIdentity(writtenName: writtenName)
+        if projects.contains(where: { $0.isInUse && $0.identity.namespace == identity.namespace }) {
+            identity.namespace = ProjectChoice.separateNamespace(for: name)
+        }
+        return identity
+    }
+
+    static func separateNamespace(for name: String) -> String {
+        let suffix: String = "-" + SHA256.hash(Array(name.utf8)).prefix(3).hex
+        return ProgramName.label(
+            String(ProgramName.label(name).prefix(Limits.nameBytesMaximum - suffix.count)))
+            + suffix
+    }
+
+    /// The project that an earlier release has created from the target of a link.
+    private func earlierProject(read readings: [Reading], among projects: [KnownProject]) throws(PlanRefusal)
+        -> ProjectIdentity?
+    {
+        var found: [(project: KnownProject, writtenName: String)] = []
+        for reading in readings {
+            let matches: [KnownProject] = projects.filter { project in
+                project.isInUse && project.identity.followsLinks && project.wasCreated(as: reading.name)
+                    && (!project.identity.isAlias || project.identity.name == name)
+                    && (reading.directory.map(project.mayComeFrom) ?? true)
+            }
+            if let project = try choose(among: matches, createdAs: reading.name) {
+                found.append((project, reading.name))
+            }
+        }
+        guard found.count <= 1 else { throw ambiguity(found.map(\.project)) }
+        return found.first.map {
+            var identity: ProjectIdentity = continuing($0.project, as: $0.writtenName)
+            identity.name = name
+            return identity
+        }
+    }
+
+    /// Among several projects, the one that earlier releases chose for this spelling stays the choice.
+    private func choose(among matches: [KnownProject], createdAs spelling: String) throws(PlanRefusal)
+        -> KnownProject?
+    {
+        guard matches.count > 1 else { return matches.first }
+        if let usual = matches.first(where: {
+            $0.identity.namespace == ProgramName.label(spelling) && $0.isInUse
+        }) {
+            return usual
+        }
+        let used: [KnownProject] = matches.filter(\.isInUse)
+        guard used.count <= 1 else { throw ambiguity(used) }
+        return used.first ?? matches[0]
+    }
+
+    private func continuing(_ project: KnownProject, as spelling: String) -> ProjectIdentity {
+        var identity: ProjectIdentity = project.identity
+        let isOwnSpelling: Bool =
+            project.evidence == .namespace || identity.writtenName.lowercased() == spelling.lowercased()
+        guard project.evidence != .recorded, isOwnSpelling else { return identity }
+        identity.name = ProjectIdentity.name(of: spelling)
+        let isNormalized: Bool =
+            identity.namespace == ProgramName.label(identity.name)
+            && identity.namespace != ProgramName.label(spelling)
+        identity.writtenName = isNormalized ? identity.name : spelling
+        return identity
+    }
+
+    private func ambiguity(_ projects: [KnownProject]) -> PlanRefusal {
+        let names: [String] = projects.map { ProjectIdentity.name(of: $0.identity.writtenName) }.sorted()
+        return .invalid(
+            "\(name) may mean any of the projects \(names.joined(separator: ", ")), which an earlier release has "
+                + "created; nothing was changed",
+            fix: "choose the project with -p NAME, or with name: in the compose file", exitCode: 2)
+    }
+
+    /// An earlier release gave this very command another project, whose data the user may expect.
+    private func refuseNamesake(among projects: [KnownProject]) throws(PlanRefusal) {
+        guard let former = nameWithoutVariables.map(ProjectIdentity.name),
+            projects.contains(where: { $0.evidence != .recorded && $0.wasCreated(as: former) })
+        else { return }
+        throw .invalid(
+            "compose's variables choose the new project \(name), but an earlier release ignored them, and may have "
+                + "created \(former) for this command; nothing was changed",
+            fix: "use -p \(former) for the existing project and its data, or -p \(name) for a new one",
+            exitCode: 2)
+    }
+}

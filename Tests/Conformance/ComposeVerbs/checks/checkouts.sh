@@ -1,0 +1,20 @@
+#!/bin/bash
+# In a domain, a restart delivers the edits of the applying host, and names those of another checkout.
+# Routes: three
+project . "volumes: ['./one.conf:/one.conf:ro'], secrets: [{source: key, uid: '33'}], x-mesh: {hosts: [c]}" \
+    "secrets: {key: {file: ./key}}"
+echo 1 | tee one.conf >key
+dc up -d
+echo 2 | tee one.conf >key
+(cd / && mesh restart checkouts/db)
+same $'2\n2' dc exec -T db cat /one.conf /run/secrets/key
+
+mkdir -p other && cp -r ../checkouts/{compose.yaml,one.conf,key} other && echo 3 >other/one.conf
+on_b() {
+    nsenter --net="$STAGE/b.net" env MESH_RUNTIME_DIR="$STAGE/b/runtime" MESH_STATE_DIR="$STAGE/b/state" \
+        MESH_CONFIG_DIR="$STAGE/b/config" COMPOSE_PROJECT_NAME=checkouts "$@"
+}
+(cd other && refused other/one.conf on_b docker compose restart)
+(cd / && says "keeps the mounted files that a has applied" on_b docker compose restart)
+same 2 dc exec -T db cat /one.conf
+dc down

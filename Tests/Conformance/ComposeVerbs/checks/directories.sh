@@ -1,0 +1,53 @@
+#!/bin/bash
+# An explicit name is the same project in any directory, also after a rename. A shared directory name is not.
+# Routes: lone three ssh
+project releases/1
+project releases/2
+(cd releases/1 && dc -p site up -d && save first -p site)
+(cd releases/2 && dc -p site up -d && same first saved -p site)
+mkdir deploy
+(cd releases/2 && dc -p site config) >deploy/all.yml
+dc -f deploy/all.yml up -d
+same first saved -p site
+dc -f deploy/all.yml -f /dev/null down -v
+
+project one "volumes: [data:/data]" "name: renamed"
+(cd one && dc up -d && save kept)
+mv one two
+(cd two && dc restart && same kept saved && dc up -d && same kept saved && dc down -v)
+
+project three "volumes: [./data:/data]" "name: bound"
+(cd three && dc up -d && save kept)
+mv three four
+cd four
+[ "$ROUTE" = ssh ] || refused "no longer exists" dc restart
+same kept saved
+dc up -d
+dc restart
+same kept saved
+dc down
+cd ..
+
+# A file that has got another of compose's default names still owns its former services.
+project orphans
+sed -i "2a\\  old: {$IDLE}" orphans/compose.yaml
+(
+    cd orphans
+    mv compose.yaml docker-compose.yml
+    dc up --wait --no-start
+    dc up -d
+    grep -v old: docker-compose.yml >compose.yaml && rm docker-compose.yml
+    dc up -d --remove-orphans
+    same db dc ps --services
+    dc down -v
+)
+
+[ "$ROUTE" != ssh ] || exit 0
+project a/namesake
+project b/namesake
+(cd a/namesake && dc up -d && save kept)
+cd b/namesake
+refused "already uses the project name" dc up -d
+refused "already uses the project name" dc down -v
+same kept saved -p namesake
+dc -p namesake down -v

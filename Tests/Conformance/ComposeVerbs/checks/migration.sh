@@ -1,0 +1,73 @@
+#!/bin/bash
+# Follows docs/guides/from-docker.md and leave.md with a real engine, with each of mesh's links installed.
+# Routes: lone
+own_host
+mkdir engine
+"$CHECKOUT/Tests/EndToEnd/Docker/engine" engine >engine.log 2>&1 &
+engine=$!
+trap 'kill $engine; wait $engine' EXIT
+export DOCKER_HOST=unix://$PWD/engine/docker.sock
+eventually test -S engine/docker.sock
+mkdir -p .docker/cli-plugins own-plugins compose-link
+ln -s "$REAL_COMPOSE" own-plugins/docker-compose
+without_links=$PWD/engine:${PATH//$STAGE\/links:/}
+real() { PATH=$without_links command "$@"; }
+eventually real docker info
+cp "$STAGE/tree.tar.gz" tree.tar.gz
+ln -s "$STAGE/links/docker-compose" compose-link/
+PATH=$without_links
+
+for link in docker compose plugin; do (
+    project "$link" "volumes: [data:/data, /anonymous], network_mode: none"
+    sed -i "s/verbs:1/$link:latest/" "$link/compose.yaml"
+    cd "$link"
+    real docker import ../tree.tar.gz "$link"
+    real "$REAL_COMPOSE" up -d
+    real "$REAL_COMPOSE" exec -T db sh -c 'echo docker | busybox tee /data/row >/anonymous/row'
+    case $link in
+    docker) PATH=$STAGE/links:$PATH ;;
+    compose) PATH=$HOME/compose-link:$PATH && dc() { docker-compose "$@"; } ;;
+    plugin) ln -s "$STAGE/links/docker-compose" ~/.docker/cli-plugins/ ;;
+    esac
+    refused "no import" mesh prune-docker
+    says prune-docker mesh apply --from-docker
+    same docker saved
+    save mesh
+
+    if [ $link = docker ]; then
+        refused "volume of mesh" docker run --rm -v docker_data:/v docker cat /v/row
+        refused "outdated container" docker start "$(real docker ps -aq --filter name=docker-db)"
+        real docker run --rm --network none -v docker_data:/v docker sh -c 'echo late >/v/late'
+        refused "docker_data is kept, because its files have changed" mesh prune-docker
+        same late real docker run --rm --network none -v docker_data:/v docker cat /v/late
+        MESH_LINKS=off docker rm docker-db-1
+        MESH_LINKS=off docker volume rm docker_data
+    fi
+    says "would be removed" mesh prune-docker --dry-run
+    mesh prune-docker
+    same "" real docker volume ls --quiet
+    same "" real docker ps --all --quiet
+    dc restart
+    same $'mesh\ndocker' dc exec -T db cat /data/row /anonymous/row
+
+    # Times are compared in whole seconds.
+    sleep 1
+    docker import --change 'ENV RELEASE=next' ../tree.tar.gz "$link"
+    says "docker has a newer image" mesh up -d
+    dc up -d
+    same next dc exec -T db sh -c 'echo $RELEASE'
+    says "nothing changed" dc up -d
+
+    mesh eject
+    refused "handed to docker" dc up -d
+    real "$REAL_COMPOSE" up -d
+    same mesh docker exec "$link-db-1" cat /data/row
+    if [ $link = docker ]; then
+        DOCKER_CONFIG=$HOME/other && mkdir -p "$DOCKER_CONFIG" && export DOCKER_CONFIG
+        cp -a ~/own-plugins "$DOCKER_CONFIG/cli-plugins"
+        MESH_LINKS=off same mesh saved
+    fi
+    real "$REAL_COMPOSE" down -v -t 0
+    real docker volume prune --force
+    mesh rm compose.yaml
+); done
