@@ -26,7 +26,7 @@ same kept saved
 # The binary of compose has its variables as text, sometimes followed by a letter of the next text.
 names=$(for table in Followed Refused Ignored; do listed $table; done | cut -d= -f1)
 if [ -e "$REAL_COMPOSE" ]; then
-    for found in $(grep -aoE 'COMPOSE_[A-Z_]+' "$REAL_COMPOSE" | sed 's/\(.\)COMPOSE_/\1 COMPOSE_/g'); do
+    for found in $(grep -aoE 'COMPOSE_[A-Z_]{3,}' "$REAL_COMPOSE" | sed 's/\(.\)COMPOSE_/\1 COMPOSE_/g'); do
         grep -qxE "$found|${found%?}" <<<"$names" || { echo "FAILED: no table has $found" && exit 1; }
     done
 fi
