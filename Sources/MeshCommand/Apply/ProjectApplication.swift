@@ -50,9 +50,11 @@ final class ProjectApplication: ProjectSource {
     func answer() throws -> CommandOutput {
         try refuseFiles()
         let started: [AppliedWorkload] = try selected(in: project.files)
+        if let compose = project.files.compose { try LocalEngine(request).refuseFormerName(of: compose) }
         if request.has(.fromDocker) { return try moveIn() }
         if let compose = project.files.compose, !isPreview, !started.isEmpty {
             try MoveIn.refuseBeside(compose, request)
+            try LocalEngine(request).refuseForeignVolumes(of: started, in: compose)
         }
         return try carryOut()
     }

@@ -3,11 +3,12 @@
 import Applications
 import Deployments
 import HostSupport
+import Primitives
 import Workloads
 
 struct ComposeConfig {
     private let request: ProjectRequest
-    private let compose: AppliedCompose
+    @Boxed private var compose: AppliedCompose
 
     init(_ request: ProjectRequest) throws {
         self.request = request

@@ -80,7 +80,13 @@ struct ServiceControl {
             throw CommandError(
                 "cannot send signal \(text)", fix: "use a name such as HUP, TERM or USR1, or a number")
         }
-        let living: [ProjectOutline.Service] = try project.containers(of: services).filter(\.isAlive).map(
+        let containers: [ServiceContainer] = try project.containers(of: services)
+        if signal != SIGKILL, let lost = containers.first(where: { $0.state == .dead }) {
+            throw CommandError(
+                "cannot signal \(lost.spec.workload), because its host is unreachable; nothing was changed",
+                fix: "see mesh hosts")
+        }
+        let living: [ProjectOutline.Service] = containers.filter { $0.isAlive || $0.state == .dead }.map(
             \.service)
         guard !living.isEmpty else { return CommandOutput(text: "No container to kill\n") }
         guard signal != SIGKILL else {

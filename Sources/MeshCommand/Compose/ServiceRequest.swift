@@ -45,6 +45,7 @@ struct ServiceRequest {
             outline = ProjectOutline(compose)
             checkout = FilePath.directory(of: compose.source)
         }
+        if try SSHHost.named() == nil { try LocalEngine(request).refuseUnmoved(outline) }
     }
 
     private static func project(called name: String, _ request: ProjectRequest) throws -> ProjectOutline {

@@ -68,12 +68,17 @@ struct Eject: Command {
         var ejection = Ejection(
             project, to: try DockerClient(docker), options.directories.value, replaces: replace, isDry: dryRun
         )
+        let ownFiles: [String] = OwnFiles.all(paths).found.map(\.files).filter {
+            $0.workload.hasPrefix(file.plan.namespace + "/")
+        }.map {
+            "\($0.workload) has files in \($0.directory), which isn't a volume, so they stay in mesh; mesh cp copies them"
+        }
         try ejection.carryOut()
         if !dryRun {
             MoveInRecord.forget(file.plan.namespace, paths)
             try file.record(in: paths, isEjected: true)
         }
-        let notes = project.notes + ejection.notes
+        let notes = project.notes + ejection.notes + ownFiles
         guard !options.json else {
             let steps = ejection.steps.map {
                 JSON.object(["kind": .text($0.kind), "name": .text($0.name), "outcome": .text($0.outcome)])

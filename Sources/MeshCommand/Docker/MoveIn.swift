@@ -205,7 +205,8 @@ struct MoveIn {
     mutating func stopDocker(for plan: MoveInPlan) throws {
         let volumes: [String: String] = plan.volumes
         for name in volumes.values { try engine.refuseWriters(to: name, besides: containers.map(\.id)) }
-        lines += plan.notes
+        try refuseImported(Array(volumes.values))
+        lines += plan.notes + (try warnings(about: Array(volumes.values)))
         try record.begin(containers, volumes: Array(volumes.keys))
         hasStopped = true
         // A container with `restart: always` would come back with its engine, as a second writer.
@@ -216,6 +217,34 @@ struct MoveIn {
             }
             lines.append("docker's project \(project.dockerName): is stopped, and keeps its data")
         }
+    }
+
+    /// docker's volume is outdated once another project has moved in with it.
+    private func refuseImported(_ volumes: [String]) throws {
+        guard !replaces else { return }
+        for other in try DockerNames(paths).volumes where !other.title.hasPrefix(namespace + "/") {
+            guard let name = volumes.first(where: other.names.contains) else { continue }
+            throw CommandError(
+                "\(name) is in mesh as \(other.title), and projects can't share a volume; nothing was changed",
+                fix:
+                    "use a bind for shared data, or add --replace to get a separate copy of docker's outdated volume"
+            )
+        }
+    }
+
+    private func warnings(about volumes: [String]) throws -> [String] {
+        let own = Set((containers + oneOffs).map(\.id))
+        let shared: [String] = try volumes.sorted().filter { !own.isSuperset(of: try engine.users(of: $0)) }
+            .map {
+                "warning: other containers use docker's volume \($0), and won't see what this project writes from now on"
+            }
+        return try shared
+            + containers.flatMap { container in
+                try engine.ownData(of: container).map {
+                    "warning: \(container.name) has files in \($0), which isn't a volume, so they stay in docker; to save them: "
+                        + "\(RealDocker.bypass) docker cp \(container.name):\(ShellWord.quoted($0)) DIR"
+                }
+            }
     }
 
     mutating func copy(_ plan: MoveInPlan) throws {

@@ -4,13 +4,13 @@
 
 import Applications
 import Deployments
-import Glibc
 import HostClient
 import HostSupport
 import Identity
 import Images
 import Orders
 import Primitives
+import SystemIO
 import Workloads
 
 /// An image's content and times, in seconds since 1970.
@@ -23,12 +23,15 @@ struct ImageFacts {
 
     enum Verdict { case keep, warn, take }
 
-    /// - Parameter own: mesh's image; nil if mesh has none of that name.
-    func verdict(against own: ImageFacts?) -> Verdict {
+    /// - Parameters:
+    ///   - own: mesh's image; nil if mesh has none of that name.
+    ///   - isChanged: whether docker is known to have had another image of that name since mesh got its own.
+    func verdict(against own: ImageFacts?, isChanged: Bool = false) -> Verdict {
         guard let own else { return named == nil ? .keep : .take }
         guard content != own.content else { return .keep }
         // An image that docker had before mesh got its own may be one that the user has decided against.
-        return max(created, named ?? 0) > own.named ?? 0 ? .take : created > own.created ? .warn : .keep
+        return isChanged || max(created, named ?? 0) > own.named ?? 0
+            ? .take : created > own.created ? .warn : .keep
     }
 
     init(content: [JSON], created: Int, named: Int?) {
@@ -72,13 +75,8 @@ struct NewerImages {
         project = files.compose?.plan.project
     }
 
-    /// Nil unless docker's client leads to an engine on this machine that this user may call.
     private static func engine(_ request: ProjectRequest) -> DockerClient? {
-        guard !request.pulls, !request.has(.fromDocker), !request.has(.ignoreDocker),
-            let socket = try? DockerSettings().endpoint().socket,
-            access(socket, W_OK) == 0 || request.dockerCommand != "docker"
-        else { return nil }
-        return try? DockerClient(unchecked: request.dockerCommand)
+        request.pulls || request.has(.fromDocker) ? nil : LocalEngine(request).client
     }
 
     func take(for workloads: [AppliedWorkload]) throws {
@@ -101,7 +99,9 @@ struct NewerImages {
                 // An image that docker has built from an older checkout is no reason to skip the first build.
                 let verdict: ImageFacts.Verdict =
                     own == nil && service.build != nil
-                    ? .keep : ImageFacts(docker: json).verdict(against: own)
+                    ? .keep
+                    : ImageFacts(docker: json).verdict(
+                        against: own, isChanged: isChanged(tag, to: id, beside: own))
                 if verdict == .take, request.has(.compose), !workload.spec.placement.update.isSet {
                     Notices.send("mesh: importing \(tag) from docker, which has a newer image\n")
                     _ = try docker.saveImage(id, as: name, in: store, replaces: true)
@@ -109,9 +109,29 @@ struct NewerImages {
                     Notices.send(
                         "warning: docker has a newer image \(tag), which \(service.service) doesn't use; to use it: "
                             + "docker save -o FILE \(tag), then mesh image import FILE \(name.familiar)\n")
+                    continue
                 }
+                note(tag, is: id, beside: ownImage(name, of: workload.spec.workload))
             }
         }
+    }
+
+    /// docker records no time for `docker load`, so mesh remembers the id that it has last seen beside its own image.
+    private func sightingFile(_ tag: String) -> String {
+        "\(request.paths.composeDirectory)/.image-\(SHA256.hash(Array(tag.utf8)).prefix(16).hex)"
+    }
+
+    private func isChanged(_ tag: String, to id: String, beside own: ImageFacts?) -> Bool {
+        let words: [String] = (FileBytes.text(sightingFile(tag)) ?? "").split(separator: " ").map(String.init)
+        return words.count == 2 && words[0] != id && Int(words[1]) == own?.named
+    }
+
+    private func note(_ tag: String, is id: String, beside own: ImageFacts?) {
+        guard let named = own?.named, case let text = "\(id) \(named)",
+            FileBytes.text(sightingFile(tag)) != text
+        else { return }
+        try? PrivateDirectory.make(request.paths.composeDirectory, in: request.paths)
+        try? KeyFiles.replace(sightingFile(tag), Array(text.utf8))
     }
 
     private func ownImage(_ name: ImageName, of workload: WorkloadName) -> ImageFacts? {

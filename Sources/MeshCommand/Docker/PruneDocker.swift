@@ -15,7 +15,8 @@ struct PruneDocker: Command {
         discussion: """
             Removes the project's stopped containers and networks from Docker, and the volumes that were imported. A \
             volume is kept if its files have changed in Docker since the import, if another container has it, or if \
-            mesh no longer has its copy. Images, binds and mesh's own data are never removed.
+            mesh no longer has its copy. A container with data outside its volumes is kept too. Images, binds and \
+            mesh's own data are never removed.
 
             Exit codes: 0 nothing that was imported is left in Docker; 1 something was kept, or the command failed.
             """)
@@ -25,10 +26,10 @@ struct PruneDocker: Command {
     @Flag(help: "Show what would be removed, without changing anything.") var dryRun: Bool = false
     @Option(help: ArgumentHelp("Command that runs Docker, such as 'sudo docker'.", valueName: "command"))
     var docker: String = "docker"
-    @OptionGroup var directories: DirectoryOptions
+    @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
-        let paths: MeshPaths = directories.paths
+        let paths: MeshPaths = options.directories.paths
         let known = KnownProjects(paths)
         let identity: ProjectIdentity = try known.project(
             for: ProjectChoice(writtenName: try project ?? ManagedNames.project().identity.writtenName)
@@ -50,9 +51,11 @@ struct PruneDocker: Command {
                 name: name, users: try engine.users(of: name),
                 digest: record.imports.contains { $0.name == name } ? try engine.digest(of: name) : nil)
         }
+        var ownData: [String: String] = [:]
+        for container in containers { ownData[container.id] = try engine.ownData(of: container).first }
         let choice = LeftoverChoice(
             containers: containers, volumes: volumes, runs: runs, imports: record.imports,
-            meshVolumes: try known.volumes())
+            meshVolumes: try known.volumes(), ownData: ownData)
         if !dryRun { try remove(choice, from: engine) }
         return answer(choice, hasDigests: record.project != nil)
     }
@@ -78,28 +81,36 @@ struct PruneDocker: Command {
             case .lostInMesh(let title): "mesh no longer has \(title)"
             case .changed: "its files have changed in docker since the import"
             case .used: "docker has used it since the import"
+            case .holdsFiles(let directory): "it has files in \(directory), which isn't a volume"
+            case .containerStays: "its container is kept"
             case .holdsVolume(let name): "its volume \(name) is kept"
             }
         }
         let removed: [String] =
             choice.removedContainers.map { "container \($0.name)" }
             + choice.removedVolumes.map { "volume \($0)" }
-        let kept: [String] =
-            choice.keptContainers.map { "container \($0.name) is kept, because \(text($0.reason))" }
-            + choice.keptVolumes.map { "volume \($0.name) is kept, because \(text($0.reason))" }
-        var answer = CommandOutput(
-            text: removed.map {
-                Table.visible("docker's \($0): \(dryRun ? "would be" : "is") removed") + "\n"
-            }.joined())
-        guard !kept.isEmpty else {
-            return removed.isEmpty ? CommandOutput(text: "docker has nothing of this project\n") : answer
+        let kept: [(subject: String, reason: String)] =
+            choice.keptContainers.map { ("container \($0.name)", text($0.reason)) }
+            + choice.keptVolumes.map { ("volume \($0.name)", text($0.reason)) }
+        let exitCode: Int32 = choice.isComplete && (hasDigests || kept.isEmpty) ? 0 : 1
+        guard !options.json else {
+            let facts: JSON = .object([
+                "done": .bool(!dryRun), "removed": .list(removed.map(JSON.text)),
+                "kept": .list(kept.map { .object(["name": .text($0.subject), "reason": .text($0.reason)]) }),
+            ])
+            return CommandOutput(text: "\(facts)\n", exitCode: exitCode)
         }
+        guard !removed.isEmpty || !kept.isEmpty else {
+            return CommandOutput(text: "docker has nothing of this project\n")
+        }
+        let lines: [String] = removed.map { "docker's \($0): \(dryRun ? "would be" : "is") removed" }
+        var answer = CommandOutput(text: lines.map { Table.visible($0) + "\n" }.joined(), exitCode: exitCode)
+        guard !kept.isEmpty else { return answer }
         answer.warning =
-            kept.map { Table.visible("mesh: docker's \($0)") + "\n" }.joined()
-            + "mesh: to delete these anyway, use \(RealDocker.bypass) docker rm NAME, and \(RealDocker.bypass) docker volume rm NAME\n"
-        answer.exitCode =
-            !hasDigests || choice.keptVolumes.contains { $0.reason != .notImported }
-                || choice.keptContainers.contains { $0.reason == .used } ? 1 : 0
+            kept.map { Table.visible("mesh: docker's \($0.subject) is kept, because \($0.reason)") + "\n" }
+            .joined()
+            + "mesh: to delete these anyway, use \(RealDocker.bypass) docker rm NAME, and "
+            + "\(RealDocker.bypass) docker volume rm NAME\n"
         return answer
     }
 }

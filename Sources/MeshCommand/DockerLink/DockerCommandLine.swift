@@ -7,10 +7,11 @@ struct DockerCommandLine {
         /// A container's name or id.
         case container(String)
         case volume(String)
-        /// The filters of a list: a part of a name, and a compose project.
+        /// The filters of a list: a part of a name, and a compose project or service.
         case containerPattern(String)
         case volumePattern(String)
         case project(String)
+        case service(String)
     }
 
     /// The variables that the options before the command stand for.
@@ -99,6 +100,11 @@ struct DockerCommandLine {
     private func filter(_ word: String) -> Reference? {
         let text: String = ["--filter=", "-f=", "-f"].lazy.compactMap(word.value).first ?? word
         if let project = text.value(after: "label=com.docker.compose.project=") { return .project(project) }
+        if let service = text.value(after: "label=com.docker.compose.service=") {
+            // A project's filter decides by itself.
+            return arguments.contains { $0.contains("label=com.docker.compose.project=") }
+                ? nil : .service(service)
+        }
         if let volume = text.value(after: "volume=") { return .volume(volume) }
         if let container = text.value(after: "id=") ?? text.value(after: "container=") {
             return .container(container)

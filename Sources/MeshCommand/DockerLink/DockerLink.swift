@@ -22,7 +22,7 @@ struct DockerLink {
         if isList || !command.references.isEmpty, let names = try names(for: command) {
             if ["exec", "logs", "cp"].contains(command.verb),
                 case .container(let text)? = command.references.first,
-                let container = names.containers.first(where: { $0.isCalled(text) })
+                let container = try names.container(called: text)
             {
                 return try serve(command, container)
             }

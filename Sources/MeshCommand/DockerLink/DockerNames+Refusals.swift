@@ -52,6 +52,10 @@ extension DockerNames {
                     "use mesh compose -p \($0.project) volumes"
                 )
             }
+        case .service(let name):
+            return containers.first { $0.service == name }.map {
+                ("\(name) is a service of mesh", "use mesh compose -p \($0.project) ps \(name)")
+            }
         case .project(let name):
             guard (containers.map(\.project) + volumes.map(\.project)).contains(name) else { return nil }
             return (

@@ -53,7 +53,7 @@ struct DockerNames {
             var outline = ProjectOutline(identity)
             outline.addExisting(specs)
             for service in outline.services {
-                if let spec = specs[service.workload] { add(service, of: spec, outline) }
+                if let spec = specs[service.workload] { add(service, of: spec, outline, identity) }
             }
             leftovers += (record.runs ?? []).map { (identity.name, String($0.prefix { $0 != " " })) }
             let dockerNames: [String: String] = known.notes(on: identity.namespace).volumeNames
@@ -69,7 +69,8 @@ struct DockerNames {
     }
 
     private mutating func add(
-        _ service: ProjectOutline.Service, of spec: WorkloadSpec, _ outline: ProjectOutline
+        _ service: ProjectOutline.Service, of spec: WorkloadSpec, _ outline: ProjectOutline,
+        _ identity: ProjectIdentity
     ) {
         var count: UInt32 = DockerNames.hostsMaximum
         if case .number(let number) = spec.placement.count {
@@ -81,6 +82,9 @@ struct DockerNames {
             // Compose 1 has joined the parts of a name with underscores.
             let earlier: [String] =
                 service.containerName == nil ? ["\(outline.name)_\(service.name)_\(number + 1)"] : []
+            // An earlier release has named the project after the target of a link.
+            let former: String =
+                "\(ProjectIdentity.name(of: identity.writtenName))-\(service.name)-\(number + 1)"
             containers.append(
                 Container(
                     project: outline.name, service: service.name, instance: "\(spec.workload).\(number + 1)",
@@ -88,9 +92,19 @@ struct DockerNames {
                     id: ServiceContainer.id(
                         of: Slot(spec.workload, number), service: service.name,
                         launchVersion: spec.launchVersion),
-                    names: [outline.containerName(of: service, number: number)] + earlier,
+                    names: [outline.containerName(of: service, number: number)] + earlier
+                        + (identity.isAlias && !earlier.isEmpty ? [former] : []),
                     doubtfulNames: aliases))
         }
+    }
+
+    /// Fails if containers of several projects have that name.
+    func container(called text: String) throws(CommandError) -> Container? {
+        let found: [Container] = containers.filter { $0.isCalled(text) }
+        guard Set(found.map(\.instance)).count > 1 else { return found.first }
+        throw CommandError(
+            "\(text) may mean any of \(found.map(\.instance).joined(separator: ", ")); nothing was changed",
+            fix: "use the id that docker compose ps -q prints in the project's directory")
     }
 
     /// An id counts from the twelve digits that docker prints.

@@ -39,7 +39,7 @@ final class RequestedProject {
     /// The workloads for the planner, with the paths that they have once their files are installed.
     func project(of workloads: [AppliedWorkload]) -> Project {
         var project = Project(workloads.map { received?.installed($0) ?? $0 })
-        project.isStaged = received?.isStaged == true
+        (project.isStaged, project.isReceived) = (received?.isStaged == true, received != nil)
         for workload in workloads {
             project.bindDirectories[workload.spec.workload] = (workload.compose?.hostPaths ?? [])
                 .filter { $0.isMade && $0.path.hasPrefix(workload.spec.directory + "/") }

@@ -31,6 +31,7 @@ enum ReceivedCommand {
                 throw unreadable
             }
             RemoteCommand.endWithConnection()
+            try LocalEngine(request.request).refuseUnmoved(request.outline)
             try request.answerHere().say()
         case [subcommand]:
             guard let request = try? ProjectRequest(canonical: try ProjectReceiver.frame()) else {

@@ -12,6 +12,7 @@ import Images
 import Planning
 import Primitives
 import SystemIO
+import Volumes
 import Workloads
 
 struct PreparedRun {
@@ -173,6 +174,15 @@ struct PreparedRun {
         }
     }
 
+    /// Another release's directory with files replaces the bind, as it would for `up`.
+    private func usesVolume(of mount: Mount, for path: String) -> Bool {
+        let volume = ManagedVolume("\(run.name.namespace)/\(mount.volume)", in: paths)
+        guard FileStatus(volume.directory) != nil else { return false }
+        guard !isSent, let former = volume.linkTarget else { return true }
+        return FilePath.resolved(former + mount.subpath) == FilePath.resolved(path)
+            || FileBytes.names(in: path).isEmpty
+    }
+
     /// The service's binds whose data or files are on this host, which needn't be at their paths.
     private func binds(of configuration: WorkloadConfiguration, among mounts: [Mount]) -> [Mount] {
         configuration.image.volumes.compactMap { volume in
@@ -181,7 +191,7 @@ struct PreparedRun {
                 guard mount.path != nil, mount.target == volume.target else { return false }
                 if mount.files != nil { return isSent || FileStatus(path) == nil }
                 return mount.isRedirected
-                    ? FileStatus(paths.volumeDirectory(mount.volume, of: run.name.namespace)) != nil
+                    ? usesVolume(of: mount, for: path)
                     : mount.confinement != nil && mount.path == path
             }
             var mount: Mount? = found.first { $0.path == path } ?? found.first

@@ -67,6 +67,12 @@ final class RunPreparation: ProjectSource {
     func prepare() throws -> PreparedRun {
         if let project, let workload = project.files.service(called: service) {
             try project.files.refuseEscapes(paths)
+            try LocalEngine(request).refuseForeignVolumes(of: [workload], in: project.files.compose)
+            if let compose = project.files.compose,
+                !request.has(.deps) || workload.configuration.needs.isEmpty
+            {
+                try MoveIn.refuseBeside(compose, request)
+            }
             try NewerImages(request, project.files).take(for: [workload])
             try ComposeNeeds(
                 paths: paths, isFresh: request.pulls, rebuilds: request.builds, received: project.received

@@ -26,6 +26,17 @@ extension Samples {
         inspected.accepts = [try .init(parsing: "client=GET /items/*", namespace: "shop", trustDomain: nil)]
         try add("config-with-request-rules", [inspected])
         try add("spec-with-http-ports", [with(given.specs()[0]) { $0.hasHTTPPorts = true }])
+        let project = ProjectIdentity(
+            namespace: "n101", name: "current", writtenName: "101", followsLinks: true)
+        try add("project-identity", [project], item: \.item, read: ProjectIdentity.init)
+        let composed = try with(given.specs()[0]) {
+            $0.composeOrigin = ComposeOrigin(
+                project: project, services: [.init(name: "web_app", containerName: "www")])
+            $0.fileOrigins = [
+                FileOrigin(program: "", target: "/a", path: "/srv/a", confinement: "/srv", host: "a")
+            ]
+        }
+        try add("spec-with-compose-origin", [composed])
         try add("placement-settings", given.placementSettings(), item: \.item, read: PlacementSettings.init)
         try add(
             "launch-flags", bareAndFull(LaunchFlags()) { $0.givesCommand = true },

@@ -20,6 +20,16 @@ package struct FileOrigin: Hashable, Sendable {
         self.host = host
     }
 
+    /// The name of the `CarriedFile` that the configuration mounts at the target.
+    package func carriedName(in configuration: WorkloadConfiguration) -> String? {
+        let volumes: [Volume] = configuration.programImages.filter { $0.program == program }.flatMap(
+            \.image.volumes)
+        guard case .named(let name)? = volumes.first(where: { $0.target == target })?.source else {
+            return nil
+        }
+        return name
+    }
+
     var item: CBOR { .texts([program, target, path, confinement ?? "", host]) }
 
     init(_ item: CBOR) throws(CBORError) {

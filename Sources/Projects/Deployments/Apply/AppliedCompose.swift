@@ -22,7 +22,7 @@ package struct AppliedCompose {
     @Boxed package private(set) var known: KnownProject
     let inputs: ComposeInputs
     private let typedDirectory: String
-    private let hasExplicitName: Bool
+    package let hasExplicitName: Bool
     private let received: ReceivedProject?
 
     /// - Parameters:

@@ -53,6 +53,14 @@ package struct DockerClient {
         return JSON(parsing: run.output)?.list.first ?? .null
     }
 
+    /// The lines that a command lists; nil if the engine doesn't answer in time.
+    package func lists(_ words: [String]) -> [String]? {
+        guard let run = try? ToolRun.run(command + words, hasStalled: DockerClient.timeout(seconds: 10)),
+            run.hasSucceeded
+        else { return nil }
+        return String(decoding: run.output, as: UTF8.self).split(separator: "\n").map(String.init)
+    }
+
     /// - Returns: the lines of its output.
     @discardableResult
     package func run(_ words: [String], through pipe: ToolRun.Pipe? = nil) throws(CommandError) -> [String] {

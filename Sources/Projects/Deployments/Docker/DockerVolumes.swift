@@ -7,11 +7,13 @@
 //   alone, whatever docker's programs have written since. An empty volume `mesh-unfinished.NAME` exists for as long as NAME is
 //   being filled, so that a later run never takes half a copy for a whole one.
 
+import AgentLogic
 import Applications
 import Glibc
 import HostClient
 import HostSupport
 import Images
+import Planning
 import Volumes
 import Workloads
 
@@ -167,7 +169,9 @@ package struct DockerVolumes {
         else { return }
         throw CommandError(
             "the docker container \(other.last ?? "") also uses \(name); nothing was changed",
-            fix: "stop the container during the move")
+            fix:
+                "stop the container; after the move it no longer shares the volume, so use a bind for shared data"
+        )
     }
 
     private static let unpacking = """
@@ -217,6 +221,17 @@ package struct DockerVolumes {
     /// The ids of the containers that have a volume, whether they run or not.
     package func users(of name: String) throws(CommandError) -> [String] {
         try docker.run(["ps", "--all", "--quiet", "--no-trunc", "--filter", "volume=\(name)"])
+    }
+
+    /// The directories outside its mounts in which a container seems to keep data.
+    package func ownData(of container: ComposeContainer) throws(CommandError) -> [String] {
+        let changed: [String] = try docker.run(["diff", container.id]).filter { !$0.hasPrefix("D") }.map {
+            String($0.dropFirst(2))
+        }
+        // The list has directories too, and those that docker has created for the mounts.
+        let directories = Set(changed.map(FilePath.directory(of:)) + container.mounts.map(\.target))
+        return DataGuess.directories(of: changed.filter { !directories.contains($0) }.map { ($0, 1) }).map(
+            \.directory)
     }
 
     // MARK: Volumes without a name

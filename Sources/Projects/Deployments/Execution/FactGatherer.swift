@@ -111,6 +111,7 @@ struct FactGatherer {
         case .storedVolume(let title): return .files(CarriedFile.all(ofVolume: title, paths))
         case .generatedVolume(let title): return .files(try source?.generatedFiles(of: title) ?? [])
         case .hasVolume(let title): return .flag(FileStatus(ManagedVolume(title, in: paths).directory) != nil)
+        case .bindDirectory(let title): return .text(ManagedVolume(title, in: paths).linkTarget)
         case .archive(let path): return .archive(try pack(path))
         case .realPath(let path): return .text(FilePath.resolved(path))
         case .backupKey(let id, let volume):

@@ -1,9 +1,11 @@
 // The files of a project as its standing orders name them, for `mesh config export`.
 
+import Applications
 import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Planning
 import SystemIO
 import Volumes
 import Workloads
@@ -69,10 +71,11 @@ package struct ProjectExport {
             return notes.append("no reachable host has the files of \(names)")
         }
         let taken: [String: [UInt8]] = Dictionary(entries.map { ($0.path, $0.content) }) { first, _ in first }
-        guard archive.entries.allSatisfy({ taken[$0.path] ?? $0.content == $0.content }) else {
+        let current: [FileArchive.Entry] = withEdits(archive.entries, of: specs, in: source.directory)
+        guard current.allSatisfy({ taken[$0.path] ?? $0.content == $0.content }) else {
             return notes.append("an earlier version of these files is deployed for \(names)")
         }
-        entries += archive.entries
+        entries += current
         sources.append(source)
         var seen: Set<ProjectDirectory> = []
         for files in specs.flatMap(\.projectDirectories) where seen.insert(files).inserted {
@@ -89,6 +92,31 @@ package struct ProjectExport {
             }
         }
         notes += source.fixedPaths.compactMap { note(onFixed: $0, in: archive) }
+    }
+
+    /// A restart delivers edited files in the orders, and leaves the archive as it was applied.
+    private func withEdits(_ applied: [FileArchive.Entry], of specs: [WorkloadSpec], in directory: String)
+        -> [FileArchive.Entry]
+    {
+        var edited: [FileArchive.Entry] = applied
+        for spec in specs {
+            for origin in spec.fileOrigins {
+                let inside: String = MountRoles.whole(
+                    MountRoles.relative(origin.path, to: spec.sourceDirectory), in: "/" + directory)
+                let paths: [String] = [
+                    AppliedSources.outsideDirectory + origin.path, String(inside.dropFirst()),
+                ]
+                guard
+                    let index = paths.lazy.compactMap({ path in applied.firstIndex { $0.path == path } })
+                        .first,
+                    let name = spec.typedWithoutPeers.flatMap(origin.carriedName),
+                    let content = spec.files.first(where: { $0.name == name })?.content,
+                    content != applied[index].content
+                else { continue }
+                edited[index].content = content
+            }
+        }
+        return edited
     }
 
     private func note(onFixed path: String, in archive: FileArchive) -> String? {

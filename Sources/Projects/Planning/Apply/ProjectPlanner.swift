@@ -43,6 +43,7 @@ struct ProjectPlanner {
         draft.addFiles(of: workloads.map(\.spec.workload), in: project)
         draft.add(.project(.keepSources))
         try UnusedDirectories(draft).refuseMounts(of: workloads)
+        FormerDirectories(draft, isReceived: project.isReceived).settle(&workloads)
         var homes: VolumeHomes = try findHomes(of: &workloads)
         guard draft.openQuestions.isEmpty else { return }
 

@@ -2,7 +2,7 @@ import Applications
 import Workloads
 
 extension WorkloadSpec {
-    var sourceDirectory: String { MountRoles.whole("..", in: source) }
+    package var sourceDirectory: String { MountRoles.whole("..", in: source) }
 
     /// A path of this spec, relative to the directory of its file.
     private func pathInProject(_ path: String) -> String {

@@ -38,6 +38,10 @@ package struct LeftoverChoice {
         case used
         /// The container is the only reference to a volume that stays.
         case holdsVolume(String)
+        /// The container's own files have data in this directory.
+        case holdsFiles(String)
+        /// docker can't remove the volume of a container that stays.
+        case containerStays
     }
 
     package private(set) var removedContainers: [ComposeContainer] = []
@@ -45,12 +49,19 @@ package struct LeftoverChoice {
     package private(set) var keptContainers: [(name: String, reason: Reason)] = []
     package private(set) var keptVolumes: [(name: String, reason: Reason)] = []
 
+    /// Whether only volumes that were never imported stay, with their containers.
+    package var isComplete: Bool {
+        keptVolumes.allSatisfy { $0.reason == .notImported }
+            && keptContainers.allSatisfy { if case .holdsVolume = $0.reason { true } else { false } }
+    }
+
     /// - Parameters:
     ///   - runs: the last run of each container at the time of the copy.
     ///   - meshVolumes: the volumes that mesh has on any host.
+    ///   - ownData: a directory with data outside the volumes, by the container's id.
     package init(
         containers: [ComposeContainer], volumes: [Volume], runs: [String], imports: [ImportedVolume],
-        meshVolumes: Set<String>
+        meshVolumes: Set<String>, ownData: [String: String] = [:]
     ) {
         let idle: [ComposeContainer] = containers.filter { !$0.isRunning && runs.contains($0.run) }
         for volume in volumes {
@@ -79,6 +90,8 @@ package struct LeftoverChoice {
             }
             if !idle.contains(where: { $0.id == container.id }) {
                 keptContainers.append((container.name, .used))
+            } else if let directory = ownData[container.id] {
+                keptContainers.append((container.name, .holdsFiles(directory)))
             } else if let held {
                 keptContainers.append((container.name, .holdsVolume(held)))
             } else {
@@ -89,7 +102,7 @@ package struct LeftoverChoice {
         for volume in volumes
         where removedVolumes.contains(volume.name) && !remaining.isDisjoint(with: volume.users) {
             removedVolumes.removeAll { $0 == volume.name }
-            keptVolumes.append((volume.name, .used))
+            keptVolumes.append((volume.name, .containerStays))
         }
     }
 

@@ -77,5 +77,5 @@ package struct KnownProject: Hashable {
 
 extension ProjectIdentity {
     /// Whether an earlier release has named the project after the target of a link, and the link's name stands for it now.
-    var isAlias: Bool { name != ProjectIdentity.name(of: writtenName) }
+    package var isAlias: Bool { name != ProjectIdentity.name(of: writtenName) }
 }

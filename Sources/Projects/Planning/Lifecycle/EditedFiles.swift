@@ -59,9 +59,7 @@ struct EditedFiles {
     private func refresh(
         _ origin: FileOrigin, in spec: inout WorkloadSpec, _ configuration: WorkloadConfiguration
     ) throws(PlanRefusal) {
-        let volumes: [Volume] = configuration.programImages.filter { $0.program == origin.program }
-            .flatMap(\.image.volumes)
-        guard case .named(let name)? = volumes.first(where: { $0.target == origin.target })?.source,
+        guard let name = origin.carriedName(in: configuration),
             let path = origin.host == here ? origin.path : counterpart(of: origin.path, in: spec)
         else { return }
         guard let edited = draft.files(.file(path, confinement: origin.confinement)).first else {

@@ -74,6 +74,8 @@ package struct Project {
     package var hasAlerts: Bool = false
     /// Whether the files were sent by ssh, and are not in their place yet.
     package var isStaged: Bool = false
+    /// Whether the files were sent by ssh.
+    package var isReceived: Bool = false
 
     package init(_ workloads: [AppliedWorkload]) { self.workloads = workloads }
 }

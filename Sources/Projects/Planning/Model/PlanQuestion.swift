@@ -24,6 +24,8 @@ package enum PlanQuestion: Hashable {
     case generatedVolume(String)
     /// Whether this host has a volume; answered by `flag`.
     case hasVolume(String)
+    /// The user's directory that this host has last used for a bind's volume; answered by `text`.
+    case bindDirectory(String)
     /// Answered by `archive`, which is nil if the directory is missing.
     case archive(of: String)
     /// A path with its links followed; answered by `text`.

@@ -229,7 +229,10 @@ package struct VolumeExaminer {
         prepares: Bool
     ) -> Bool {
         guard let reason = record.hold?.reason, [.foreign, .missing].contains(reason) else { return false }
-        if prepares || !gate.isInUse, BindLocation(volume, paths).hasMoved(from: record.location, to: origin) { return true }
+        if prepares || !gate.isInUse, BindLocation(volume, paths).hasMoved(from: record.location, to: origin)
+        {
+            return true
+        }
         return reason == .foreign && gate.sighting?.marker == nil && GitCheckout.hasMade(origin)
     }
 

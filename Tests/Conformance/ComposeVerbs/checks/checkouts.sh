@@ -8,6 +8,8 @@ dc up -d
 echo 2 | tee one.conf >key
 (cd / && mesh restart checkouts/db)
 same $'2\n2' dc exec -T db cat /one.conf /run/secrets/key
+mesh config export checkouts exported
+same $'2\n2' cat exported/{one.conf,key}
 
 mkdir -p other && cp -r ../checkouts/{compose.yaml,one.conf,key} other && echo 3 >other/one.conf
 on_b() {

@@ -29,6 +29,11 @@ for option in -vlink_data:/v --volume=link-own-name:/v --mount=type=volume,src=l
     refused "of mesh" docker run --rm -it "$option" busybox true
 done
 
+project tools "volumes: ['data:/data:ro']"
+(cd tools && refused "volume of the project link" dc run --rm -v link_data:/v db true)
+sed -i 's/data: {}/data: {external: true, name: link_data}/' tools/compose.yaml
+(cd tools && refused "volume of the project link" dc up -d)
+
 # Everything else reaches the next docker on the PATH, with its arguments unchanged.
 mkdir next && printf '#!/bin/sh\nprintf "<%%s>" "$@"\n' >next/docker && chmod +x next/docker
 PATH=$STAGE/links:$PWD/next:$PATH

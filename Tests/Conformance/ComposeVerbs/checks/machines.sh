@@ -33,3 +33,17 @@ same "" docker-compose ps -q
 rm docker/config.json
 same laptop saved
 dc down -v
+
+# A project that was applied on the server keeps its bind when a checkout without that data is sent.
+project served "volumes: [./data:/data]" "name: served"
+project checkout "volumes: [./data:/data]" "name: served"
+(cd served && MESH_RUNTIME_DIR=$STAGE/a/runtime MESH_STATE_DIR=$STAGE/a/state MESH_CONFIG_DIR=$STAGE/a/config mesh up -d)
+echo kept >served/data/row
+cd checkout
+export DOCKER_HOST=$remote
+for _ in 1 2; do
+    same kept dc run --rm -T db cat /data/row
+    dc up -d
+    same kept saved
+    dc down
+done

@@ -29,6 +29,11 @@ for link in docker compose plugin; do (
     compose) PATH=$HOME/compose-link:$PATH && dc() { docker-compose "$@"; } ;;
     plugin) ln -s "$STAGE/links/docker-compose" ~/.docker/cli-plugins/ ;;
     esac
+    for verb in stop restart "down -v" logs "ps -q"; do
+        # shellcheck disable=SC2086
+        refused "are in docker" dc $verb
+    done
+    refused "is running" dc run --rm db true
     refused "no import" mesh prune-docker
     says prune-docker mesh apply --from-docker
     same docker saved
@@ -57,6 +62,16 @@ for link in docker compose plugin; do (
     dc up -d
     same next dc exec -T db sh -c 'echo $RELEASE'
     says "nothing changed" dc up -d
+    if [ $link = docker ]; then
+        docker save -o next.tar docker
+        docker import --change 'ENV RELEASE=last' ../tree.tar.gz docker
+        dc up -d
+        docker load -i next.tar
+        dc up -d
+        same next dc exec -T db sh -c 'echo $RELEASE'
+        docker volume create unmoved
+        refused "is a volume of docker" dc run --rm -v unmoved:/v db true
+    fi
 
     mesh eject
     refused "handed to docker" dc up -d
@@ -71,3 +86,23 @@ for link in docker compose plugin; do (
     real docker volume prune --force
     mesh rm compose.yaml
 ); done
+
+# Data outside the volumes, a volume that two projects share, and a project that Compose 1 has named after a link's target.
+PATH=$STAGE/links:$PATH
+real docker import tree.tar.gz verbs:1
+for name in 7 second; do
+    project $name "volumes: [data:/data], network_mode: none"
+    sed -i 's/data: {}/data: {name: media}/' $name/compose.yaml
+    (cd $name && real "$REAL_COMPOSE" up -d)
+done
+real docker exec 7-db-1 sh -c 'busybox mkdir -p /var/lib/app && echo rows >/var/lib/app/app.sqlite'
+real docker stop -t 0 7-db-1 second-db-1
+ln -s 7 current
+(cd current && refused "under the name 7" dc up -d)
+cd 7
+mesh apply --from-docker >moved
+says "has files in /var/lib/app" cat moved
+says "other containers use docker's volume media" cat moved
+refused "7-db-1 is kept, because it has files" mesh prune-docker
+(cd ../second && refused "projects can't share a volume" mesh apply --from-docker)
+dc down -v

@@ -9,6 +9,8 @@ ip link set to-c down
 refused "nothing was changed" dc down -v
 same web dc ps --services --status running web
 refused "may still run on c" dc stop
+refused unreachable dc kill -s HUP db
+refused "may still run on c" dc kill db
 same dead dc ps -a --format '{{.State}}' db
 refused "may still run on c" dc down
 refused "may still run on c" dc down

@@ -32,5 +32,13 @@ ln -sfn releases/4 live
 (cd live && dc restart && same 4 dc exec -T db cat /app/version && save fourth)
 ln -sfn releases/5 live
 (cd live && dc up -d --force-recreate && same 5 dc exec -T db cat /app/version && same none saved)
-(cd releases/6 && dc up -d && same 6 dc exec -T db cat /app/version && dc down)
-same $'third\nfourth' cat releases/{3,4}/var/log/row
+(cd live && save fifth)
+cd releases/6
+same 6 dc run --rm -T db cat /app/version
+says "the bind stays at" dc up -d
+same $'6\nfifth' dc exec -T db cat /app/version /data/row
+dc down
+says "the former directory keeps its files" dc up -d
+same none saved
+dc down
+same $'third\nfourth\nfifth' cat ../{3,4,5}/var/log/row

@@ -6,7 +6,7 @@ earlier() { PATH=$RELEASE:$PATH mesh "$@"; }
 # begin DIRECTORY ROW: starts a project with the earlier release, and saves a row.
 begin() { (cd "$1" && earlier up -d && earlier exec db sh -c "echo $2 >/data/row"); }
 earlier image import "$STAGE/verbs-1" verbs:1
-for directory in {a,b,c}/releases/{1,2,3} my_app my-app templates shop; do
+for directory in {a,b,c,d}/releases/{1,2,3} my_app my-app templates shop; do
     case $directory in */releases/*) directory=${directory%/*}/${directory:0:1}${directory##*/} ;; esac
     project "$directory"
 done
@@ -17,6 +17,7 @@ printf 'COMPOSE_FILE=../compose.yaml\nCOMPOSE_PROJECT_NAME=staging\n' >shop/stag
 ln -s releases/a1 a/current && begin a/current a
 ln -s releases/b1 b/live && begin b/live b && (cd b/live && earlier down)
 for release in c1 c2; do ln -sfn releases/$release c/active && begin c/active $release; done
+ln -s releases/d1 d/current && begin d/current d
 begin my_app underscore
 begin linked file
 begin shop/staging shop
@@ -25,6 +26,9 @@ begin shop/staging shop
 ln -sfn releases/a2 a/current
 (cd a/current && dc up -d && same a saved && same a mesh exec a1/db cat /data/row && same a saved -p a1)
 same a docker exec current-db-1 cat /data/row
+(cd d/current && dc up -d && same d saved)
+refused "may mean any of" docker exec current-db-1 true
+same d docker exec d1-db-1 cat /data/row
 
 ln -sfn releases/b2 b/live
 (cd b/live && dc up -d && same b saved)
@@ -37,4 +41,4 @@ ln -sfn releases/c3 c/active
 (cd my_app && dc up -d && same underscore mesh exec my-app/db cat /data/row)
 (cd linked && dc up -d && same file saved)
 (cd shop/staging && refused "-p shop" dc up -d && same shop saved -p shop)
-mesh rm 'a1/*' 'b1/*' 'c1/*' 'c2/*' 'my-app/*' 'templates/*' 'shop/*'
+mesh rm 'a1/*' 'b1/*' 'c1/*' 'c2/*' 'd1/*' 'my-app/*' 'templates/*' 'shop/*'

@@ -161,7 +161,7 @@ struct ComposePlanTests {
         #expect(plan.workloads.first?.isUnchecked == true)
         #expect(plan.fate("version") == .withoutEffect(.notes))
         #expect(plan.fate("services.web.cpu_shares") == .withoutEffect(.limits))
-        #expect(plan.fate("services.web.tty") == .withoutEffect(.terminals))
+        #expect(plan.fate("services.web.tty") == .asWritten)
         for key in [
             "services.web.restart", "services.web.labels", "services.old", "services.web.volumes",
         ] {

@@ -1,0 +1,97 @@
+// Refuses the commands that would succeed in mesh while the containers or the data that they mean are elsewhere.
+
+import Applications
+import Deployments
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Planning
+import Workloads
+
+struct LocalEngine {
+    private let request: ProjectRequest
+
+    init(_ request: ProjectRequest) { self.request = request }
+
+    /// Nil unless docker's client leads to an engine on this machine that this user may call.
+    var client: DockerClient? {
+        guard !request.has(.ignoreDocker),
+            let socket = try? DockerSettings().endpoint().socket,
+            access(socket, W_OK) == 0 || request.dockerCommand != "docker"
+        else { return nil }
+        return try? DockerClient(unchecked: request.dockerCommand)
+    }
+
+    /// A `stop` that finds no services must not succeed while docker runs the project.
+    func refuseUnmoved(_ outline: ProjectOutline) throws(CommandError) {
+        let name: String = ProjectIdentity.normalized(outline.name)
+        guard request.verb != .ls, !name.isEmpty, let client,
+            !StoredOrders.specs(in: request.paths).keys.contains(where: { $0.namespace == outline.namespace })
+        else { return }
+        let filter: String = "label=com.docker.compose.project=\(name)"
+        // `restart` also starts stopped containers. Those of a project that has been in mesh are leftovers.
+        let countsStopped: Bool =
+            request.verb == .restart
+            && KnownProjects(request.paths).notes(on: outline.namespace).typedDirectory == nil
+        guard
+            client.lists(["ps", "--quiet", "--filter", filter] + (countsStopped ? ["--all"] : []))?.isEmpty
+                == false
+        else { return }
+        throw CommandError(
+            "the containers of \(name) are in docker, not in mesh; nothing was changed",
+            fix: "use \(RealDocker.compose) for this project, or move it with mesh apply --from-docker")
+    }
+
+    /// Compose 1 has named a project after the target of a link, so docker may have this project under another name.
+    func refuseFormerName(of compose: AppliedCompose) throws(CommandError) {
+        let real: String = FilePath.resolved(compose.plan.project.directory)
+        guard !compose.hasExplicitName, real != compose.plan.project.directory, let client,
+            KnownProjects(request.paths).notes(on: compose.plan.namespace).typedDirectory == nil
+        else { return }
+        let label: String = "com.docker.compose.project"
+        let names: [String]? = client.lists([
+            "ps", "--all", "--filter", "label=\(label).working_dir=\(real)", "--format",
+            "{{.Label \"\(label)\"}}",
+        ])
+        let former: String = ProjectIdentity.normalized(
+            real.split(separator: "/").last.map(String.init) ?? "")
+        guard former != compose.plan.project.dockerName, names?.contains(former) == true else { return }
+        throw CommandError(
+            "docker has this directory's project under the name \(former); nothing was changed",
+            fix:
+                "add name: \"\(former)\" to the file and run mesh apply --from-docker, or use --ignore-docker to start without its data"
+        )
+    }
+
+    /// An external volume, or one of `run -v`, is the project's own in mesh. It must not start empty in place of an existing one.
+    func refuseForeignVolumes(of workloads: [AppliedWorkload], in compose: AppliedCompose?)
+        throws(CommandError)
+    {
+        guard let compose, !request.has(.fromDocker), !request.has(.ignoreDocker) else { return }
+        let given: [String] = request.values(.volume).map { String($0.prefix { $0 != ":" }) }
+        let mounted = Set(workloads.flatMap { $0.configuration.namedVolumes() })
+        var names: [String: String] = [:]
+        for volume in compose.plan.project.namedVolumes
+        where volume.isExternal || volume.dockerName == volume.key && given.contains(volume.key) {
+            let title: String = "\(compose.plan.namespace)/\(volume.meshName)"
+            if mounted.contains(title) { names[title] = volume.dockerName }
+        }
+        guard !names.isEmpty else { return }
+        let stored: Set<String> = try KnownProjects(request.paths).volumes()
+        for (title, name) in names.sorted(by: <) where !stored.contains(title) {
+            if let other = try DockerNames(request.paths).volumes.first(where: { $0.names.contains(name) }) {
+                throw CommandError(
+                    "\(name) is a volume of the project \(other.project), and projects can't share a volume; nothing was changed",
+                    fix:
+                        "run the program in \(other.project), use mesh volume backup \(other.title), or share a bind"
+                )
+            }
+            guard client?.lists(["volume", "ls", "--quiet"])?.contains(name) == true else { continue }
+            throw CommandError(
+                "\(name) is a volume of docker, and would start empty in mesh; nothing was changed",
+                fix: "import it with mesh apply --from-docker, or start empty with mesh apply --ignore-docker"
+            )
+        }
+    }
+}

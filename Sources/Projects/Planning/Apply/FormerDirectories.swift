@@ -1,0 +1,38 @@
+// Keeps a writable bind at its directory when the project is applied from a checkout that has none of the bind's files.
+
+import Applications
+import Identity
+import Workloads
+
+struct FormerDirectories {
+    private let draft: PlanDraft
+    /// A project that arrives by ssh is in a directory that the user hasn't chosen.
+    private let isReceived: Bool
+
+    init(_ draft: PlanDraft, isReceived: Bool) {
+        self.draft = draft
+        self.isReceived = isReceived
+    }
+
+    func settle(_ workloads: inout [AppliedWorkload]) {
+        let ordered = Set(
+            draft.facts.specs.flatMap { spec in spec.mounts.map { spec.title(ofVolume: $0.volume) } })
+        for (index, workload) in workloads.enumerated() {
+            for (number, mount) in workload.spec.mounts.enumerated() where mount.isRedirected {
+                let volume: String = workload.spec.title(ofVolume: mount.volume)
+                guard let path = mount.origin?.path, !path.isEmpty,
+                    let former = draft.text(.bindDirectory(volume)), former != path,
+                    draft.exists(former), draft.text(.realPath(former)) != draft.text(.realPath(path))
+                else { continue }
+                let isKept: Bool =
+                    draft.state(of: path) != .filled && (isReceived || ordered.contains(volume))
+                if isKept { workloads[index].spec.mounts[number].origin?.path = former }
+                let note: String =
+                    isKept
+                    ? "note: \(path) has no files, so the bind stays at \(former)"
+                    : "note: \(path) replaces \(former) as a bind; the former directory keeps its files"
+                if !draft.plan.notes.contains(note) { draft.plan.notes.append(note) }
+            }
+        }
+    }
+}

@@ -1,0 +1,49 @@
+import Applications
+import Identity
+import SeededInput
+import Testing
+import Workloads
+
+@testable import Planning
+
+@Suite("The project that a command means")
+struct ProjectChoiceTests {
+    private func earlier(_ namespace: String) -> KnownProject {
+        KnownProject(namespace: namespace, specs: [], recorded: nil)
+    }
+
+    @Test(
+        "two names never share a namespace, and a name keeps its namespace",
+        arguments: 1...20 as ClosedRange<UInt64>)
+    func separation(seed: UInt64) throws {
+        let long = String(repeating: "a", count: 70)
+        let spellings = [
+            "my_app", "my-app", "My.App", "myapp", "my__app", "my-app_", "блог", "商店", long, long + "b",
+        ]
+        var random = SplitMix(state: seed)
+        var projects: [KnownProject] = []
+        var namespaces: [String: String] = [:]
+        for _ in 0..<30 {
+            let spelling = spellings[Int(random.next() % UInt64(spellings.count))]
+            let identity = try ProjectChoice(writtenName: spelling).identity(among: projects)
+            let former = namespaces.updateValue(
+                identity.namespace, forKey: ProjectIdentity.name(of: spelling))
+            #expect(former ?? identity.namespace == identity.namespace, "\(spelling)")
+            #expect(WorkloadName.isLabel(identity.namespace))
+            if former == nil { projects.append(KnownProject(identity, .recorded)) }
+        }
+        #expect(Set(namespaces.values).count == namespaces.count, "\(namespaces)")
+    }
+
+    @Test("a project that an earlier release has named after a link's target keeps its namespace")
+    func linkTarget() throws {
+        var choice = ProjectChoice(writtenName: "current", typedDirectory: "/srv/current")
+        choice.resolved = .init(name: "102", directory: "/srv/releases/102")
+        choice.otherReleases = ["100", "101"].map { .init(name: $0, directory: "/srv/releases/\($0)") }
+        #expect(try choice.identity(among: []).namespace == "current")
+        let identity = try choice.identity(among: [earlier("101")])
+        #expect(identity.namespace == "101" && identity.name == "current")
+        #expect(try choice.identity(among: [earlier("101"), earlier("102")]).namespace == "102")
+        #expect(throws: PlanRefusal.self) { try choice.identity(among: [earlier("100"), earlier("101")]) }
+    }
+}
