@@ -119,7 +119,7 @@ struct PreparedRun {
         var configuration: WorkloadConfiguration = PreparedRun.withoutServing(given)
         configuration.hasInit = spec.hasInit
         if isSent { try receiveFiles(of: spec) }
-        let mounts: [Mount] = (isSent ? spec : StoredOrders.spec(of: run.name, in: paths))?.mounts ?? []
+        let mounts: [Mount] = (isSent ? spec : StoredOrders.spec(of: run.name, in: paths) ?? spec).mounts
         if let variable = binds(of: configuration, among: mounts).variable { putenv(strdup(variable)) }
         if isSent, !spec.images.isEmpty {
             setenv(MeshPaths.orderedImageName, spec.images.text, 1)

@@ -115,7 +115,7 @@ final class RunPreparation: ProjectSource {
         var files: AppliedFiles = project.files
         // Another host needs the digest of the image, and the roles of the mounts.
         if let name = files.service(called: service)?.spec.workload,
-            DomainHosts.running(paths) != nil
+            project.received != nil || DomainHosts.running(paths) != nil
                 || StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec != nil
         {
             try files.takeImages(in: paths, pulling: [name])

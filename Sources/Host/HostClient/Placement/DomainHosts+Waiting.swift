@@ -212,6 +212,11 @@ extension DomainHosts {
                     "waits for \(held.workload), which cannot start: \(held.reason)",
                     fix: held.advice.joined(separator: "; "))
             }
+            // The former instance keeps running while the runner can't store the new one, as on a full disk.
+            if scope == .host, let refusal = answers.first?.refusal, refusal.kind == .obstacle {
+                return .failed(
+                    "cannot start: \(refusal.reason)", fix: "the runner retries by itself; see mesh ps")
+            }
             guard let waitReason, waitReason.isStuck else { return nil }
             return .failed("waits \(try wording(of: waitReason))", fix: fix)
         }

@@ -51,8 +51,10 @@ struct RunPlanner {
         guard let host = try otherHost() else {
             try refuseMissingData()
             if let project = intent.project { draft.addFiles(of: [name], in: project) }
-            return draft.add(
-                .project(.runOnce(PlannedRun(name: name, host: nil, spec: spec(of: intent.workload)))))
+            var own: WorkloadSpec = spec(of: intent.workload)
+            // Without an order the binds are at their paths, except for a project whose data may not be where ssh has put it.
+            if intent.project?.isReceived != true { own.mounts = [] }
+            return draft.add(.project(.runOnce(PlannedRun(name: name, host: nil, spec: own))))
         }
         var sent: WorkloadSpec?
         if intent.project != nil, draft.defect != .runsAppliedVersion { sent = try spec(for: host) }
