@@ -75,9 +75,19 @@ package struct OrderedRun {
             if polled[1].isReady, let end = try takeReport() {
                 for index in outputs.indices { outputs[index].drain() }
                 input?.reviewOffer()
+                try checkOutputs()
                 return end
             }
+            try checkOutputs()
         }
+    }
+
+    /// A program whose output can't be written would block forever, or succeed although that output is lost.
+    private func checkOutputs() throws(CommandError) {
+        // A terminal that has hung up reports EIO, and the program then gets SIGHUP.
+        guard let code = outputs.compactMap(\.writeError).first(where: { $0 != EIO }) else { return }
+        throw CommandError(
+            "cannot write the program's output: \(errorText(code))", fix: "check where it is redirected to")
     }
 
     private func passSignals() {

@@ -12,6 +12,8 @@ struct StreamRelay {
     /// Nil once the program has read, and for any other stream than standard input.
     private var offer: InputOffer?
     private var watch: ReadWatch?
+    /// The error of the write that ended the relay, if any.
+    private(set) var writeError: Int32?
 
     init(from source: Int32, to sink: Int32, endsSink: Bool) {
         self.source = source
@@ -82,8 +84,7 @@ struct StreamRelay {
             if count < 0, errno == EINTR { continue }
             if count < 0, errno == EAGAIN { return }
             guard count > 0 else {
-                // Nobody reads any more.
-                waiting = []
+                (waiting, writeError) = ([], errno)
                 return end()
             }
             waiting = waiting.dropFirst(count)

@@ -14,6 +14,7 @@ same "33 /bin x" docker container exec -u 33 -w /bin -e A=x link-db-1 sh -c 'ech
 echo row | docker exec -i "$id" sh -c 'cat >/data/row'
 echo unread | same "" docker exec "$id" cat
 docker exec link-db-1 sh -c 'exit 3' || same 3 echo $?
+for count in 1 999999; do refused "No space left" sh -c "timeout 60 docker exec link-db-1 busybox seq $count >/dev/full"; done
 docker cp "$id:/data/row" copied
 docker cp copied link-front:/copied
 same row docker exec link-front cat /copied
