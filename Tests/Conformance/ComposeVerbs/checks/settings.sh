@@ -45,7 +45,7 @@ for name in $(listed Followed); do (
         same http://proxy.test:3128 dc run --rm -T db sh -c 'echo $http_proxy'
         rm docker/config.json
         ;;
-    # These need a registry. RegistryAccessTests and UpdateAccessTests cover them.
+    # These need a registry. UpdateAccessTests covers the logins and proxies.
     auths | credsStore | credHelpers | DOCKER_AUTH_CONFIG | *_PROXY) ;;
     COMPOSE_PROJECT_NAME) COMPOSE_PROJECT_NAME=settings-other dc down -v ;;
     COMPOSE_FILE | COMPOSE_PATH_SEPARATOR)

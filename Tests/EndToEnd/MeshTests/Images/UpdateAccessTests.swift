@@ -155,5 +155,22 @@ struct UpdateAccessTests {
         try await expectLogin(in: ["access"], site)
         try await site.type(a, "rm", "compose.yaml")
         try await expectLogin(in: [], site)
+        try await site.shell(
+            a,
+            """
+            pull() { mesh image pull 127.0.0.1:5001/private:1; }
+            if pull; then exit 1; fi
+            login='{"auths": {"127.0.0.1:5001": {"auth": "YW5uYTpzZWNyZXQ="}}}'
+            (export DOCKER_AUTH_CONFIG="$login" && pull)
+            export DOCKER_CONFIG=$PWD/login PATH=$PWD/login:$PATH
+            mkdir login
+            echo "$login" >login/config.json
+            pull
+            echo '{"credHelpers": {"127.0.0.1:5001": "test"}}' >login/config.json
+            echo '{"Username": "anna", "Secret": "secret"}' >login/answer
+            printf '#!/bin/sh\\ncat %s\\n' "$PWD/login/answer" >login/docker-credential-test
+            chmod +x login/docker-credential-test
+            pull
+            """)
     }
 }
