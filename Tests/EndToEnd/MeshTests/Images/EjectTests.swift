@@ -130,7 +130,7 @@ struct EjectTests {
         try await docker.type("docker-compose", "stop")
         try await docker.type("mesh", "apply")
         #expect(try await order(docker, inMesh) == "3")
-        for (options, advice) in [([], "--replace"), (["--replace"], "docker compose down")] {
+        for (options, advice) in [([], "--replace"), (["--replace"], "docker rm --force")] {
             let refused = try await docker.run(["mesh", "eject"] + options)
             #expect(refused.ending == .exited(1) && refused.error.contains(advice), "\(refused)")
         }
