@@ -1,6 +1,6 @@
 """Sequences that vary where and how a command is typed: directories, links, project names and variables.
 
-Between the commands a sequence edits mounted files, moves a link and renames a service. It also keeps one-off runs open.
+Between the commands a sequence edits mounted files, moves a link, renames a service and keeps one-off runs open.
 """
 
 import json
@@ -58,7 +58,8 @@ class PlaceSession(Session):
             self.write(f"{checkout}/sub/.env", "TAG=sub\n")
         self.write("main#/test.env", "TAG=test\nCOMPOSE_PROJECT_NAME=test#\n")
         self.write("main#/choice.env", "COMPOSE_FILE=main#/compose.yaml\nCOMPOSE_PROJECT_NAME=test#\n")
-        self.write("main#/envs/staging/.env", "COMPOSE_FILE=../../compose.yaml\nCOMPOSE_PROJECT_NAME=staging#\nTAG=st\n")
+        self.write("main#/envs/staging/.env",
+                   "COMPOSE_FILE=../../compose.yaml\nCOMPOSE_PROJECT_NAME=staging#\nTAG=st\n")
         self.path("linked#/compose.yaml").symlink_to(self.path("templates/stack.yaml"))
         self.path("templates").mkdir()
         self.path("current#").symlink_to(self.spelled("releases/1#"))
@@ -89,7 +90,8 @@ class PlaceSession(Session):
             front = service(self.front, checkout) | {"depends_on": ["db"], "ports": ["127.0.0.1:${PORT}:80"]}
             document = {"services": {"db": database, self.front: front}, "volumes": {"data": {}},
                         "secrets": {"key": {"file": "./key"}}, "x-mesh": {"shared": [str(self.journal)]}}
-            self.write(f"{checkout}/compose.yaml", json.dumps(document | ({"name": "site#"} if checkout == "named#" else {})))
+            name = {"name": "site#"} if checkout == "named#" else {}
+            self.write(f"{checkout}/compose.yaml", json.dumps(document | name))
 
     def change(self, action: str) -> None:
         kind, _, name = action.partition(" ")
@@ -106,7 +108,8 @@ class PlaceSession(Session):
 
     def words(self, words: list[str]) -> list[str]:
         variables = [f"PWD={self.path(self.place.directory)}", f"PORT={self.port}", *self.place.variables]
-        return [*self.stage.linked_start, *map(self.spelled, [*variables, *self.stage.linked, *self.place.options]), *words]
+        start = [*variables, *self.stage.linked, *self.place.options]
+        return [*self.stage.linked_start, *map(self.spelled, start), *words]
 
     def run(self, words: list[str]) -> subprocess.CompletedProcess[str]:
         return subprocess.run(self.words(words), cwd=self.path(self.place.directory), stdin=subprocess.DEVNULL,

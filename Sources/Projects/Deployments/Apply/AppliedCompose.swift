@@ -154,7 +154,9 @@ package struct AppliedCompose {
 
     /// Two directories may have the same name by chance, and the project in one would lose its workloads or data to the other.
     package func refuseOutsiders(in paths: MeshPaths) throws(CommandError) {
-        guard !hasExplicitName, known.typedDirectory != typedDirectory else { return }
+        guard !hasExplicitName, !known.identity.isAlias, known.typedDirectory != typedDirectory else {
+            return
+        }
         for (name, spec) in kept(in: paths) where spec.source != source {
             let directory: String = FilePath.directory(of: spec.source)
             let ownName: String = directory.split(separator: "/").last.map(String.init) ?? ""

@@ -30,7 +30,7 @@ extension ComposeDirectory {
             choice.resolved = ProjectChoice.Reading(
                 name: earlier.text, directory: earlier.isExplicit ? nil : real.directory)
             if !typed.isExplicit, earlier.text != typed.text {
-                choice.otherReleases = releases(beside: real.directory)
+                (choice.otherReleases, choice.linkTarget) = (releases(beside: real.directory), real.directory)
             }
         }
         // A separate value keeps the files of this reading out of the project's inputs.

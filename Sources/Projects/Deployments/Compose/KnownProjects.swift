@@ -49,9 +49,17 @@ package struct KnownProjects {
         known.removeAll { $0.identity.namespace != identity.namespace }
         var project: KnownProject = known.first ?? KnownProject(identity, .recorded)
         project.identity = identity
+        // Once the link has moved on, only this record may tell which project it has meant.
+        if identity.isAlias, KnownProjects.ofOtherMachine == nil, project.typedDirectory == nil,
+            choice.linkTarget != nil
+        {
+            var notes: LocalNotes = notes(on: identity.namespace)
+            notes.typedDirectory = choice.typedDirectory
+            try? record(identity, notes)
+        }
         guard !refusesEjected || !project.isEjected else {
             throw CommandError(
-                "\(identity.name) was handed to docker, but this command leads to mesh; nothing was changed",
+                "\(identity.name) is in docker, after an eject or a failed import, but this command leads to mesh; nothing was changed",
                 fix:
                     "use \(RealDocker.compose) for docker's project, or mesh apply to resume with mesh's older data"
             )

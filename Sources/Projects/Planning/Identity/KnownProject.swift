@@ -22,7 +22,7 @@ package struct KnownProject: Hashable {
     package var typedDirectory: String?
     /// Whether the project has orders or data. Another name may take the namespace otherwise.
     package var isInUse: Bool = true
-    /// Whether `mesh eject` has handed the project to docker since it was last applied.
+    /// Whether `mesh eject` or a failed import has left the project in docker since it was last applied.
     package var isEjected: Bool = false
 
     package init(_ identity: ProjectIdentity, _ evidence: Evidence) {

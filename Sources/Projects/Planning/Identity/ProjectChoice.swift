@@ -27,11 +27,13 @@ package struct ProjectChoice {
     }
 
     private let writtenName: String
-    private let typedDirectory: String?
+    package let typedDirectory: String?
     /// The reading with all links followed; nil if the path has no links.
     package var resolved: Reading?
     /// The readings of the other directories in `releases`, if a link leads to one of them.
     package var otherReleases: [Reading] = []
+    /// The target of the link that names the project; nil if the name is explicit.
+    package var linkTarget: String?
     /// The name without the variables that earlier releases ignored; nil if none of them is set.
     package var nameWithoutVariables: String?
 
@@ -63,14 +65,19 @@ package struct ProjectChoice {
         if let found = try earlierProject(read: [resolved].compactMap { $0 }, among: projects) {
             return found
         }
+        // The links of many applications are called `current`, and earlier releases have kept their projects apart.
         let named: [KnownProject] = projects.filter {
-            $0.identity.name == name || $0.wasCreated(as: writtenName)
+            $0.identity.name == name
+                && !(linkTarget != nil && $0.identity.isAlias && $0.typedDirectory != nil)
+                || $0.wasCreated(as: writtenName)
                 || $0.identity.namespace == name && name != ProgramName.label($0.identity.writtenName)
         }
+        let mayBeOwn: Bool = named.contains { !$0.identity.isAlias && $0.typedDirectory == nil }
+        if !mayBeOwn, let found = try earlierProject(read: otherReleases, among: projects) { return found }
         if let found = try choose(among: named, createdAs: writtenName) {
             return continuing(found, as: writtenName)
         }
-        if let found = try earlierProject(read: otherReleases, among: projects) { return found }
+        try refuseEarlierVersions(among: projects)
         try refuseNamesake(among: projects)
 
         var identity = ProjectIdentity(writtenName: writtenName)
@@ -144,6 +151,25 @@ package struct ProjectChoice {
             "\(name) may mean any of the projects \(names.joined(separator: ", ")), which an earlier release has "
                 + "created; nothing was changed",
             fix: "choose the project with -p NAME, or with name: in the compose file", exitCode: 2)
+    }
+
+    /// A link may have moved from `crm-1.0` to `crm-1.1`. The earlier project may also be unrelated, so the user has to decide.
+    private func refuseEarlierVersions(among projects: [KnownProject]) throws(PlanRefusal) {
+        guard let linkTarget else { return }
+        func stem(_ name: String) -> String { ProgramName.label("a" + name).filter(\.isLetter) }
+        let parent: String = MountRoles.whole("..", in: linkTarget)
+        let names: [String] = projects.filter { project in
+            project.isInUse && project.identity.followsLinks && !project.identity.isAlias
+                && project.mayComeFrom(parent)
+                && stem(project.identity.namespace) == stem(String(linkTarget.dropFirst(parent.count)))
+        }.map(\.identity.name).sorted()
+        guard let first = names.first else { return }
+        throw .invalid(
+            "\(name) would be a new project, but an earlier release may have created it as "
+                + "\(names.joined(separator: " or ")), after a former target of its link; nothing was changed",
+            fix:
+                "set name: \"\(first)\" in the compose file to keep that data, or use -p \(name) for a new project",
+            exitCode: 2)
     }
 
     /// An earlier release gave this very command another project, whose data the user may expect.

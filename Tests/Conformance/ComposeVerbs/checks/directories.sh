@@ -1,6 +1,7 @@
 #!/bin/bash
 # An explicit name is the same project in any directory, also after a rename. A shared directory name is not.
 # Routes: lone three ssh
+# shellcheck disable=SC2103,SC2164
 project releases/1
 project releases/2
 (cd releases/1 && dc -p site up -d && save first -p site)

@@ -1,6 +1,7 @@
 #!/bin/bash
 # The link `docker` serves exec, cp and logs for mesh's containers, and refuses other commands that name them.
 # Routes: lone three ssh
+# shellcheck disable=SC2016
 cat >compose.yaml <<'END'
 services:
   db: {image: "verbs:1", command: [sh, -c, "echo ready; sleep 9999"], volumes: [data:/data, other:/other]}

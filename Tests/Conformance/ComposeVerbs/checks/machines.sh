@@ -1,6 +1,7 @@
 #!/bin/bash
 # docker's settings choose the machine. Here a command is typed on a laptop that runs a project of the same name itself.
 # Routes: ssh
+# shellcheck disable=SC2164
 remote=$DOCKER_HOST
 unset DOCKER_HOST
 export DOCKER_CONFIG=$PWD/docker

@@ -1,6 +1,7 @@
 #!/bin/bash
 # Follows docs/guides/from-docker.md and leave.md with a real engine, with each of mesh's links installed.
 # Routes: lone
+# shellcheck disable=SC2016,SC2030,SC2031,SC2164
 own_host
 mkdir engine
 "$CHECKOUT/Tests/EndToEnd/Docker/engine" engine >engine.log 2>&1 &

@@ -1,6 +1,7 @@
 #!/bin/bash
 # The layout of Capistrano: a link moves from one release to the next, and each release has a link to the shared data.
 # Routes: lone three
+# shellcheck disable=SC2103,SC2164
 mkdir -p shared/files shared/beside
 for release in 1 2; do
     project releases/$release "volumes: [./files:/data, ../shared/beside:/beside, './code:/code:ro']"

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Each setting in docs/reference/docker-settings.md has the result that its table states.
 # Routes: lone
-# shellcheck disable=SC2016
+# shellcheck disable=SC2013,SC2016
 listed() { sed -n "/^## $1/,/^## /p" "$CHECKOUT/docs/reference/docker-settings.md" | cut -s -d'|' -f2 | grep -o '`[^`]*`' | tr -d '`'; }
 export DOCKER_CONFIG=$PWD/docker
 mkdir docker

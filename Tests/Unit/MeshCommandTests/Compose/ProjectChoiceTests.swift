@@ -45,5 +45,22 @@ struct ProjectChoiceTests {
         #expect(identity.namespace == "101" && identity.name == "current")
         #expect(try choice.identity(among: [earlier("101"), earlier("102")]).namespace == "102")
         #expect(throws: PlanRefusal.self) { try choice.identity(among: [earlier("100"), earlier("101")]) }
+
+        var other = KnownProject(
+            ProjectIdentity(namespace: "201", name: "current", writtenName: "201", followsLinks: true),
+            .recorded)
+        (other.typedDirectory, choice.linkTarget) = ("/blog/current", "/srv/releases/102")
+        #expect(try choice.identity(among: [earlier("101"), other]).namespace == "101")
+        #expect(try choice.identity(among: [other]).namespace == "current")
+    }
+
+    @Test("a new version beside a link's former target doesn't start empty unasked")
+    func versions() throws {
+        var choice = ProjectChoice(writtenName: "crm", typedDirectory: "/srv/crm")
+        (choice.resolved, choice.linkTarget) = (
+            .init(name: "crm-1.1", directory: "/srv/crm-1.1"), "/srv/crm-1.1"
+        )
+        #expect(throws: PlanRefusal.self) { try choice.identity(among: [earlier("crm-1-0")]) }
+        #expect(try choice.identity(among: [earlier("wiki-1-0"), earlier("101")]).namespace == "crm")
     }
 }
