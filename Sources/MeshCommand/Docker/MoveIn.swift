@@ -291,6 +291,11 @@ struct MoveIn {
             try executor.run(.change(.stop, WorkloadSelection(workloads)))
             try? engine.clean()
             try record.undo(by: engine.docker, among: containers)
+            // The links must not serve mesh's stopped services and their outdated copies.
+            let projects = KnownProjects(paths)
+            var notes: KnownProjects.LocalNotes = projects.notes(on: namespace)
+            notes.isEjected = true
+            try? projects.record(project.identity, notes)
             return "docker's project runs as before"
         } catch {
             return

@@ -54,10 +54,22 @@ struct DockerCommandLine {
         arguments = Array(leading.operands.dropFirst(count))
     }
 
+    /// The words that may name an image which the command reads.
+    var images: [String] {
+        let operands: [String] = arguments.filter { !$0.hasPrefix("-") }
+        let action: String? = verb == "image" ? operands.first : verb
+        switch action {
+        case "run", "create": return [runLine.image].compactMap { $0 }
+        case "tag": return Array(operands.suffix(2).prefix(1))
+        case "save", "push", "inspect", "history": return Array(operands.dropFirst(verb == "image" ? 1 : 0))
+        default: return []
+        }
+    }
+
     var references: [Reference] {
         let operands: [String] = arguments.filter { !$0.hasPrefix("-") }
         switch verb {
-        case "run", "create", "service create": return runOptions.flatMap(DockerCommandLine.references)
+        case "run", "create", "service create": return runLine.options.flatMap(DockerCommandLine.references)
         case "exec", "logs", "cp":
             // If mesh doesn't know an option, any word may be the container.
             let named: [String] = (try? parsed())?.operands ?? operands
@@ -115,9 +127,10 @@ struct DockerCommandLine {
     }
 
     /// The options with values before the image.
-    private var runOptions: [(name: String, value: String)] {
+    private var runLine: (options: [(name: String, value: String)], image: String?) {
         var (rest, found): (ArraySlice<String>, [(name: String, value: String)]) = (arguments[...], [])
-        while let word = rest.popFirst(), word.hasPrefix("-"), word != "--" {
+        while let word = rest.popFirst() {
+            guard word.hasPrefix("-"), word != "--" else { return (found, word == "--" ? rest.first : word) }
             let isLong: Bool = word.hasPrefix("--")
             let text: Substring =
                 isLong
@@ -132,7 +145,7 @@ struct DockerCommandLine {
                         ? rest.popFirst() ?? "" : String(attached.dropFirst(attached.first == "=" ? 1 : 0))
                 ))
         }
-        return found
+        return (found, nil)
     }
 
     private static func references(in option: (name: String, value: String)) -> [Reference] {

@@ -86,7 +86,8 @@ package struct ImageSource {
         var isGivenUp: Bool = false
         // skopeo goes by the processor that it was built for, and mesh by the kernel's answer.
         let run = try ToolRun.run(
-            ["skopeo", "--override-arch", ImageProcessor.own] + policy + subcommand, isShown: isShown
+            ImageSource.toolPrefix + ["skopeo", "--override-arch", ImageProcessor.own] + policy + subcommand,
+            isShown: isShown
         ) {
             isGivenUp = registry != nil && hasStalled()
             return isGivenUp
@@ -117,6 +118,14 @@ package struct ImageSource {
             return MonotonicTime.awakeMilliseconds() - since > timeout * 1_000
         }
         guard run.hasSucceeded else { throw ImageToolErrors.failure(run.errorOutput, self) }
+    }
+
+    /// The words before skopeo or buildah. Unlike docker, they fail if `DOCKER_CONFIG` has no `config.json`.
+    package static var toolPrefix: [String] {
+        guard let directory = ProcessEnvironment.environment()["DOCKER_CONFIG"],
+            FileStatus(directory + "/config.json") == nil
+        else { return [] }
+        return ["env", "--unset", "DOCKER_CONFIG"]
     }
 
     /// Without a session, skopeo looks for logins in /run/containers, and gives up where root's tools have made that for

@@ -120,7 +120,7 @@ struct Buildah {
     /// buildah looks for a Dockerfile in its caller's directory first.
     private func run(_ words: [String], isShown: Bool = false) throws(CommandError) -> ToolRun {
         try ToolRun.run(
-            [
+            ImageSource.toolPrefix + [
                 "env", "--chdir", directory + "/empty", "buildah", "--registries-conf",
                 directory + "/registries.conf",
             ]

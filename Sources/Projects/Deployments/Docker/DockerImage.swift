@@ -14,6 +14,10 @@ package struct DockerImage {
     /// The names by which docker compose looks for it.
     package var tags: [String]
 
+    package init(name: ImageName, digest: String?, tags: [String]) {
+        (self.name, self.digest, self.tags) = (name, digest, tags)
+    }
+
     /// Fetches the image from another host if this one has never run it. Nil if no host has it.
     package func stored(in paths: MeshPaths) -> StoredImage? {
         let store = ImageStore(paths: paths)

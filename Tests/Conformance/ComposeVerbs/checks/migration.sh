@@ -75,7 +75,7 @@ for link in docker compose plugin; do (
     fi
 
     mesh eject
-    refused "handed to docker" dc up -d
+    refused "is in docker" dc up -d
     real "$REAL_COMPOSE" up -d
     same mesh docker exec "$link-db-1" cat /data/row
     if [ $link = docker ]; then
@@ -107,3 +107,26 @@ says "other containers use docker's volume media" cat moved
 refused "7-db-1 is kept, because it has files" mesh prune-docker
 (cd ../second && refused "projects can't share a volume" mesh apply --from-docker)
 dc down -v
+
+# After a failed import the project is docker's again.
+cd ..
+project failing "volumes: [data:/data], network_mode: none"
+cd failing
+real "$REAL_COMPOSE" up -d
+sed -i 's/sleep/missing/' compose.yaml
+refused "runs as before" mesh apply --from-docker
+real docker exec failing-db-1 sh -c 'echo later >/data/row'
+refused "is in docker" dc stop
+same later docker exec failing-db-1 cat /data/row
+
+# docker's own commands get the image that mesh has built since.
+mkdir ../built && cd ../built
+real docker import ../tree.tar.gz app:latest
+echo 'services: {app: {image: app, build: .}}' >compose.yaml
+echo built >version
+printf 'FROM verbs:1\nCOPY version /\n' >Dockerfile
+mkdir empty
+printf '[storage]\ndriver = "vfs"\ngraphroot = "%s/store"\nrunroot = "%s/run"\n' "$HOME" "$HOME" >~/storage.conf
+# The build must not need a config.json.
+sleep 1 && CONTAINERS_STORAGE_CONF=~/storage.conf DOCKER_CONFIG=$PWD/empty dc build
+same built docker run --rm --network none app cat /version
