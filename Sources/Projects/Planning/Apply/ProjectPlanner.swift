@@ -69,7 +69,9 @@ struct ProjectPlanner {
         stopFormerWriters(of: rollout.newVolumes)
         removeRelays(replacedIn: parts)
         rollout.addOperations()
-        let waits: [PlannedOperation] = options.awaitedNeeds.map { .awaitNeed($0, scope(of: $0.workload)) }
+        let waits: [PlannedOperation] = (options.awaitedNeeds + rollout.needsOfUnchanged).map {
+            .awaitNeed($0, scope(of: $0.workload))
+        }
         if !waits.isEmpty { draft.add(.unlessFailed(nil, subject: nil, waits)) }
         finish(workloads)
         draft.plan.operations += cleanup

@@ -60,6 +60,16 @@ struct Rollout {
 
     var domainSpecs: [WorkloadSpec] { steps.filter { $0.scope == .domain }.map(\.spec) }
 
+    /// docker compose waits for the dependencies of a service that keeps running too, and fails if a job of them fails.
+    var needsOfUnchanged: [Need] {
+        guard options.lifecycle.followsCompose, options.starts else { return [] }
+        let changed = Set(steps.filter { !$0.isSame }.map(\.name))
+        let needs: [Need] = steps.filter(\.isSame).flatMap(\.spec.needs)
+        return Set(needs.filter { $0.condition != .started && changed.contains($0.workload) }).sorted {
+            ($0.workload, $0.condition.rawValue) < ($1.workload, $1.condition.rawValue)
+        }
+    }
+
     // MARK: Steps
 
     /// A workload's key depends on the homes of the whole project, so those are tried out before the first step.
