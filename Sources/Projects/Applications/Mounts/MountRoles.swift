@@ -4,7 +4,7 @@
 //
 //   The first rule that fits holds: the file's `scratch:`, `shared:` and `local:`; parts of the host; binds that can't leave;
 //   instances' own mounts; data; read-only files and the project's read-only directories; other read-only binds. Nested binds with data are one volume, the outermost.
-//   Its name comes from its path relative to the project, so that every checkout of the project gives the same name.
+//   `BindNames` names that volume.
 
 import Identity
 import Primitives
@@ -35,6 +35,10 @@ package struct MountRoles {
 
     package struct Surroundings {
         package var stateDirectory = ""
+        /// The applying host's name; empty outside a domain.
+        package var host: String = ""
+        /// The volumes that any host has, as `NAMESPACE/NAME`.
+        package var storedVolumes: Set<String> = []
         /// The standing orders of all projects.
         package var standing: [WorkloadSpec] = []
         /// The hosts that run each standing workload.
@@ -49,7 +53,7 @@ package struct MountRoles {
 
         package init() {}
 
-        fileprivate func resolve(_ path: String) -> String { binds.resolved(path) }
+        func resolve(_ path: String) -> String { binds.resolved(path) }
     }
 
     /// The mounts of each service, in the order of the services.
@@ -74,7 +78,8 @@ package struct MountRoles {
         for service in services { surroundings.binds.add(service.configuration, service.spec) }
         for case let path? in mounts.joined().map(\.path) { try surroundings.binds.refuseEscape(of: path) }
         for directory in Set(services.map(\.spec.directory)) {
-            standingRoots[directory] = BindRoots(findStandingRoots(in: directory), surroundings.binds)
+            let roots: [Root] = BindNames(services, surroundings).existingRoots(in: directory)
+            standingRoots[directory] = BindRoots(roots, surroundings.binds)
         }
         let marks: [Mark] = try marks()
         for (index, service) in services.enumerated() {
@@ -288,46 +293,7 @@ package struct MountRoles {
 
     /// The name of the volume that a new bind of a project gets.
     package static func volumeName(ofBind path: String, in directory: String) -> String {
-        volumeName(ofKey: key(of: path, in: directory))
-    }
-
-    /// A path as every checkout of the project spells it.
-    private static func key(of path: String, in directory: String) -> String {
-        directory != "/" && path.isWithin(path: directory) ? "." + path.dropFirst(directory.count) : path
-    }
-
-    private static func volumeName(ofKey key: String) -> String {
-        let last = (key.split(separator: "/").last ?? "").prefix(40).map {
-            $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") ? $0 : "_"
-        }
-        return "bind-\(String(last))-\(SHA256.hash(Array(key.utf8)).prefix(4).hex)"
-    }
-
-    /// The binds with data of the project's standing orders, at the paths that they have in this checkout.
-    private func findStandingRoots(in project: String) -> [Root] {
-        let namespace: String? = services.first?.spec.workload.namespace
-        return surroundings.standing.filter { $0.workload.namespace == namespace }.flatMap {
-            spec in
-            spec.mounts.flatMap { mount -> [Root] in
-                guard mount.role == .data, let path = mount.path, path.hasSuffix(mount.subpath) else {
-                    return []
-                }
-                let root = String(path.dropLast(mount.subpath.count))
-                // The name tells whether its path was taken relative to a project's directory.
-                var directory: String = root
-                while let slash = directory.lastIndex(of: "/"), slash != directory.startIndex {
-                    directory = String(directory[..<slash])
-                    let key: String = MountRoles.key(of: root, in: directory)
-                    if MountRoles.volumeName(ofKey: key) == mount.volume {
-                        // A file that spells the whole path means the same data in every checkout, too.
-                        return [MountRoles.whole(key, in: project), root].map {
-                            Root(volume: mount.volume, path: $0)
-                        }
-                    }
-                }
-                return [Root(volume: mount.volume, path: root)]
-            }
-        }
+        BindNames.usualName(of: path, in: directory)
     }
 
     private func standingRoot(of path: String, in service: Service) -> Root? {
@@ -338,8 +304,10 @@ package struct MountRoles {
         var roots: [Root] = []
         for (service, own) in zip(services, mounts) {
             for case let path? in own.filter({ $0.role == .data }).map(\.path) {
-                let name: String = MountRoles.volumeName(ofBind: path, in: service.spec.directory)
-                roots.append(standingRoot(of: path, in: service) ?? Root(volume: name, path: path))
+                let taken: Set<String> = standingRoots[service.spec.directory]?.volumes ?? []
+                roots.append(
+                    standingRoot(of: path, in: service)
+                        ?? BindNames.newRoot(at: path, of: service.spec, taken: taken))
             }
         }
         let all = BindRoots(roots.sorted { $0.volume < $1.volume }, surroundings.binds)

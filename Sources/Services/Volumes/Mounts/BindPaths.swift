@@ -43,8 +43,12 @@ package struct BindPaths {
         let current: String = FilePath.resolved(".")
         let path: String = MountRoles.whole(text, in: current)
         let ofProject: String? = namespace.map { "\($0)/\(MountRoles.volumeName(ofBind: path, in: current))" }
-        if let ofProject, all[ofProject] != nil { return ofProject }
         let found: [String] = all.filter { FilePath.resolved($0.value) == FilePath.resolved(path) }.map(\.key)
+        if let ofProject {
+            // Another directory of the project may have the usual name for its own bind.
+            let own: String? = found.filter { $0.hasPrefix(ofProject) }.max()
+            if own != nil || all[ofProject] != nil { return own ?? ofProject }
+        }
         return found.count == 1 ? found[0] : nil
     }
 }

@@ -12,6 +12,8 @@ extension MountRoles.Surroundings {
     package init(_ hosts: [HostStatus], _ paths: MeshPaths) {
         self.init()
         stateDirectory = paths.state
+        host = ImageHost.ownName(paths) ?? ""
+        storedVolumes = Set(hosts.flatMap(\.volumes) + ManagedVolume.all(in: paths).map(\.title))
         standing = StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.map(\.value)
         for host in hosts {
             for slot in host.assignments.keys {

@@ -44,6 +44,20 @@ sed -i "2a\\  old: {$IDLE}" orphans/compose.yaml
 )
 
 [ "$ROUTE" != ssh ] || exit 0
+
+# Two directories hold different services of one project, and each has its own ./data.
+for name in wiki mail; do
+    project $name "volumes: [./data:/data]" "name: homelab"
+    sed -i "s/ db:/ $name:/" $name/compose.yaml
+    (cd $name && dc up -d && dc exec -T $name sh -c "echo $name >>/data/row")
+done
+for order in "wiki mail" "mail wiki"; do
+    for name in $order; do (cd "$name" && dc up -d && same "$name" dc exec -T "$name" cat /data/row); done
+    same wiki docker exec homelab-wiki-1 cat /data/row
+    same $'wiki\nmail' cat {wiki,mail}/data/row
+    dc -p homelab down
+done
+
 project a/namesake
 project b/namesake
 (cd a/namesake && dc up -d && save kept)

@@ -85,6 +85,31 @@ struct MountRolesTests {
         #expect(taken.mounts[0][1].volume.hasPrefix("db_data."))
     }
 
+    @Test("different services in two directories keep their own binds, in every checkout and after down")
+    func separateDirectories() throws {
+        var here = surroundings
+        here.kind = { $0.hasSuffix(".yaml") ? .file : .directory }
+        func apply(_ name: String, in directory: String) throws -> String {
+            let applied = try service(name, ["./data:/data"], in: directory)
+            var spec = applied.spec
+            spec.mounts = try MountRoles([applied], here).mounts[0]
+            here.standing = here.standing.filter { $0.workload != spec.workload } + [spec]
+            here.storedVolumes.insert(spec.title(ofVolume: spec.mounts[0].volume))
+            return spec.mounts[0].volume
+        }
+        let (first, second) = (try apply("wiki", in: "/srv/wiki"), try apply("mail", in: "/srv/mail"))
+        #expect(first != second)
+        #expect(try [apply("wiki", in: "/srv/wiki"), apply("mail", in: "/srv/mail")] == [first, second])
+        #expect(try [apply("mail", in: "/opt/mail"), apply("wiki", in: "/opt/wiki")] == [second, first])
+        #expect(try apply("renamed", in: "/opt/mail") == second)
+        here.standing = []
+        #expect(try [apply("mail", in: "/srv/mail"), apply("wiki", in: "/srv/wiki")] == [second, first])
+
+        here.standing.removeFirst()
+        here.kind = { $0.hasPrefix("/srv/wiki") ? .missing : .directory }
+        #expect(try apply("renamed", in: "/srv/moved") == first)
+    }
+
     @Test("nested binds are one volume, with their readers, and every checkout gives it the same name")
     func nested() throws {
         func mounts(in directory: String) throws -> [Mount] {

@@ -1,0 +1,132 @@
+// Names the volumes that hold the data of binds.
+//
+// The name comes from the bind's path relative to the project, so every checkout gives the same name. Several directories may also
+// hold different services of one project, each with its own `./data`. The later bind then gets its service's name as a suffix.
+
+import Identity
+import Primitives
+import Workloads
+
+struct BindNames {
+    typealias Root = BindRoots.Root
+
+    /// A bind with data in a current order.
+    private struct OrderedBind {
+        let spec: WorkloadSpec
+        let origin: Mount.Origin?
+        let root: Root
+        /// The path relative to the project; nil if the file spells an absolute path outside the project.
+        let key: String?
+    }
+
+    private let services: [MountRoles.Service]
+    private let surroundings: MountRoles.Surroundings
+
+    /// - Parameter services: the applied services of one namespace.
+    init(_ services: [MountRoles.Service], _ surroundings: MountRoles.Surroundings) {
+        self.services = services
+        self.surroundings = surroundings
+    }
+
+    static func usualName(of path: String, in directory: String) -> String {
+        name(ofKey: key(of: path, in: directory))
+    }
+
+    /// - Parameter taken: the volumes that the project already uses for other directories.
+    static func newRoot(at path: String, of spec: WorkloadSpec, taken: Set<String>) -> Root {
+        let usual: String = usualName(of: path, in: spec.directory)
+        return Root(volume: taken.contains(usual) ? separateName(of: path, spec) : usual, path: path)
+    }
+
+    /// The project's existing binds with data, at the paths that they have in this checkout.
+    func existingRoots(in directory: String) -> [Root] {
+        let applied = Set(services.map(\.spec.workload))
+        let binds: [OrderedBind] = orderedBinds()
+        func isOwn(_ bind: OrderedBind) -> Bool {
+            applied.contains(bind.spec.workload)
+                || surroundings.resolve(bind.spec.directory) == surroundings.resolve(directory)
+        }
+        func inCheckout(_ bind: OrderedBind) -> Root? {
+            bind.key.map { Root(volume: bind.root.volume, path: MountRoles.whole($0, in: directory)) }
+        }
+        let ordered: [Root] = binds.filter(isOwn).compactMap(inCheckout)
+        let orderedPaths = Set(ordered.map(\.path))
+        let own: [Root] =
+            ordered + storedSeparateRoots(in: directory).filter { !orderedPaths.contains($0.path) }
+        let ownPaths = Set(own.map(\.path))
+        // A service that was renamed in another checkout passes its data on.
+        let inherited: [Root] = binds.filter { !isOwn($0) }.compactMap { bind in
+            inCheckout(bind).flatMap {
+                ownPaths.contains($0.path) || isSeparate(bind, from: $0.path) ? nil : $0
+            }
+        }
+        // A file that spells the whole path means the same data in every checkout, too.
+        return own + inherited + binds.map(\.root)
+    }
+
+    private func orderedBinds() -> [OrderedBind] {
+        let namespace: String? = services.first?.spec.workload.namespace
+        return surroundings.standing.filter { $0.workload.namespace == namespace }.flatMap { spec in
+            spec.mounts.compactMap { mount -> OrderedBind? in
+                guard mount.role == .data, let path = mount.path, path.hasSuffix(mount.subpath) else {
+                    return nil
+                }
+                let root = Root(volume: mount.volume, path: String(path.dropLast(mount.subpath.count)))
+                return OrderedBind(spec: spec, origin: mount.origin, root: root, key: BindNames.key(of: root))
+            }
+        }
+    }
+
+    /// The volumes with a suffix that have outlived the orders of the applied services.
+    private func storedSeparateRoots(in directory: String) -> [Root] {
+        services.filter { $0.spec.directory == directory }.flatMap { service in
+            service.configuration.images.flatMap(\.volumes).compactMap { volume -> Root? in
+                guard case .path(let given) = volume.source else { return nil }
+                let path: String = MountRoles.whole(given, in: directory)
+                let name: String = BindNames.separateName(of: path, service.spec)
+                let isStored: Bool = surroundings.storedVolumes.contains(service.spec.title(ofVolume: name))
+                return isStored ? Root(volume: name, path: path) : nil
+            }
+        }
+    }
+
+    /// Whether the bind belongs to a file in another directory of this host, and holds other data than `path` does.
+    private func isSeparate(_ bind: OrderedBind, from path: String) -> Bool {
+        guard bind.key.map(BindNames.name) == bind.root.volume else { return true }
+        guard let origin = bind.origin, origin.host.isEmpty || origin.host == surroundings.host else {
+            return false
+        }
+        return surroundings.kind(bind.spec.source) == .file && surroundings.kind(origin.path) != .missing
+            && surroundings.resolve(origin.path) != surroundings.resolve(path)
+    }
+
+    // MARK: Names
+
+    /// A path as every checkout of the project spells it.
+    private static func key(of path: String, in directory: String) -> String {
+        directory != "/" && path.isWithin(path: directory) ? "." + path.dropFirst(directory.count) : path
+    }
+
+    /// Recovers the relative path from the volume's name, because an order may keep the paths of an earlier checkout.
+    private static func key(of root: Root) -> String? {
+        var directory: String = root.path
+        while let slash = directory.lastIndex(of: "/"), slash != directory.startIndex {
+            directory = String(directory[..<slash])
+            let key: String = key(of: root.path, in: directory)
+            let usual: String = name(ofKey: key)
+            if root.volume == usual || root.volume.hasPrefix(usual + "-") { return key }
+        }
+        return nil
+    }
+
+    private static func name(ofKey key: String) -> String {
+        let last: [Character] = (key.split(separator: "/").last ?? "").prefix(40).map {
+            $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") ? $0 : "_"
+        }
+        return "bind-\(String(last))-\(SHA256.hash(Array(key.utf8)).prefix(4).hex)"
+    }
+
+    private static func separateName(of path: String, _ spec: WorkloadSpec) -> String {
+        "\(usualName(of: path, in: spec.directory))-\(spec.workload.name.prefix(40))"
+    }
+}
