@@ -34,7 +34,7 @@ struct PruneDocker: Command {
         let identity: ProjectIdentity = try known.project(
             for: ProjectChoice(writtenName: try project ?? ManagedNames.project().identity.writtenName)
         ).identity
-        let record = try MoveInRecord(of: identity.namespace, paths, locks: true)
+        var record = try MoveInRecord(of: identity.namespace, paths, locks: true)
         guard let runs = record.runs, !record.isUnfinished else {
             throw CommandError(
                 "this host has completed no import of \(identity.name) from docker; nothing was changed",
@@ -56,7 +56,10 @@ struct PruneDocker: Command {
         let choice = LeftoverChoice(
             containers: containers, volumes: volumes, runs: runs, imports: record.imports,
             meshVolumes: try known.volumes(), ownData: ownData)
-        if !dryRun { try remove(choice, from: engine) }
+        if !dryRun {
+            try remove(choice, from: engine)
+            try record.keepContainerNames(choice.keptContainers.map(\.name))
+        }
         return answer(choice, hasDigests: record.project != nil)
     }
 

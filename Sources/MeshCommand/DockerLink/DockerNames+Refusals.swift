@@ -28,7 +28,7 @@ extension DockerNames {
                     "run up -d once for \(container.project) to record its names"
                 )
             }
-            return leftovers.first { DockerNames.isAny(of: [$0.id], text) }.map {
+            return leftovers.first { DockerNames.isAny(of: [$0.name], text) }.map {
                 (
                     "\(text) is an outdated container of \($0.project); that project runs in mesh",
                     "see mesh prune-docker"

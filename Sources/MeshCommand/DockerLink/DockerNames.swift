@@ -36,8 +36,8 @@ struct DockerNames {
 
     var containers: [Container] = []
     var volumes: [Volume] = []
-    /// The containers that docker has kept after a migration.
-    var leftovers: [(project: String, id: String)] = []
+    /// The ids and names of the containers that docker has kept after a migration.
+    var leftovers: [(project: String, name: String)] = []
 
     init() {}
 
@@ -55,7 +55,8 @@ struct DockerNames {
             for service in outline.services {
                 if let spec = specs[service.workload] { add(service, of: spec, outline, identity) }
             }
-            leftovers += (record.runs ?? []).map { (identity.name, String($0.prefix { $0 != " " })) }
+            let ids: [String] = (record.runs ?? []).map { String($0.prefix { $0 != " " }) }
+            leftovers += (ids + record.containerNames).map { (identity.name, $0) }
             let dockerNames: [String: String] = known.notes(on: identity.namespace).volumeNames
             for title in titles.sorted() where title.hasPrefix(identity.namespace + "/") {
                 let name = String(title.dropFirst(identity.namespace.count + 1))
@@ -131,7 +132,7 @@ extension DockerNames {
         }
         return .object([
             "containers": .list(containers), "volumes": .list(volumes),
-            "leftovers": .list(leftovers.map { texts([$0.project, $0.id]) }),
+            "leftovers": .list(leftovers.map { texts([$0.project, $0.name]) }),
         ])
     }
 

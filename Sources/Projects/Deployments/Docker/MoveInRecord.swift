@@ -17,6 +17,8 @@ package struct MoveInRecord {
     package private(set) var runs: [String]?
     /// docker's volumes that were copied. Earlier releases kept no such list.
     package private(set) var imports: [ImportedVolume] = []
+    /// The names of the imported containers that docker may still have. Earlier releases kept no such list.
+    package private(set) var containerNames: [String] = []
     /// docker's name of the project; nil in a record of an earlier release.
     package private(set) var project: String?
 
@@ -40,6 +42,7 @@ package struct MoveInRecord {
         volumes = json["volumes"].list.compactMap(\.text)
         runs = json["runs"] == .null ? nil : json["runs"].list.compactMap(\.text)
         project = json["project"].text
+        containerNames = json["names"].list.compactMap(\.text)
         imports = json["imports"].list.map {
             ImportedVolume(
                 name: $0["name"].text ?? "", title: $0["title"].text ?? "", digest: $0["digest"].text ?? "")
@@ -63,6 +66,13 @@ package struct MoveInRecord {
         throws(CommandError)
     {
         (runs, self.project, self.imports) = (containers.map(\.run), project, imports)
+        containerNames = containers.map(\.name)
+        try save()
+    }
+
+    /// Forgets the names of all other containers, so that docker's commands can use those names again.
+    package mutating func keepContainerNames(_ names: [String]) throws(CommandError) {
+        containerNames.removeAll { !names.contains($0) }
         try save()
     }
 
@@ -75,7 +85,7 @@ package struct MoveInRecord {
     package mutating func undo(by docker: DockerClient, among containers: [ComposeContainer])
         throws(CommandError)
     {
-        runs = nil
+        (runs, containerNames) = (nil, [])
         try save()
         for container in stopped where containers.contains(where: { $0.id == container.id }) {
             try docker.run(["update", "--restart", container.restart, container.id])
@@ -92,7 +102,7 @@ package struct MoveInRecord {
         let json = JSON.object([
             "stopped": .list(containers), "volumes": .list(volumes.map(JSON.text)),
             "runs": runs.map { .list($0.map(JSON.text)) } ?? .null,
-            "project": project.map(JSON.text) ?? .null,
+            "project": project.map(JSON.text) ?? .null, "names": .list(containerNames.map(JSON.text)),
             "imports": .list(
                 imports.map {
                     .object(["name": .text($0.name), "title": .text($0.title), "digest": .text($0.digest)])

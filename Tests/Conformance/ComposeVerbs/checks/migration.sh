@@ -43,6 +43,10 @@ for link in docker compose plugin; do (
     if [ $link = docker ]; then
         refused "volume of mesh" docker run --rm -v docker_data:/v docker cat /v/row
         refused "outdated container" docker start "$(real docker ps -aq --filter name=docker-db)"
+        mesh down
+        refused "outdated container" docker start docker-db-1
+        refused "outdated container" docker cp docker-db-1:/data/row row
+        dc up -d
         real docker run --rm --network none -v docker_data:/v docker sh -c 'echo late >/v/late'
         refused "docker_data is kept, because its files have changed" mesh prune-docker
         same late real docker run --rm --network none -v docker_data:/v docker cat /v/late
@@ -53,6 +57,9 @@ for link in docker compose plugin; do (
     mesh prune-docker
     same "" real docker volume ls --quiet
     same "" real docker ps --all --quiet
+    mesh down
+    refused "No such container" docker start "$link-db-1"
+    dc up -d
     dc restart
     same $'mesh\ndocker' dc exec -T db cat /data/row /anonymous/row
 
