@@ -146,8 +146,13 @@ struct ServiceControl {
     private func refuseUnknownVolumes(of services: [ProjectOutline.Service]) throws(CommandError) {
         let known = Set(services.flatMap { $0.volumes + $0.anonymousVolumes })
         for service in services where service.isOrphan {
-            let volumes: [String] = project.specs[service.workload]?.typedWithoutPeers?.namedVolumes() ?? []
-            guard let title = volumes.first(where: { !known.contains($0) }) else { continue }
+            guard let spec = project.specs[service.workload] else { continue }
+            // In a domain, mesh carries read-only files in volumes of its own, which hold no data.
+            let generated = Set(spec.generatedVolumes.map(spec.title(ofVolume:)))
+            let volumes: [String] = spec.typedWithoutPeers?.namedVolumes() ?? []
+            guard let title = volumes.first(where: { !known.contains($0) && !generated.contains($0) }) else {
+                continue
+            }
             throw CommandError(
                 "down -v can't tell whether \(title) is external, since the file has no service \(service.name); nothing was changed",
                 fix: "specify all of the project's files with -f, or use down and then mesh volume remove")
