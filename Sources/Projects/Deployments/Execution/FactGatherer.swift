@@ -75,7 +75,14 @@ struct FactGatherer {
             if selection.scope != .host, !own.isSuperset(of: selection.groups.joined()) {
                 try domain.waitUntilHeard()
             }
-        case .update(_, .host), .run: return
+        case .run(let run):
+            let name: WorkloadName = run.workload.spec.workload
+            guard run.followsData, domain.mayOperate(name),
+                StoredOrders.order(PlacementOrder.key(of: name), .host, in: paths)?.spec == nil
+            else { return }
+            try domain.waitUntilHeard()
+            try domain.waitForNewHosts()
+        case .update(_, .host): return
         case .update, .share, .rehome, .start, .down, .discard: try domain.waitUntilHeard()
         }
     }

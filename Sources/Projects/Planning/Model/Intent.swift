@@ -117,6 +117,9 @@ package struct RunIntent {
     /// The option `--local`.
     package var isLocal: Bool = false
 
+    /// Whether the run belongs on the host that has its volumes, or that may get them. Only the domain knows that host.
+    package var followsData: Bool { project != nil && !isLocal && !workload.dataVolumes.isEmpty }
+
     package init(_ workload: AppliedWorkload, of project: Project?) {
         self.workload = workload
         self.project = project

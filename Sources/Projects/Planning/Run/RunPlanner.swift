@@ -45,6 +45,9 @@ struct RunPlanner {
         if intent.project?.isStaged == true {
             draft.plan.operations += [.project(.installFiles), .planAgain]
         }
+        if facts.couldJoin, intent.followsData {
+            draft.plan.operations += [.joinDomain, .planAgain]
+        }
         if intent.project != nil {
             try UnusedDirectories(draft).refuseMounts(of: [intent.workload], exitCode: RunPlanner.exitCode)
         }
@@ -139,6 +142,14 @@ struct RunPlanner {
         // New volumes tie the service to the host on which this run creates them.
         let permitted: [HostStatus] = hosts.filter {
             intent.workload.spec.placement.conditions.allSatisfy($0.meets)
+        }
+        guard
+            !homes.isEmpty || !holders.isEmpty || !permitted.isEmpty
+                || intent.workload.spec.placement.conditions.isEmpty
+        else {
+            throw refusal(
+                "no known host is allowed to run \(name), so its volumes cannot be created",
+                fix: "compare its hosts: key with mesh hosts")
         }
         return homes.isEmpty ? Set((holders.isEmpty ? permitted : holders).map(\.host)) : homes
     }
