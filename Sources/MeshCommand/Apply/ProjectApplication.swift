@@ -194,6 +194,7 @@ final class ProjectApplication: ProjectSource {
         var planned: Project = project.project(of: all)
         planned.absorbed = applied.mounts.absorbed
         planned.departed = departed
+        if !departed.isEmpty { planned.ofOtherFiles = applied.compose?.servicesOfOtherFiles(in: paths) ?? [] }
         planned.neighbours = applied.compose?.networks.others.map(\.workload) ?? []
         planned.hasAlerts = applied.alerts != nil
         return .apply(planned, try options(for: chosen))

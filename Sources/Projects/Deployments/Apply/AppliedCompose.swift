@@ -149,6 +149,7 @@ package struct AppliedCompose {
         var notes: KnownProjects.LocalNotes = projects.notes(on: plan.namespace)
         (notes.typedDirectory, notes.isEjected) = (typedDirectory, isEjected)
         for volume in plan.project.namedVolumes { notes.volumeNames[volume.meshName] = volume.dockerName }
+        for workload in workloads { notes.senderDirectories[workload.spec.workload.name] = received?.origin }
         try projects.record(known.identity, notes)
     }
 
@@ -168,10 +169,7 @@ package struct AppliedCompose {
             // The domain's project may have been applied on another host, from another directory.
             let isOwn = StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec == nil
             // A project that was sent here has another directory than the one that it was first applied from.
-            let hasBinds: Bool = spec.mounts.contains {
-                !$0.isReadOnly && $0.path?.isWithin(path: spec.directory) == true
-            }
-            if let received, !isOwn || !hasBinds || directory == received.directory { continue }
+            if let received, !isOwn || !hasOwnBinds(spec) || directory == received.directory { continue }
             guard isOwn || !isExport && StoredOrders.isSignedHere(name, in: paths) else { continue }
             throw CommandError(
                 "\(spec.source) already uses the project name \(known.identity.name), and owns the workload "
@@ -208,6 +206,25 @@ package struct AppliedCompose {
             (isOfSameFile(spec) || received != nil || ofAllFiles && spec.isOfCompose) && !names.contains(name)
                 && !known.contains(name.name)
         }.map(\.0)
+    }
+
+    /// The project's services that another file may still define.
+    package func servicesOfOtherFiles(in paths: MeshPaths) -> Set<WorkloadName> {
+        let senders: [String: String] = KnownProjects(paths).notes(on: plan.namespace).senderDirectories
+        let others: [(WorkloadName, WorkloadSpec)] = kept(in: paths).filter { name, spec in
+            guard let received else {
+                return FileStatus(spec.source) != nil
+                    && FilePath.resolved(spec.source) != FilePath.resolved(source)
+            }
+            // All directories of the sender become one directory here, so their binds would be mixed.
+            let sender: String = senders[name.name] ?? received.origin
+            return !isOfSameFile(spec) || sender != received.origin && !hasOwnBinds(spec)
+        }
+        return Set(others.map(\.0))
+    }
+
+    private func hasOwnBinds(_ spec: WorkloadSpec) -> Bool {
+        spec.mounts.contains { !$0.isReadOnly && $0.path?.isWithin(path: spec.directory) == true }
     }
 
     /// The file may have moved to another directory, or have got another of compose's default names.

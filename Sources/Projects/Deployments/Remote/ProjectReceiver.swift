@@ -39,7 +39,7 @@ package final class ProjectReceiver {
         ReceivedProject(
             variables: project.variables, top: top, currentTop: isInstalled ? top : staging,
             contexts: coming + "/context", directory: "\(top)/\(project.directory)",
-            identity: project.identity)
+            origin: project.origin, identity: project.identity)
     }
 
     /// Reads standard input to the project's end. Waits while another command has the project.

@@ -16,6 +16,8 @@ package struct ReceivedProject: Sendable {
     let contexts: String
     /// The project's directory in its lasting place.
     let directory: String
+    /// The project's directory on the sending machine.
+    let origin: String
     /// The sender has chosen the project, since only that machine knows the links in the project's path.
     let identity: ProjectIdentity?
 

@@ -185,6 +185,12 @@ struct ProjectPlanner {
                         spec.title(ofVolume: $0.volume)
                     }
                 guard let volume = written.first(where: taken.contains) else { continue }
+                guard options.removesOrphans || !project.ofOtherFiles.contains(name) else {
+                    draft.plan.notes.append(
+                        "warning: a new service shares \(volume) with \(name), which comes from another file and keeps"
+                            + " running; if the new service replaces it, use --remove-orphans")
+                    continue
+                }
                 let cause: String = "it is no longer in the file, and a new service uses \(volume)"
                 orders.append(PlannedOrder(name, .run(spec, isStopped: true, turn: turn), because: cause))
                 draft.plan.notes.append("note: \(name) is stopped, since \(cause)")

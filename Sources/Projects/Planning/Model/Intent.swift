@@ -67,6 +67,8 @@ package struct Project {
     package var absorbed: [String: String] = [:]
     /// The project's services that its files no longer name.
     package var departed: [WorkloadName] = []
+    /// The project's services that another file may still define.
+    package var ofOtherFiles: Set<WorkloadName> = []
     /// Workloads of other projects that share a network with this one.
     package var neighbours: [WorkloadName] = []
     /// The directories in the project that docker would create for each workload's binds.

@@ -43,6 +43,21 @@ sed -i "2a\\  old: {$IDLE}" orphans/compose.yaml
     dc down -v
 )
 
+# A service of another file may share a volume. Only a service that was renamed in the same file gives way.
+for name in first second; do
+    project $name "volumes: [data:/data]" "name: sharing"
+    sed -i "s/ db:/ $name:/" $name/compose.yaml
+    (cd $name && dc up -d)
+done
+sed 's/ second:/ backup:/' second/compose.yaml >second/backup.yaml
+(cd second && dc -f backup.yaml up -d)
+running() { dc -p sharing ps --services | sort | xargs; }
+same "backup first second" running
+sed -i 's/ second:/ third:/' second/compose.yaml
+(cd second && says "sharing/second is stopped" dc up -d)
+same "backup first third" running
+dc -p sharing down
+
 [ "$ROUTE" != ssh ] || exit 0
 
 # Two directories hold different services of one project, and each has its own ./data.
