@@ -34,6 +34,8 @@ package struct PlacementOrder: Hashable, Sendable {
     package var stopTimeout: MonotonicTime.Duration?
     /// The workload is stopped, and this version has never been started.
     package var isUnstarted: Bool = false
+    /// A single instance restarts on its host, so that it keeps its changes to the image's files. For a domain alone.
+    package var restartsInPlace: Bool = false
     /// In the removal of a host: the key id of its issuer. Another machine may take its name later.
     package var hostKeyID: [UInt8]?
     /// In an order that gives a host up: when its last run began, by its own clock, which may have been months ahead.
@@ -148,6 +150,7 @@ extension PlacementOrder {
         static let hostRun: UInt64 = 164
         static let stopTimeout: UInt64 = 166
         static let isUnstarted: UInt64 = 168
+        static let restartsInPlace: UInt64 = 170
     }
 
     package func signed(by key: SigningKeyPair, certificate: Certificate) -> [UInt8] {
@@ -162,6 +165,7 @@ extension PlacementOrder {
         fields.known[Key.hostRun] = hostRun.map { .unsigned($0) }
         fields.known[Key.stopTimeout] = stopTimeout.map { .unsigned($0.milliseconds) }
         if isUnstarted { fields.known[Key.isUnstarted] = .bool(true) }
+        if restartsInPlace { fields.known[Key.restartsInPlace] = .bool(true) }
         if isPause { fields.known[Key.isPause] = .bool(true) }
         let signed = SignedBytes(body: fields.encoded(), context: .placementOrder, signedBy: key)
         return CBOR.array([.bytes(signed.encoded()), .bytes(certificate.encoded)]).encoded()
@@ -256,6 +260,7 @@ extension PlacementOrder {
                 canonical: body, of: "placement order", keys: Key.domain...Key.subject,
                 later: [
                     Key.origin, Key.isPause, Key.hostKeyID, Key.hostRun, Key.stopTimeout, Key.isUnstarted,
+                    Key.restartsInPlace,
                 ]
             )
             .known
@@ -265,6 +270,7 @@ extension PlacementOrder {
             domain: domain, issuedAt: fields.wallTime(Key.issuedAt, "issued at"),
             subject: Subject(fields.item(Key.subject, "subject")))
         isPause = fields.isTrue(Key.isPause)
+        restartsInPlace = fields.isTrue(Key.restartsInPlace)
         setOptions(
             stopTimeout: fields[Key.stopTimeout]?.asUnsigned, isUnstarted: fields.isTrue(Key.isUnstarted))
         hostKeyID = fields[Key.hostKeyID]?.asBytes

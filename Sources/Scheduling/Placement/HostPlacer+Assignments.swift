@@ -54,8 +54,9 @@ extension HostPlacer {
             // If the budget allows no disruption, the replacement starts elsewhere first, as for a single
             // instance.
             let isNeeded = spec.mayMove && budget(of: spec)?.spared == 0
+            let mayOverlap: Bool = spec.mayOverlap && !facts.restartsInPlace.contains(slot.workload)
             isLeaving =
-                isNext && launch?.standing == .ready && (spec.mayOverlap || isNeeded)
+                isNext && launch?.standing == .ready && (mayOverlap || isNeeded)
                 && !facts.volumeWriters.contains(slot.workload) && !prefersThisHost(slot)
                 && canUpdateOnAnotherHost(slot, spec)
             // Never stop a working instance for a version whose image or program is missing here.

@@ -46,6 +46,8 @@ package struct HostPlacer: Sendable {
         /// Workloads whose local instances write to named or anonymous volumes. Updates and pressure never
         /// move them.
         package var volumeWriters: Set<WorkloadName> = []
+        /// Workloads whose current order asks for a restart on the same host.
+        package var restartsInPlace: Set<WorkloadName> = []
         /// Workloads that mount a local project directory. Their first instance prefers this host, where
         /// edits are visible immediately.
         package var withLiveFiles: Set<WorkloadName> = []

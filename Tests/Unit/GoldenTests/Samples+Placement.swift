@@ -111,6 +111,8 @@ extension Samples {
             order.signed(by: given.operatorKey, certificate: given.placement)
         }
         try add("signed-order", orders + [first, second], write: signed, read: given.trust.read)
+        let restart = with(orders[0]) { $0.restartsInPlace = true }
+        try add("order-with-restart-in-place", [restart], write: signed, read: given.trust.read)
         let removal = with(orders[2]) { $0.hostKeyID = filled(1, 16) }
         try add("removal-order", [removal], write: signed, read: given.trust.read)
         try add("give-up-order", [with(orders[2]) { $0.hostRun = 9 }], write: signed, read: given.trust.read)

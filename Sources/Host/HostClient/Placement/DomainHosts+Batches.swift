@@ -19,6 +19,7 @@ extension DomainHosts {
         /// See `PlacementOrder`.
         package var stopTimeout: MonotonicTime.Duration?
         package var isUnstarted: Bool = false
+        package var restartsInPlace: Bool = false
 
         package init(_ subject: PlacementOrder.Subject, expecting expected: PlacementOrder.Subject?) {
             self.subject = subject
@@ -41,6 +42,7 @@ extension DomainHosts {
         for (index, entry) in entries.enumerated() {
             orders[index].issuedAt = time
             (orders[index].stopTimeout, orders[index].isUnstarted) = (entry.stopTimeout, entry.isUnstarted)
+            orders[index].restartsInPlace = entry.restartsInPlace
             requests.append(.stage(try encoded(orders[index]), expecting: entry.expected?.digest ?? 0))
             if let fallback = entry.fallback {
                 var next = PlacementOrder(

@@ -218,6 +218,7 @@ package struct PlanExecutor {
         let entries: [DomainHosts.BatchEntry] = try orders.map { order in
             var entry = DomainHosts.BatchEntry(order.subject, expecting: order.expected)
             (entry.stopTimeout, entry.isUnstarted) = (order.stopTimeout, order.isUnstarted)
+            entry.restartsInPlace = order.restartsInPlace
             switch order.former {
             case .replaced: break
             case .fallback(let subject): entry.fallback = subject

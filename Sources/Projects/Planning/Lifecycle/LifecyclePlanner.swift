@@ -288,6 +288,7 @@ struct LifecyclePlanner {
                 let next: UInt64 = part == name && startsNewTurn(spec, isStopped) ? turn + 1 : turn
                 var order = PlannedOrder(part, .run(spec, isStopped: false, turn: next), because: "start")
                 order.stopTimeout = options.stopTimeout
+                order.restartsInPlace = options.followsCompose && scope == .domain
                 orders.append(order)
             }
         }

@@ -104,6 +104,7 @@ package struct PlannedOrder {
     /// See `PlacementOrder`.
     package internal(set) var stopTimeout: MonotonicTime.Duration?
     package internal(set) var isUnstarted: Bool = false
+    package internal(set) var restartsInPlace: Bool = false
 
     init(_ name: WorkloadName, _ subject: PlacementOrder.Subject, because cause: String) {
         self.name = name

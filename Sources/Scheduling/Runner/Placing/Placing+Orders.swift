@@ -230,6 +230,8 @@ extension Placing {
         case .run(let spec, let isStopped, let turn):
             if !spec.isOutline { trackRun(spec.runID(turn: turn), of: spec.workload) }
             refreshLiveFiles(of: spec)
+            facts.restartsInPlace.remove(spec.workload)
+            if order.restartsInPlace { facts.restartsInPlace.insert(spec.workload) }
             if scope == .domain, spec.composeOrigin?.project.namespace == spec.workload.namespace {
                 spec.composeOrigin?.project.saveIfNew(paths)
             }
