@@ -52,7 +52,7 @@ struct ProjectPlanner {
         guard draft.openQuestions.isEmpty else { return }
         var rollout = Rollout(draft, options)
         rollout.joinProjects(parts.filter { $0.scope == .domain }.map(\.workload.spec), homes)
-        for spec in Need.sorted(kept, by: { $0 }) { rollout.keep(spec, in: scope(of: spec.workload)) }
+        for spec in Need.sorted(kept, by: { $0 }) { try rollout.keep(spec, in: scope(of: spec.workload)) }
         for part in parts { try rollout.add(part.workload, in: part.scope, &homes) }
         try UnusedDirectories(draft).deliverEdits(for: rollout.domainSpecs)
 

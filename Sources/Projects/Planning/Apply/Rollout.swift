@@ -114,11 +114,14 @@ struct Rollout {
     }
 
     /// Starts a workload by its current spec, with the number of instances and the needs that its file has now.
-    mutating func keep(_ applied: WorkloadSpec, in scope: OrderScope) {
+    mutating func keep(_ applied: WorkloadSpec, in scope: OrderScope) throws(PlanRefusal) {
         for name in [applied.workload, applied.workload.portRelay] {
             guard let current = draft.subject(of: name, in: scope), var spec = current.spec else { continue }
             if name == applied.workload {
                 (spec.placement.count, spec.needs) = (applied.placement.count, applied.needs)
+                if current.isStopped, options.starts {
+                    spec = try EditedFiles(draft, scope, checkout: nil).refreshed(spec)
+                }
             }
             if current.isStopped { spec.noteClaims(after: spec, wasStopped: true, at: claimTime) }
             steps.append(step(to: spec, .none, after: current, in: scope))

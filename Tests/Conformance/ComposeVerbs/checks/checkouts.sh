@@ -8,6 +8,12 @@ dc up -d
 echo 2 | tee one.conf >key
 (cd / && mesh restart checkouts/db)
 same $'2\n2' dc exec -T db cat /one.conf /run/secrets/key
+dc stop
+echo 1 >one.conf
+dc up -d --no-recreate
+same 1 dc exec -T db cat /one.conf
+echo 2 >one.conf
+dc restart
 mesh config export checkouts exported
 same $'2\n2' cat exported/{one.conf,key}
 
