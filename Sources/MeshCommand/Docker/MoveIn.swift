@@ -119,9 +119,7 @@ struct MoveIn {
         }
         if record.isUnfinished { return "was stopped for an import that was interrupted" }
         let known: Set<String> = try storedVolumes()
-        let named: String? = project.namedVolumes.first {
-            dockerVolumes.contains($0.dockerName) && !known.contains("\(namespace)/\($0.meshName)")
-        }?.dockerName
+        let named: String? = try missingVolumes().values.min()
         let isNew: Bool = !isCopied && !known.contains { $0.hasPrefix(namespace + "/") }
         let unnamed: String? = isNew ? containers.flatMap(\.mounts).first(where: \.isVolume)?.source : nil
         return (named ?? unnamed).map { "has the volume \($0), which would start empty here" }
@@ -130,26 +128,55 @@ struct MoveIn {
     /// The titles of mesh's volumes, on any host.
     private func storedVolumes() throws -> Set<String> { try KnownProjects(paths).volumes() }
 
+    /// The file's volumes that docker has, by their titles in mesh.
+    private var namedVolumes: [String: String] {
+        let pairs: [(String, String)] = project.namedVolumes.filter { dockerVolumes.contains($0.dockerName) }
+            .map {
+                ("\(namespace)/\($0.meshName)", $0.dockerName)
+            }
+        return Dictionary(pairs) { _, last in last }
+    }
+
+    private func missingVolumes() throws -> [String: String] {
+        let stored: Set<String> = try storedVolumes()
+        return namedVolumes.filter { !stored.contains($0.key) }
+    }
+
     // MARK: Images
 
     /// Takes the very images that the containers have, since a newer one of the same name may not read their data.
     mutating func takeImages(of workloads: [AppliedWorkload]) throws {
         guard
-            !containers.isEmpty || record.runs != nil
-                || project.namedVolumes.contains(where: { dockerVolumes.contains($0.dockerName) })
+            !containers.isEmpty || record.runs != nil || !namedVolumes.isEmpty
         else {
             throw CommandError(
                 "docker has no project \(project.dockerName)",
                 fix: "use -p with a name from \(RealDocker.compose) ls, or omit --from-docker")
         }
-        guard !isCopied || replaces && !isRunningInMesh else {
-            return lines.append("note: docker's project was already imported, so nothing is copied again")
-        }
+        guard !isCopied || replaces && !isRunningInMesh else { return try importRest(of: workloads) }
         guard !isRunningInMesh else {
             throw CommandError(
                 "\(namespace) is already running in mesh; nothing was changed",
                 fix: "run mesh stop '\(namespace)/*', and add --replace")
         }
+        try importImages(of: workloads)
+    }
+
+    /// Imports the volumes that mesh lacks after an earlier import, such as those of another file of the project.
+    private mutating func importRest(of workloads: [AppliedWorkload]) throws {
+        let missing: [String: String] = try missingVolumes()
+        guard !missing.isEmpty else {
+            return lines.append("note: docker's project was already imported, so nothing is copied again")
+        }
+        for name in missing.values { try engine.refuseWriters(to: name, besides: []) }
+        try refuseImported(Array(missing.values))
+        let existing: [WorkloadName: WorkloadSpec] = StoredOrders.specs(in: paths)
+        try importImages(of: workloads.filter { existing[$0.spec.workload] == nil })
+        let imports: [ImportedVolume] = try copyVolumes(missing)
+        try record.add(imports)
+    }
+
+    private mutating func importImages(of workloads: [AppliedWorkload]) throws {
         let store = ImageStore(paths: paths)
         var taken: [String: StoredImage] = [:]
         for workload in workloads {
@@ -192,9 +219,7 @@ struct MoveIn {
                         targets: service.configuration.image.volumes.map(\.target), mounts: mounts))
             }
         }
-        for volume in project.namedVolumes where dockerVolumes.contains(volume.dockerName) {
-            found.namedVolumes["\(namespace)/\(volume.meshName)"] = volume.dockerName
-        }
+        found.namedVolumes = namedVolumes
         found.redirectedVolumes = Set(project.redirectedVolumes.map(\.dockerName))
         found.labelledVolumes = try engine.volumesOfProject()
         found.containers = containers + oneOffs
@@ -248,7 +273,11 @@ struct MoveIn {
     }
 
     mutating func copy(_ plan: MoveInPlan) throws {
-        let volumes: [String: String] = plan.volumes
+        let imports: [ImportedVolume] = try copyVolumes(plan.volumes)
+        try record.finish(containers, of: project.dockerName, imports: imports)
+    }
+
+    private mutating func copyVolumes(_ volumes: [String: String]) throws -> [ImportedVolume] {
         try engine.clean()
         var imports: [ImportedVolume] = []
         for (title, name) in volumes.sorted(by: { $0.key < $1.key }) {
@@ -261,7 +290,7 @@ struct MoveIn {
         }
         try engine.clean()
         try awaitStatus(with: Set(volumes.keys))
-        try record.finish(containers, of: project.dockerName, imports: imports)
+        return imports
     }
 
     /// A home is chosen by the hosts' statuses, which have to show the new volumes first.

@@ -65,8 +65,13 @@ package struct MoveInRecord {
     )
         throws(CommandError)
     {
-        (runs, self.project, self.imports) = (containers.map(\.run), project, imports)
-        containerNames = containers.map(\.name)
+        (runs, self.project, containerNames) = (containers.map(\.run), project, containers.map(\.name))
+        try add(imports)
+    }
+
+    package mutating func add(_ new: [ImportedVolume]) throws(CommandError) {
+        imports =
+            imports.filter { old in !new.contains { $0.title == old.title || $0.name == old.name } } + new
         try save()
     }
 

@@ -115,6 +115,24 @@ refused "7-db-1 is kept, because it has files" mesh prune-docker
 (cd ../second && refused "projects can't share a volume" mesh apply --from-docker)
 dc down -v
 
+# A project in two files is imported one file at a time.
+cd ..
+for name in one two; do
+    project $name "volumes: [data:/data], network_mode: none" "name: halves"
+    sed -i "s/ db:/ $name:/; s/data:/$name:/g" $name/compose.yaml
+    (cd $name && real "$REAL_COMPOSE" up -d && real "$REAL_COMPOSE" exec -T $name sh -c "echo $name >/data/row")
+done
+real docker rm -f halves-two-1
+(cd one && mesh apply --from-docker)
+cd two
+refused "would start empty" dc up -d
+says "is copied" mesh apply --from-docker
+for name in one two; do same $name docker exec halves-$name-1 cat /data/row; done
+says "already imported" mesh apply --from-docker
+mesh prune-docker
+same "" real docker volume ls --quiet --filter name=halves
+dc -p halves down
+
 # After a failed import the project is docker's again.
 cd ..
 project failing "volumes: [data:/data], network_mode: none"
