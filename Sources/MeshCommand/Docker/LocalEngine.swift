@@ -6,6 +6,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Planning
 import Workloads
 
@@ -23,16 +24,18 @@ struct LocalEngine {
         return try? DockerClient(unchecked: request.dockerCommand)
     }
 
-    /// A `stop` that finds no services must not succeed while docker runs the project.
+    /// While docker runs the project, `stop` must not succeed, and `start` must not add a second writer to its binds.
     func refuseUnmoved(_ outline: ProjectOutline) throws(CommandError) {
         let name: String = ProjectIdentity.normalized(outline.name)
-        guard request.verb != .ls, !name.isEmpty, let client,
-            !StoredOrders.specs(in: request.paths).keys.contains(where: { $0.namespace == outline.namespace })
-        else { return }
+        guard request.verb != .ls, !name.isEmpty, let client else { return }
+        let existing: [WorkloadName] = StoredOrders.specs(in: request.paths).keys.filter {
+            $0.namespace == outline.namespace
+        }
+        guard existing.allSatisfy(isStopped) else { return }
         let filter: String = "label=com.docker.compose.project=\(name)"
         // `restart` also starts stopped containers. Those of a project that has been in mesh are leftovers.
         let countsStopped: Bool =
-            request.verb == .restart
+            request.verb == .restart && existing.isEmpty
             && KnownProjects(request.paths).notes(on: outline.namespace).typedDirectory == nil
         guard
             client.lists(["ps", "--quiet", "--filter", filter] + (countsStopped ? ["--all"] : []))?.isEmpty
@@ -41,6 +44,12 @@ struct LocalEngine {
         throw CommandError(
             "the containers of \(name) are in docker, not in mesh; nothing was changed",
             fix: "use \(RealDocker.compose) for this project, or move it with mesh apply --from-docker")
+    }
+
+    private func isStopped(_ name: WorkloadName) -> Bool {
+        OrderScope.allCases.contains {
+            StoredOrders.order(PlacementOrder.key(of: name), $0, in: request.paths)?.subject.isStopped == true
+        }
     }
 
     /// Compose 1 has named a project after the target of a link, so docker may have this project under another name.

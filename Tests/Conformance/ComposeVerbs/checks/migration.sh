@@ -131,6 +131,11 @@ for name in one two; do same $name docker exec halves-$name-1 cat /data/row; don
 says "already imported" mesh apply --from-docker
 mesh prune-docker
 same "" real docker volume ls --quiet --filter name=halves
+# The user stops the project in mesh, and starts docker's containers again.
+dc -p halves stop
+real "$REAL_COMPOSE" up -d
+for verb in stop start restart down; do refused "are in docker" dc $verb; done
+real "$REAL_COMPOSE" down -t 0
 dc -p halves down
 
 # After a failed import the project is docker's again.
