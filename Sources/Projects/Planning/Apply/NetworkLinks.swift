@@ -1,7 +1,7 @@
-// Links services of several projects that share a network: each calls and accepts the other, and knows its names unless its own
-// project has them.
+// Links services that share a network, but aren't applied together: each calls and accepts the other. A service also learns the
+// aliases of another project's services, unless its own project has those names.
 //
-// Before a project starts, the orders of the other projects get the same links, which running sidecars take over. A flow needs
+// Before a project starts, the orders of the other services get the same links, which running sidecars take over. A flow needs
 // both ends, so a service that leaves a network is out of it at once.
 
 import Applications
@@ -32,7 +32,10 @@ package struct NetworkLinks {
         var taken = Set(near.map(\.name) + configuration.names.map { MeshNames.dashed($0.name) })
         var callers: [(WorkloadName, String)] = []
         for member in members {
-            let shared: [NetworkMembership] = member.networks.filter { networks.contains(where: $0.meets) }
+            let isSibling: Bool = member.workload.namespace == own.namespace
+            let shared: [NetworkMembership] = member.networks.filter { theirs in
+                networks.contains { isSibling ? $0.network == theirs.network : theirs.meets($0) }
+            }
             guard let theirs = shared.first, let ours = networks.first else { continue }
             if ours.accepts, theirs.calls {
                 configuration.acceptAllPorts(from: member.workload)
@@ -42,7 +45,8 @@ package struct NetworkLinks {
             if !configuration.calls.contains(where: { $0.target == member.workload }) {
                 configuration.calls.append(.init(target: member.workload, port: nil))
             }
-            for alias in shared.flatMap(\.aliases)
+            // A change of the project's own names would restart the service at its next apply.
+            for alias in isSibling ? [] : shared.flatMap(\.aliases)
             where taken.insert(MeshNames.dashed(alias.lowercased())).inserted {
                 let name: KnownName? = try? ConfigurationGrammar.knownName(
                     "\(alias)=\(member.workload)", namespace: own.namespace)
@@ -57,7 +61,28 @@ package struct NetworkLinks {
         return callers
     }
 
-    /// Adds the missing links to the orders of other projects' workloads.
+    /// Links workloads with the existing services of their project that the command leaves as they are, such as those of another
+    /// profile or file.
+    ///
+    /// - Parameter removed: the services that the command removes.
+    static func linkSiblings(
+        of workloads: inout [AppliedWorkload], besides removed: [WorkloadName] = [], _ draft: PlanDraft
+    ) throws(PlanRefusal) {
+        let links = NetworkLinks(workloads.map(\.spec))
+        let namespaces = Set(links.members.map(\.workload.namespace))
+        let excluded = Set(workloads.map(\.spec.workload) + removed)
+        let siblings = NetworkLinks(
+            draft.facts.specs.filter {
+                namespaces.contains($0.workload.namespace) && !excluded.contains($0.workload)
+            })
+        for index in workloads.indices {
+            let networks: [NetworkMembership] = workloads[index].spec.networks
+            try siblings.link(&workloads[index].configuration, in: networks)
+        }
+        try links.addOrders(for: siblings.members.map(\.workload), draft)
+    }
+
+    /// Adds the missing links to the orders of other workloads.
     func addOrders(for neighbours: [WorkloadName], _ draft: PlanDraft) throws(PlanRefusal) {
         for name in neighbours {
             guard let scope = OrderScope.allCases.first(where: { draft.facts[$0]?.orders[name] != nil }),
@@ -67,16 +92,19 @@ package struct NetworkLinks {
             var after: WorkloadConfiguration = before
             try link(&after, in: spec.networks)
             guard after != before else { continue }
+            let isSibling: Bool = members.contains { $0.workload.namespace == name.namespace }
             guard isStopped || mayChange(spec, in: scope, draft),
                 scope == .host || draft.facts.mayOperate(name)
             else {
+                // A job of the project that has finished needs no link.
+                if isSibling, spec.job.isDeclared { continue }
                 draft.plan.notes.append(
                     "note: \(name) joins this project's network when it is next applied: mesh apply "
                         + "\(spec.source)"
                 )
                 continue
             }
-            draft.plan.linked.append(name)
+            if !isSibling { draft.plan.linked.append(name) }
             spec.statedLaunchVersion = spec.launchVersion
             (spec.compiled, spec.configuration) = (
                 after.encoded(), Array(YAMLText.file(after).utf8) + spec.saltLine
@@ -85,6 +113,7 @@ package struct NetworkLinks {
                 name, .run(spec, isStopped: isStopped, turn: turn), because: "shares a network")
             // `mesh rollback` still leads to the version before its own last change.
             order.former = .unchanged
+            order.isUnstarted = draft.facts[scope]?.orders[name]?.isUnstarted == true
             draft.place([order], in: scope)
             guard !isStopped, !spec.schedule.isSet else { continue }
             var state = AwaitedState(name, scope, .linked)

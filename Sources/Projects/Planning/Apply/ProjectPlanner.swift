@@ -47,6 +47,8 @@ struct ProjectPlanner {
         var homes: VolumeHomes = try findHomes(of: &workloads)
         guard draft.openQuestions.isEmpty else { return }
 
+        let orphans: [WorkloadName] = options.removesOrphans ? project.departed : []
+        try NetworkLinks.linkSiblings(of: &workloads, besides: orphans, draft)
         var directories = ProjectDirectories(draft)
         let parts: [Part] = split(workloads, &directories)
         guard draft.openQuestions.isEmpty else { return }
@@ -59,7 +61,6 @@ struct ProjectPlanner {
         try NetworkLinks(project.workloads.map(\.spec)).addOrders(for: project.neighbours, draft)
         // Hosts that lack a directory refuse its workload, so the files go before the orders.
         if !directories.new.isEmpty { draft.add(.offerFiles(directories.new, isForManagers: false)) }
-        let orphans: [WorkloadName] = options.removesOrphans ? project.departed : []
         let displaced: [WorkloadName] = orphans.filter { isInTheWay($0, of: workloads) }
         var cleanup: [PlannedOperation] = []
         for operation in try removal(of: displaced) {

@@ -51,17 +51,30 @@ struct RunPlanner {
         if intent.project != nil {
             try UnusedDirectories(draft).refuseMounts(of: [intent.workload], exitCode: RunPlanner.exitCode)
         }
+        let workload: AppliedWorkload = try linkedWorkload()
         guard let host = try otherHost() else {
             try refuseMissingData()
             if let project = intent.project { draft.addFiles(of: [name], in: project) }
-            var own: WorkloadSpec = spec(of: intent.workload)
+            var own: WorkloadSpec = spec(of: workload)
             // Without an order the binds are at their paths, except for a project whose data may not be where ssh has put it.
             if intent.project?.isReceived != true { own.mounts = [] }
             return draft.add(.project(.runOnce(PlannedRun(name: name, host: nil, spec: own))))
         }
         var sent: WorkloadSpec?
-        if intent.project != nil, draft.defect != .runsAppliedVersion { sent = try spec(for: host) }
+        if intent.project != nil, draft.defect != .runsAppliedVersion {
+            sent = try spec(of: workload, for: host)
+        }
         draft.add(.project(.runOnce(PlannedRun(name: name, host: host.host, spec: sent))))
+    }
+
+    /// The project's services accept the run's calls. As with docker, they don't call the run by its service's name.
+    private func linkedWorkload() throws(PlanRefusal) -> AppliedWorkload {
+        guard intent.project != nil else { return intent.workload }
+        var linked: [AppliedWorkload] = [intent.workload]
+        for index in linked[0].spec.networks.indices { linked[0].spec.networks[index].accepts = false }
+        try NetworkLinks.linkSiblings(of: &linked, draft)
+        linked[0].spec = intent.workload.spec
+        return linked[0]
     }
 
     private func spec(of workload: AppliedWorkload) -> WorkloadSpec {
@@ -181,12 +194,12 @@ struct RunPlanner {
     // MARK: The spec for another host
 
     /// Nil for a host of an earlier release, which can only run the applied version.
-    private func spec(for host: HostStatus) throws(PlanRefusal) -> WorkloadSpec? {
+    private func spec(of given: AppliedWorkload, for host: HostStatus) throws(PlanRefusal) -> WorkloadSpec? {
         let applied: WorkloadSpec? = facts.domain?.orders[name]?.spec
         let ordered: [Mount] =
             applied?.mounts
             ?? draft.domainSpecs.filter { $0.workload.namespace == name.namespace }.flatMap(\.mounts)
-        var workload: AppliedWorkload = intent.workload
+        var workload: AppliedWorkload = given
         var directories = ProjectDirectories(draft)
         directories.settle(&workload.spec, after: applied, in: .domain)
         for (index, mount) in workload.spec.mounts.enumerated() where mount.isRedirected && mount.path != nil
