@@ -54,7 +54,9 @@ struct LifecyclePlanner {
             try restart(due, in: scope, awaiting: Set(existing)) { spec, isStopped in
                 isStopped || scope == .domain || options.followsCompose && spec.placement.count == .number(1)
             }
-            for name in scopes[scope] ?? [] where options.awaitsHealth && !due.contains(name) {
+            let silent: [HostStatus] = facts[scope]?.view.hosts.filter { !$0.isAlive }.map(\.hostStatus) ?? []
+            for name in scopes[scope] ?? [] where !due.contains(name) {
+                guard options.awaitsHealth || silent.contains(where: { $0.runs(name) }) else { continue }
                 if let spec = draft.spec(of: name, in: scope) {
                     draft.addWaits(for: spec, in: scope, .restarted, options, among: facts.specs)
                 }

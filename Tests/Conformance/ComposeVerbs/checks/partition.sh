@@ -8,6 +8,9 @@ save kept
 ip link set to-c down
 refused "nothing was changed" dc down -v
 same web dc ps --services --status running web
+is_dead() { [ "$(dc ps -a --format '{{.State}}' db)" = dead ]; }
+eventually is_dead
+refused partition/db dc start db
 refused "may still run on c" dc stop
 refused unreachable dc kill -s HUP db
 refused "may still run on c" dc kill db
