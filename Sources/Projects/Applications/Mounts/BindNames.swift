@@ -61,7 +61,34 @@ struct BindNames {
             }
         }
         // A file that spells the whole path means the same data in every checkout, too.
-        return own + inherited + binds.map(\.root)
+        return own + inherited + binds.map(\.root) + storedRootsOfOthers(than: directory)
+    }
+
+    /// The binds of services in other directories, which keep their data after `down`.
+    private func storedRootsOfOthers(than directory: String) -> [Root] {
+        let own = Set(
+            services.compactMap { surroundings.serviceDirectories[$0.spec.workload.name] } + [directory])
+        return Set(surroundings.serviceDirectories.values).subtracting(own).sorted().flatMap { other in
+            paths(in: directory).compactMap { spec, path -> Root? in
+                let theirs: String = MountRoles.whole(BindNames.key(of: path, in: directory), in: other)
+                let name: String = BindNames.usualName(of: path, in: directory)
+                let title: String = spec.title(ofVolume: name)
+                guard theirs != path, surroundings.storedVolumes.contains(title),
+                    surroundings.kind(theirs) != .missing, surroundings.bindDirectory(title) == theirs
+                else { return nil }
+                return Root(volume: name, path: theirs)
+            }
+        }
+    }
+
+    /// The binds of the services that are read from a directory.
+    private func paths(in directory: String) -> [(spec: WorkloadSpec, path: String)] {
+        services.filter { $0.spec.directory == directory }.flatMap { service in
+            service.configuration.images.flatMap(\.volumes).compactMap { volume in
+                guard case .path(let given) = volume.source else { return nil }
+                return (service.spec, MountRoles.whole(given, in: directory))
+            }
+        }
     }
 
     private func orderedBinds() -> [OrderedBind] {
@@ -79,13 +106,18 @@ struct BindNames {
 
     /// The volumes with a suffix that have outlived the orders of the applied services.
     private func storedSeparateRoots(in directory: String) -> [Root] {
-        services.filter { $0.spec.directory == directory }.flatMap { service in
-            service.configuration.images.flatMap(\.volumes).compactMap { volume -> Root? in
-                guard case .path(let given) = volume.source else { return nil }
-                let path: String = MountRoles.whole(given, in: directory)
-                let name: String = BindNames.separateName(of: path, service.spec)
-                let isStored: Bool = surroundings.storedVolumes.contains(service.spec.title(ofVolume: name))
-                return isStored ? Root(volume: name, path: path) : nil
+        paths(in: directory).compactMap { spec, path in
+            let expected: String = spec.title(ofVolume: BindNames.separateName(of: path, spec))
+            let prefix: String = spec.title(ofVolume: BindNames.usualName(of: path, in: directory)) + "-"
+            // The service may have been renamed since its volume was created.
+            let title: String? =
+                surroundings.storedVolumes.contains(expected)
+                ? expected
+                : surroundings.storedVolumes.filter {
+                    $0.hasPrefix(prefix) && surroundings.bindDirectory($0) == path
+                }.min()
+            return title.map {
+                Root(volume: String($0.dropFirst(spec.workload.namespace.count + 1)), path: path)
             }
         }
     }

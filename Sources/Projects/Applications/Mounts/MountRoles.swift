@@ -39,6 +39,10 @@ package struct MountRoles {
         package var host: String = ""
         /// The volumes that any host has, as `NAMESPACE/NAME`.
         package var storedVolumes: Set<String> = []
+        /// The directory of this host that a volume stands for, or stood for before the volume moved.
+        package var bindDirectory: (_ title: String) -> String? = { _ in nil }
+        /// The directory from which this host has last applied each service of the project.
+        package var serviceDirectories: [String: String] = [:]
         /// The standing orders of all projects.
         package var standing: [WorkloadSpec] = []
         /// The hosts that run each standing workload.

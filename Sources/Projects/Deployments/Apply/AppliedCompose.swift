@@ -149,7 +149,12 @@ package struct AppliedCompose {
         var notes: KnownProjects.LocalNotes = projects.notes(on: plan.namespace)
         (notes.typedDirectory, notes.isEjected) = (typedDirectory, isEjected)
         for volume in plan.project.namedVolumes { notes.volumeNames[volume.meshName] = volume.dockerName }
-        for workload in workloads { notes.senderDirectories[workload.spec.workload.name] = received?.origin }
+        let names: [String] = workloads.map(\.spec.workload.name)
+        // A service that has left the file doesn't keep the former checkout's data for itself.
+        let former = Set(names.compactMap { notes.serviceDirectories[$0] })
+        for name in names + notes.serviceDirectories.filter({ former.contains($0.value) }).keys {
+            notes.serviceDirectories[name] = received?.origin ?? plan.project.directory
+        }
         try projects.record(known.identity, notes)
     }
 
@@ -210,7 +215,7 @@ package struct AppliedCompose {
 
     /// The project's services that another file may still define.
     package func servicesOfOtherFiles(in paths: MeshPaths) -> Set<WorkloadName> {
-        let senders: [String: String] = KnownProjects(paths).notes(on: plan.namespace).senderDirectories
+        let senders: [String: String] = KnownProjects(paths).notes(on: plan.namespace).serviceDirectories
         let others: [(WorkloadName, WorkloadSpec)] = kept(in: paths).filter { name, spec in
             guard let received else {
                 return FileStatus(spec.source) != nil

@@ -21,8 +21,8 @@ package struct KnownProjects {
         package var isEjected: Bool = false
         /// docker's names of the volumes, by mesh's names.
         package var volumeNames: [String: String] = [:]
-        /// The directory of the other machine from which ssh has last sent each service.
-        package var senderDirectories: [String: String] = [:]
+        /// The directory from which each service was last applied. Over ssh it is a directory of the sending machine.
+        package var serviceDirectories: [String: String] = [:]
     }
 
     /// Set if the command acts on another machine. Returns nil if that machine's release can't list its projects.
@@ -122,8 +122,8 @@ package struct KnownProjects {
         for volume in json["volumes"].list {
             notes.volumeNames[volume["mesh"].text ?? ""] = volume["docker"].text
         }
-        for sender in json["senders"].list {
-            notes.senderDirectories[sender["service"].text ?? ""] = sender["directory"].text
+        for entry in json["services"].list {
+            notes.serviceDirectories[entry["service"].text ?? ""] = entry["directory"].text
         }
         return notes
     }
@@ -133,12 +133,12 @@ package struct KnownProjects {
         let volumes: [JSON] = notes.volumeNames.sorted { $0.key < $1.key }.map {
             .object(["mesh": .text($0.key), "docker": .text($0.value)])
         }
-        let senders: [JSON] = notes.senderDirectories.sorted { $0.key < $1.key }.map {
+        let services: [JSON] = notes.serviceDirectories.sorted { $0.key < $1.key }.map {
             .object(["service": .text($0.key), "directory": .text($0.value)])
         }
         let json: JSON = .object([
             "directory": notes.typedDirectory.map(JSON.text) ?? .null, "ejected": .bool(notes.isEjected),
-            "volumes": .list(volumes), "senders": .list(senders),
+            "volumes": .list(volumes), "services": .list(services),
         ])
         let files: [(path: String, content: [UInt8])] = [
             (paths.projectIdentityFile(identity.namespace), identity.item.encoded()),

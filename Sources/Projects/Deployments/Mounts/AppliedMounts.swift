@@ -33,6 +33,7 @@ package struct AppliedMounts {
             let indices: [Int] = workloads.indices.filter {
                 workloads[$0].spec.workload.namespace == namespace
             }
+            surroundings.serviceDirectories = KnownProjects(paths).notes(on: namespace).serviceDirectories
             let roles: MountRoles
             do {
                 roles = try MountRoles(

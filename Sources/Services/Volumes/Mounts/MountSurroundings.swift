@@ -14,6 +14,11 @@ extension MountRoles.Surroundings {
         stateDirectory = paths.state
         host = ImageHost.ownName(paths) ?? ""
         storedVolumes = Set(hosts.flatMap(\.volumes) + ManagedVolume.all(in: paths).map(\.title))
+        var bindPaths: BindPaths?
+        bindDirectory = { title in
+            bindPaths = bindPaths ?? BindPaths(paths)
+            return bindPaths?.all[title]
+        }
         standing = StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.map(\.value)
         for host in hosts {
             for slot in host.assignments.keys {

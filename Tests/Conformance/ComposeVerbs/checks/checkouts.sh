@@ -26,3 +26,13 @@ on_b() {
 (cd / && says "keeps the mounted files that a has applied" on_b docker compose restart)
 same 2 dc exec -T db cat /one.conf
 dc down
+
+# After down, a bind that has moved still belongs to its own directory of the project.
+for name in wiki mail; do
+    project $name "volumes: [./data:/data]" "name: moved"
+    sed -i "s/ db:/ $name:/" $name/compose.yaml
+    (cd $name && dc up -d && dc exec -T $name sh -c "echo $name >>/data/row" && mesh volume move ./data b && dc down)
+done
+sed -i 's/ mail:/ renamed:/' mail/compose.yaml
+(cd wiki && dc up -d && same wiki dc exec -T wiki cat /data/row && dc down)
+(cd mail && dc up -d && same mail dc exec -T renamed cat /data/row && dc down)
