@@ -101,11 +101,9 @@ final class ProjectApplication: ProjectSource {
 
     private func carryOut() throws -> CommandOutput {
         if !isPreview {
-            try NewerImages(request, project.files).take(for: try selected(in: project.files))
-            try ComposeNeeds(
-                paths: paths, isFresh: request.pulls, rebuilds: request.builds,
-                received: project.received
-            ).bringImages(try selected(in: project.files), among: project.files.workloads)
+            try NewerImages(request, project.files).bring(
+                for: try selected(in: project.files), among: project.files.workloads,
+                received: project.received)
         }
         try takeImages()
         var executor: PlanExecutor = request.executor(source: self)

@@ -79,15 +79,24 @@ struct NewerImages {
         request.pulls || request.has(.fromDocker) ? nil : LocalEngine(request).client
     }
 
-    func take(for workloads: [AppliedWorkload]) throws {
+    /// Takes docker's newer images, and then pulls or builds the images that the workloads need.
+    func bring(for workloads: [AppliedWorkload], among all: [AppliedWorkload], received: ReceivedProject?)
+        throws
+    {
+        try take(for: workloads)
+        var needs = ComposeNeeds(
+            paths: request.paths, isFresh: request.pulls, rebuilds: request.builds, received: received)
+        needs.refreshBase = takeBase
+        try needs.bringImages(workloads, among: all)
+    }
+
+    private func take(for workloads: [AppliedWorkload]) throws {
         guard let project, let docker = NewerImages.engine(request) else { return }
         var seen: Set<ImageName> = []
         for workload in workloads {
-            for service in workload.compose?.services ?? []
-            where ![.always, .builds].contains(service.pulling) {
+            for service in workload.compose?.services ?? [] where service.pulling != .always {
                 guard let name = try? ImageName(parsing: service.configuration.image.name),
-                    name.digest == nil,
-                    service.build == nil || !request.builds, seen.insert(name).inserted
+                    name.digest == nil, seen.insert(name).inserted
                 else { continue }
                 let tag: String = project.builtImageNames(of: service.service).first ?? name.familiar
                 guard let json = try docker.image(tag) else {
@@ -95,43 +104,52 @@ struct NewerImages {
                         "warning: docker is not responding, so mesh cannot check it for newer images\n")
                 }
                 guard let id = json["Id"].text else { continue }
+                let sighting = ImageSighting(of: tag, request.paths)
                 let own: ImageFacts? = ownImage(name, of: workload.spec.workload)
                 // An image that docker has built from an older checkout is no reason to skip the first build.
-                let verdict: ImageFacts.Verdict =
-                    own == nil && service.build != nil
-                    ? .keep
-                    : ImageFacts(docker: json).verdict(
-                        against: own, isChanged: isChanged(tag, to: id, beside: own))
+                let isBuilt: Bool =
+                    service.build != nil && (own == nil || request.builds || service.pulling == .builds)
+                let verdict: ImageFacts.Verdict = isBuilt ? .keep : sighting.verdict(on: json, against: own)
                 if verdict == .take, request.has(.compose), !workload.spec.placement.update.isSet {
-                    Notices.send("mesh: importing \(tag) from docker, which has a newer image\n")
-                    _ = try docker.saveImage(id, as: name, in: store, replaces: true)
+                    try importImage(id, called: tag, as: name, from: docker)
                 } else if verdict != .keep {
-                    Notices.send(
-                        "warning: docker has a newer image \(tag), which \(service.service) doesn't use; to use it: "
-                            + "docker save -o FILE \(tag), then mesh image import FILE \(name.familiar)\n")
+                    warn(of: tag, as: name, unusedBy: service.service)
                     continue
                 }
-                note(tag, is: id, beside: ownImage(name, of: workload.spec.workload))
+                sighting.note(id, beside: ownImage(name, of: workload.spec.workload))
             }
         }
     }
 
-    /// docker records no time for `docker load`, so mesh remembers the id that it has last seen beside its own image.
-    private func sightingFile(_ tag: String) -> String {
-        "\(request.paths.composeDirectory)/.image-\(SHA256.hash(Array(tag.utf8)).prefix(16).hex)"
-    }
-
-    private func isChanged(_ tag: String, to id: String, beside own: ImageFacts?) -> Bool {
-        let words: [String] = (FileBytes.text(sightingFile(tag)) ?? "").split(separator: " ").map(String.init)
-        return words.count == 2 && words[0] != id && Int(words[1]) == own?.named
-    }
-
-    private func note(_ tag: String, is id: String, beside own: ImageFacts?) {
-        guard let named = own?.named, case let text = "\(id) \(named)",
-            FileBytes.text(sightingFile(tag)) != text
+    /// Takes docker's newer image of a name that a Dockerfile starts from.
+    func takeBase(_ name: ImageName) throws(CommandError) {
+        guard name.digest == nil, let docker = NewerImages.engine(request),
+            let json = try? docker.image(name.familiar), let id = json["Id"].text
         else { return }
-        try? PrivateDirectory.make(request.paths.composeDirectory, in: request.paths)
-        try? KeyFiles.replace(sightingFile(tag), Array(text.utf8))
+        var own: ImageFacts? { store.image(name).map { ImageFacts($0, request.paths) } }
+        let sighting = ImageSighting(of: name.familiar, request.paths)
+        let verdict: ImageFacts.Verdict = sighting.verdict(on: json, against: own)
+        if verdict == .take, request.has(.compose) {
+            do { try importImage(id, called: name.familiar, as: name, from: docker) } catch {
+                throw CommandError(error)
+            }
+        } else if verdict != .keep {
+            return warn(of: name.familiar, as: name, unusedBy: "the build")
+        }
+        sighting.note(id, beside: own)
+    }
+
+    private func importImage(_ id: String, called tag: String, as name: ImageName, from docker: DockerClient)
+        throws
+    {
+        Notices.send("mesh: importing \(tag) from docker, which has a newer image\n")
+        _ = try docker.saveImage(id, as: name, in: store, replaces: true)
+    }
+
+    private func warn(of tag: String, as name: ImageName, unusedBy user: String) {
+        Notices.send(
+            "warning: docker has a newer image \(tag), which \(user) doesn't use; to use it: "
+                + "docker save -o FILE \(tag), then mesh image import FILE \(name.familiar)\n")
     }
 
     private func ownImage(_ name: ImageName, of workload: WorkloadName) -> ImageFacts? {

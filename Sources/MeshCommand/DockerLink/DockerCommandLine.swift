@@ -54,11 +54,18 @@ struct DockerCommandLine {
         arguments = Array(leading.operands.dropFirst(count))
     }
 
+    /// The verb, without a leading `image`.
+    var imageAction: String? { verb == "image" ? arguments.first { !$0.hasPrefix("-") } : verb }
+
+    var removedImages: [String] {
+        guard verb == "rmi" || verb == "image" && ["rm", "remove"].contains(imageAction) else { return [] }
+        return Array(arguments.filter { !$0.hasPrefix("-") }.dropFirst(verb == "image" ? 1 : 0))
+    }
+
     /// The words that may name an image which the command reads.
     var images: [String] {
         let operands: [String] = arguments.filter { !$0.hasPrefix("-") }
-        let action: String? = verb == "image" ? operands.first : verb
-        switch action {
+        switch imageAction {
         case "run", "create": return [runLine.image].compactMap { $0 }
         case "tag": return Array(operands.suffix(2).prefix(1))
         case "save", "push", "inspect", "history": return Array(operands.dropFirst(verb == "image" ? 1 : 0))

@@ -33,10 +33,11 @@ struct DockerLink {
                 )
             }
         }
-        if !command.images.isEmpty, let target = try? DockerTarget(command.variables),
+        if !(command.images + command.removedImages).isEmpty,
+            let target = try? DockerTarget(command.variables),
             (try? target.follow()) != nil, try SSHHost.named() == nil
         {
-            try OlderImages.replace(command.images, .current())
+            try OlderImages.prepare(for: command, .current())
         }
         // docker gets its options as they were typed, so it must not also find them in the environment.
         for name in ["DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", SSHHost.variable] {

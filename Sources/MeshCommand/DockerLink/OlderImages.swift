@@ -9,7 +9,25 @@ import SystemIO
 import Workloads
 
 enum OlderImages {
-    static func replace(_ tags: [String], _ paths: MeshPaths) throws {
+    static func prepare(for command: DockerCommandLine, _ paths: MeshPaths) throws {
+        try replace(command.images, paths)
+        for tag in command.removedImages {
+            guard let name = try? ImageName(parsing: tag), ImageStore(paths: paths).image(name) != nil else {
+                continue
+            }
+            Notices.send(
+                Table.visible("note: mesh keeps its own image \(tag); to remove it: mesh image remove \(tag)")
+                    + "\n")
+        }
+        guard command.imageAction == "tag", let docker = try? DockerClient(unchecked: "docker") else {
+            return
+        }
+        // The new tag renews the time of the image's other names, so an outdated name would seem newer than mesh's image.
+        let names: [JSON] = try command.images.flatMap { try docker.image($0)?["RepoTags"].list ?? [] }
+        try replace(names.compactMap(\.text), paths)
+    }
+
+    private static func replace(_ tags: [String], _ paths: MeshPaths) throws {
         for tag in tags {
             guard let name = try? ImageName(parsing: tag), name.digest == nil,
                 let stored = ImageStore(paths: paths).image(name),
@@ -33,6 +51,9 @@ enum OlderImages {
             defer { rmdir(scratch) }
             try DockerImage(name: name, digest: nil, tags: [name.familiar]).load(
                 stored, by: docker, scratch: scratch, paths)
+            if let id = try docker.image(name.familiar)?["Id"].text {
+                ImageSighting(of: name.familiar, paths).note(id, beside: own)
+            }
         }
     }
 }

@@ -73,11 +73,8 @@ final class RunPreparation: ProjectSource {
             {
                 try MoveIn.refuseBeside(compose, request)
             }
-            try NewerImages(request, project.files).take(for: [workload])
-            try ComposeNeeds(
-                paths: paths, isFresh: request.pulls, rebuilds: request.builds, received: project.received
-            ).bringImages(
-                [workload], among: project.files.workloads)
+            try NewerImages(request, project.files).bring(
+                for: [workload], among: project.files.workloads, received: project.received)
             if request.has(.deps) { try startDependencies(of: workload, in: project) }
         }
         var executor = PlanExecutor(request.directories, source: self)

@@ -93,10 +93,10 @@ final class ServiceChange: ProjectSource {
         guard !request.has(.diff) else {
             return CommandOutput(text: built.map { "dry run: build \($0.spec.workload)\n" }.joined())
         }
-        try ComposeNeeds(
-            paths: project.paths, isFresh: request.has(.pull), rebuilds: true, received: project.received
-        )
-        .bringImages(built, among: project.files.workloads)
+        var needs = ComposeNeeds(
+            paths: project.paths, isFresh: request.has(.pull), rebuilds: true, received: project.received)
+        needs.refreshBase = NewerImages(request, project.files).takeBase
+        try needs.bringImages(built, among: project.files.workloads)
         var outcomes = ManagedOutcomes()
         for workload in built { outcomes.add(workload.spec.workload, "has its image") }
         return outcomes.answer(json: request.isJSON)

@@ -15,6 +15,8 @@ package struct ComposeNeeds {
     package let isFresh: Bool
     /// Whether built images are rebuilt, while other images are left alone.
     package var rebuilds: Bool
+    /// Called before a build uses the stored image of a name as its base.
+    package var refreshBase: (ImageName) throws(CommandError) -> Void = { _ in }
 
     private let received: ReceivedProject?
 
@@ -41,6 +43,7 @@ package struct ComposeNeeds {
             isFresh: isFresh || rebuilds,
             pulls: isFresh)
         builds.received = received
+        builds.refreshBase = refreshBase
         let wanted =
             workloads.filter { $0.compose == nil }.map { ($0.configuration.image.name, .whenMissing) }
             + services.map { ($0.configuration.image.name, $0.pulling) }

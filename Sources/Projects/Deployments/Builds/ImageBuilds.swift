@@ -15,6 +15,7 @@ import Workloads
 
 struct ImageBuilds {
     var received: ReceivedProject?
+    var refreshBase: (ImageName) throws(CommandError) -> Void = { _ in }
     private var open: [ImageName: ComposeWorkload] = [:]
     private let names: Set<ImageName>
     private let store: ImageStore
@@ -122,6 +123,7 @@ struct ImageBuilds {
             try build(name)
             // An image that replaces its base under the same name would be built on top of itself.
             let isTaken = name != own && (makes(name) || !pulls && !order.pulls)
+            if isTaken, !makes(name) { try refreshBase(name) }
             bases[word] = (name, isTaken ? store.image(name) : nil)
         }
         return bases

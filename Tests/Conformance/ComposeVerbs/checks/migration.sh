@@ -160,3 +160,25 @@ printf '[storage]\ndriver = "vfs"\ngraphroot = "%s/store"\nrunroot = "%s/run"\n'
 # The build must not need a config.json.
 sleep 1 && CONTAINERS_STORAGE_CONF=~/storage.conf DOCKER_CONFIG=$PWD/empty dc build
 same built docker run --rm --network none app cat /version
+
+export CONTAINERS_STORAGE_CONF=~/storage.conf
+deploy() { sleep 1 && echo "$1" >version && dc up -d --build && sleep 1; }
+runs() { dc up -d && same "$1" dc exec -T app cat /version; }
+echo 'services: {app: {image: app, build: ., command: [sleep, "9999"]}}' >compose.yaml
+# A further name of an older image doesn't make that image the newer one, but a rollback by its name does.
+docker tag app app:previous
+deploy second
+docker tag app:previous app:good
+runs second
+docker tag app:previous app
+runs built
+deploy third
+real docker tag app:previous app:better
+runs third
+
+# A build starts from the base image that docker has built since.
+real docker import --change 'ENV BASE=new' ../tree.tar.gz verbs:1
+deploy fourth
+same new dc exec -T app sh -c 'echo $BASE'
+says "mesh keeps its own image" docker rmi app
+dc down
