@@ -187,11 +187,21 @@ package struct EjectedProject {
                 path.hasSuffix(mount.subpath), !binds.contains(where: { $0.volume.title == volume.title })
             else { continue }
             let group: VolumeGroup? = distantGroup(of: volume.title)
+            let root = String(path.dropLast(mount.subpath.count))
+            if group == nil, let used = volume.linkTarget, FileStatus(used) != nil,
+                FilePath.resolved(used) != FilePath.resolved(root)
+            {
+                throw CommandError(
+                    "\(service.service) has its data in \(used), but docker would mount \(root); nothing was changed",
+                    fix:
+                        "run this command in the directory that has the data, or stop the service, move the files and run up -d"
+                )
+            }
             guard
                 try group.map({ try mayGather(volume.title, $0) })
                     ?? (FileStatus(volume.directory, followsLink: false)?.isLink == false)
             else { continue }
-            binds.append((volume, String(path.dropLast(mount.subpath.count)), group))
+            binds.append((volume, root, group))
         }
     }
 
@@ -257,7 +267,22 @@ package struct EjectedProject {
             name: name, digest: StoredOrders.spec(of: workload, in: paths)?.images[name],
             tags: built.isEmpty ? [name.familiar] : built)
         // Only a registry can give docker an image by its digest.
-        if name.digest == nil, !images.contains(where: { $0.name == name }) { images.append(image) }
+        guard name.digest == nil else { return image }
+        guard let index = images.firstIndex(where: { $0.name == name }) else {
+            images.append(image)
+            return image
+        }
+        guard images[index].digest != image.digest, image.digest != nil else { return image }
+        // An older program may be unable to read the files of a newer one.
+        func arrival(_ image: DockerImage) -> UInt64 {
+            image.digest.flatMap { ImageStore(paths: paths).image(name, digest: $0)?.arrived } ?? 0
+        }
+        let note: String =
+            "the services run different images of the name \(name.familiar), and docker gets the latest for all"
+        if images[index].digest != nil, !notes.contains(note) { notes.append(note) }
+        if arrival(image) > arrival(images[index]) {
+            images[index] = DockerImage(name: name, digest: image.digest, tags: images[index].tags)
+        }
         return image
     }
 

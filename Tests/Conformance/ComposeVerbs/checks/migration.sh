@@ -182,3 +182,20 @@ deploy fourth
 same new dc exec -T app sh -c 'echo $BASE'
 says "mesh keeps its own image" docker rmi app
 dc down
+
+# An eject gives docker neither another directory nor an older image.
+cd ..
+real docker import tree.tar.gz leaving
+for release in r1 r2; do
+    project $release "volumes: [./data:/data], network_mode: none" "name: leaving"
+    sed -i "1a\\  app: {$IDLE, network_mode: none}" $release/compose.yaml
+    sed -i 's/verbs:1/leaving/' $release/compose.yaml
+    (cd $release && dc up -d && save kept)
+done
+(cd r2 && refused "has its data in" mesh eject)
+cd r1
+sleep 1 && real docker import --change 'ENV RELEASE=next' ../tree.tar.gz leaving
+dc up -d db
+says "gets the latest" mesh eject
+same next real docker run --rm --network none leaving sh -c 'echo $RELEASE'
+mesh rm compose.yaml
