@@ -53,3 +53,21 @@ own_host() {
     for kind in RUNTIME STATE CONFIG CACHE; do export "MESH_${kind}_DIR=$PWD/.$kind"; done
     export HOME=$PWD
 }
+
+# Gives the rest of a script a host with a real docker engine. `real COMMAND…` then runs without mesh's links.
+start_engine() {
+    own_host
+    mkdir engine
+    "$CHECKOUT/Tests/EndToEnd/Docker/engine" engine >engine.log 2>&1 &
+    engine=$!
+    trap 'kill $engine; wait $engine' EXIT
+    export DOCKER_HOST=unix://$PWD/engine/docker.sock
+    without_links=$PWD/engine:${PATH//$STAGE\/links:/}
+    PATH=$STAGE/links:$without_links
+    eventually test -S engine/docker.sock
+    eventually real docker info
+    cp "$STAGE/tree.tar.gz" tree.tar.gz
+    # docker would wait ten seconds for each idle program to stop.
+    IDLE+=", stop_signal: SIGKILL"
+}
+real() { PATH=$without_links command "$@"; }
