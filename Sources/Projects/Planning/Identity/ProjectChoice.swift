@@ -74,6 +74,9 @@ package struct ProjectChoice {
         }
         let mayBeOwn: Bool = named.contains { !$0.identity.isAlias && $0.typedDirectory == nil }
         if !mayBeOwn, let found = try earlierProject(read: otherReleases, among: projects) { return found }
+        // Over ssh no record tells whether this link has meant an earlier project, or a later one of the link's name.
+        let aliases: [KnownProject] = named.filter { $0.identity.isAlias && $0.typedDirectory == nil }
+        if mayBeOwn, try earlierProject(read: otherReleases, among: aliases) != nil { throw ambiguity(named) }
         if let found = try choose(among: named, createdAs: writtenName) {
             return continuing(found, as: writtenName)
         }

@@ -52,6 +52,9 @@ struct ProjectChoiceTests {
         (other.typedDirectory, choice.linkTarget) = ("/blog/current", "/srv/releases/102")
         #expect(try choice.identity(among: [earlier("101"), other]).namespace == "101")
         #expect(try choice.identity(among: [other]).namespace == "current")
+
+        let remote = [identity, ProjectIdentity(writtenName: "current")].map { KnownProject($0, .recorded) }
+        #expect(throws: PlanRefusal.self) { try choice.identity(among: remote) }
     }
 
     @Test("a new version beside a link's former target doesn't start empty unasked")
