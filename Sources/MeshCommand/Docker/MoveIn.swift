@@ -119,7 +119,7 @@ struct MoveIn {
         }
         if record.isUnfinished { return "was stopped for an import that was interrupted" }
         let known: Set<String> = try storedVolumes()
-        let named: String? = try missingVolumes().values.min()
+        let named: String? = missingVolumes(besides: known).values.min()
         let isNew: Bool = !isCopied && !known.contains { $0.hasPrefix(namespace + "/") }
         let unnamed: String? = isNew ? containers.flatMap(\.mounts).first(where: \.isVolume)?.source : nil
         return (named ?? unnamed).map { "has the volume \($0), which would start empty here" }
@@ -137,9 +137,8 @@ struct MoveIn {
         return Dictionary(pairs) { _, last in last }
     }
 
-    private func missingVolumes() throws -> [String: String] {
-        let stored: Set<String> = try storedVolumes()
-        return namedVolumes.filter { !stored.contains($0.key) }
+    private func missingVolumes(besides stored: Set<String>) -> [String: String] {
+        namedVolumes.filter { !stored.contains($0.key) }
     }
 
     // MARK: Images
@@ -164,7 +163,7 @@ struct MoveIn {
 
     /// Imports the volumes that mesh lacks after an earlier import, such as those of another file of the project.
     private mutating func importRest(of workloads: [AppliedWorkload]) throws {
-        let missing: [String: String] = try missingVolumes()
+        let missing: [String: String] = missingVolumes(besides: try storedVolumes())
         guard !missing.isEmpty else {
             return lines.append("note: docker's project was already imported, so nothing is copied again")
         }

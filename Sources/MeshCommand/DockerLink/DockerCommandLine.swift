@@ -54,27 +54,29 @@ struct DockerCommandLine {
         arguments = Array(leading.operands.dropFirst(count))
     }
 
+    /// The arguments that aren't options. The separate values of options are among them.
+    private var operands: [String] { arguments.filter { !$0.hasPrefix("-") } }
+
     /// The verb, without a leading `image`.
-    var imageAction: String? { verb == "image" ? arguments.first { !$0.hasPrefix("-") } : verb }
+    var imageAction: String? { verb == "image" ? operands.first : verb }
+
+    private var imageOperands: [String] { Array(operands.dropFirst(verb == "image" ? 1 : 0)) }
 
     var removedImages: [String] {
-        guard verb == "rmi" || verb == "image" && ["rm", "remove"].contains(imageAction) else { return [] }
-        return Array(arguments.filter { !$0.hasPrefix("-") }.dropFirst(verb == "image" ? 1 : 0))
+        verb == "rmi" || verb == "image" && ["rm", "remove"].contains(imageAction) ? imageOperands : []
     }
 
     /// The words that may name an image which the command reads.
     var images: [String] {
-        let operands: [String] = arguments.filter { !$0.hasPrefix("-") }
         switch imageAction {
         case "run", "create": return [runLine.image].compactMap { $0 }
         case "tag": return Array(operands.suffix(2).prefix(1))
-        case "save", "push", "inspect", "history": return Array(operands.dropFirst(verb == "image" ? 1 : 0))
+        case "save", "push", "inspect", "history": return imageOperands
         default: return []
         }
     }
 
     var references: [Reference] {
-        let operands: [String] = arguments.filter { !$0.hasPrefix("-") }
         switch verb {
         case "run", "create", "service create": return runLine.options.flatMap(DockerCommandLine.references)
         case "exec", "logs", "cp":

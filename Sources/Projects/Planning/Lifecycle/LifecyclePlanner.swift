@@ -54,9 +54,8 @@ struct LifecyclePlanner {
             try restart(due, in: scope, awaiting: Set(existing)) { spec, isStopped in
                 isStopped || scope == .domain || options.followsCompose && spec.placement.count == .number(1)
             }
-            let silent: [HostStatus] = facts[scope]?.view.hosts.filter { !$0.isAlive }.map(\.hostStatus) ?? []
             for name in scopes[scope] ?? [] where !due.contains(name) {
-                guard options.awaitsHealth || silent.contains(where: { $0.runs(name) }) else { continue }
+                guard options.awaitsHealth || isOnSilentHost(name, in: scope) else { continue }
                 if let spec = draft.spec(of: name, in: scope) {
                     draft.addWaits(for: spec, in: scope, .restarted, options, among: facts.specs)
                 }
@@ -82,8 +81,7 @@ struct LifecyclePlanner {
             let ending: [WorkloadName] = names.filter { !exists($0) && facts[scope]?.assignments[$0] != nil }
             if !ending.isEmpty { draft.add(.awaitEnd(ending, scope)) }
         }
-        let silent: [HostStatus] = facts.domain?.view.hosts.filter { !$0.isAlive }.map(\.hostStatus) ?? []
-        for name in names where !exists(name) && silent.contains(where: { $0.runs(name) }) {
+        for name in names where !exists(name) && isOnSilentHost(name, in: .domain) {
             draft.add(.confirmEnd(name, .domain, report: "is removed"))
         }
         let unasked: [String] =
@@ -92,6 +90,10 @@ struct LifecyclePlanner {
         guard !(own + unasked).isEmpty else { return }
         draft.plan.mayRepeat = false
         draft.add(.project(.removeData(own + unasked)))
+    }
+
+    private func isOnSilentHost(_ name: WorkloadName, in scope: OrderScope) -> Bool {
+        facts[scope]?.view.hosts.contains { !$0.isAlive && $0.hostStatus.runs(name) } == true
     }
 
     /// The one-off runs of a namespace that outlive the command.
