@@ -50,6 +50,27 @@ struct MisplacedSettings {
         return distance <= 1 || hasOwnKey && (distance == 2 || key.hasPrefix(name))
     }
 
+    /// A warning isn't enough for a misspelt protection key, because the data would have no copy or backup.
+    private mutating func refuseIfMisspelt(
+        _ entry: ComposeValue.Entry, among keys: [String], below path: [String]
+    ) -> Bool {
+        guard !ConfigurationKey.all.contains(where: { $0.name == entry.key }),
+            let meant = MisplacedSettings.nearest(to: entry.key, among: keys)
+        else { return false }
+        findings.append(
+            ComposeFinding(
+                file: entry.value.source.path, line: entry.line,
+                key: (path + [entry.key]).joined(separator: "."),
+                fate: .refused("x-mesh has no key \(entry.key)", fix: "did you mean \(meant)?")))
+        return true
+    }
+
+    /// Also recognizes the singular `copy`, and `{copies:2}`, which YAML reads as a single key.
+    private static func nearest(to key: String, among keys: [String]) -> String? {
+        let word: String = key.prefix { $0 != ":" && $0 != "=" }.lowercased()
+        return SpellingSuggestion.nearest(to: word == "copy" ? "copies" : word, among: keys)
+    }
+
     private mutating func judge(_ entry: ComposeValue.Entry, below path: [String]) {
         let name = MisplacedSettings.name
         // The top of a file has the defaults for data, and a volume those for its users.
@@ -59,7 +80,8 @@ struct MisplacedSettings {
             : path.isEmpty
                 ? ComposeService.protectionKeys + ComposeService.exceptionKeys
                 : path.count == 2 && path[0] == "volumes" ? ComposeService.protectionKeys : []
-        let entries = entry.value.entries.filter { !defaults.contains($0.key) }
+        var entries = entry.value.entries.filter { !defaults.contains($0.key) }
+        entries.removeAll { refuseIfMisspelt($0, among: defaults, below: path + [name]) }
         if entries.isEmpty, !entry.value.entries.isEmpty { return }
         let isRead = path.count == 2 && ["services", "secrets", "configs"].contains(path[0])
         let fate: ComposeKey.Fate

@@ -47,6 +47,22 @@ struct IgnoredSettingTests {
         #expect(try ignored(["compose.yaml": "include: [part.yaml]\n", "part.yaml": db + own]) == ["x-mesh"])
     }
 
+    @Test(
+        "a misspelt protection key at the top or on a volume is refused",
+        arguments: [
+            ("copis: 2", "copies"), ("copy: 2", "copies"), ("Copies: 2", "copies"), ("copies:2", "copies"),
+            ("take-over: yes", "takeover"), ("backups: {to: /b}", "backup"),
+        ])
+    func misspelt(_ setting: String, _ meant: String) throws {
+        for line in ["x-mesh: {\(setting)}", "volumes: {data: {x-mesh: {pause: 2s, \(setting)}}}"] {
+            let plan = try ComposeFiles.plan(
+                ["compose.yaml": "services: {db: {image: a}}\n\(line)\n"], ["compose.yaml"])
+            let fixes = plan.findings.compactMap { if case .refused(_, let fix) = $0.fate { fix } else { nil } }
+            #expect(fixes == ["did you mean \(meant)?"], "\(line)")
+        }
+        #expect(try ignored(["compose.yaml": "services: {db: {image: a}}\nx-mesh: {owner: ops}\n"]) == ["x-mesh"])
+    }
+
     @Test("the protection at the top, or on a volume, holds for each service that states none")
     func defaults() throws {
         let text = """
