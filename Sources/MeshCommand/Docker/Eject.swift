@@ -132,6 +132,7 @@ private struct Ejection {
     private let isDry: Bool
     /// Docker's volumes that this run has made.
     private var made: [String] = []
+    private var pauses: [ServicePause] = []
 
     init(
         _ project: EjectedProject, to docker: DockerClient, _ directories: MeshDirectories, replaces: Bool,
@@ -156,7 +157,7 @@ private struct Ejection {
         for volume in project.volumes {
             var state = try engine.state(of: volume)
             // Programs write when they stop.
-            if state == .current, !project.running.isEmpty { state = .other }
+            if state == .current, project.isRunning { state = .other }
             guard state != .current else {
                 steps.append(("volume", volume.title, "is in docker's volume \(volume.name) already"))
                 continue
@@ -171,7 +172,7 @@ private struct Ejection {
         }
         if !isDry { try engine.clean() }
         // Once the project has gone over, docker's images may be newer than mesh's.
-        try loadImages(scratch, all: replaces || !open.isEmpty || !project.running.isEmpty)
+        try loadImages(scratch, all: replaces || !open.isEmpty || project.isRunning)
         do {
             try stop()
             try gather()
@@ -183,6 +184,11 @@ private struct Ejection {
             if !isDry { try engine.addPlaceholders(for: project.volumes) }
         } catch {
             throw goBack(after: CommandError(error))
+        }
+        // A lasting stop also closes the published ports, which docker needs.
+        for (hosts, names) in project.services where !isDry {
+            var executor = PlanExecutor(directories)
+            try executor.run(.change(.stop, WorkloadSelection(names, in: hosts.scope)))
         }
     }
 
@@ -212,9 +218,14 @@ private struct Ejection {
     }
 
     private mutating func stop() throws {
-        for (hosts, names) in project.running {
-            var executor = PlanExecutor(directories)
-            if !isDry { try executor.run(.change(.stop, WorkloadSelection(names, in: hosts.scope))) }
+        for (hosts, names) in project.services {
+            let specs: [WorkloadSpec] = try names.compactMap { try hosts.acceptedOrder(.order($0))?.spec }
+            for level in Need.endLevels(of: names, among: specs) where !isDry {
+                let pause = try ServicePause(of: level, hosts)
+                pauses.append(pause)
+                try pause.begin()
+                try hosts.waitUntilEnded(level)
+            }
             for name in names { tell("service", name.description, "stopped") }
         }
         guard !isDry, !VolumeWriters(of: project.volumes.map(\.title), in: paths).launches.isEmpty else {
@@ -260,15 +271,8 @@ private struct Ejection {
             for name in made { try engine.remove(name) }
         } catch { facts.append("docker may have incomplete volumes") }
         do {
-            for (hosts, names) in project.running {
-                for name in names.flatMap({ [$0, $0.portRelay] }) {
-                    guard case .run(let spec, true, let turn)? = try hosts.order(of: name)?.subject else {
-                        continue
-                    }
-                    try hosts.send(.run(spec, isStopped: false, turn: turn))
-                }
-            }
-            if !project.running.isEmpty { facts.append("the services are running in mesh again") }
+            for pause in pauses.reversed() { try pause.resume() }
+            if !pauses.isEmpty { facts.append("the services are running in mesh again") }
         } catch { facts.append("run mesh apply to start the services again") }
         return CommandError(([failure.what] + facts).joined(separator: "; "), fix: failure.fix)
     }

@@ -120,8 +120,9 @@ struct HostsRemove: Command {
         let words =
             ending.map { "issuer:\($0.hex)" } + ["--reason", reason.isEmpty ? "host \(host.name)" : reason]
         if let domain = DomainHosts.running(paths), domain.key != nil {
-            try domain.send(
-                .host(host.name, duty: PlacementOrder.removedDuty, labels: [:]), hostKeyID: host.issuerKeyID)
+            try domain.changeHost(host.name, keyID: host.issuerKeyID) {
+                ($0.duty, $0.labels) = (PlacementOrder.removedDuty, [:])
+            }
         }
         var answer = try IdentityRevoke.parse(words + place + (options.json ? ["--json"] : [])).answer()
         let notes = (try removal.endRoots(revoking: ending) + removal.takeoverNotes).map {

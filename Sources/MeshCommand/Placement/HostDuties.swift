@@ -51,8 +51,8 @@ struct Label: Command {
 
     func answer() throws -> CommandOutput {
         let hosts = try DomainHosts.needed(options.directories.value)
-        let hostStatus = try HostDuty.hostStatus(of: host, hosts)
-        var known = hostStatus.labels
+        _ = try HostDuty.hostStatus(of: host, hosts)
+        var changes: [(name: String, value: String?)] = []
         for label in labels {
             let parts = label.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(
                 String.init)
@@ -68,9 +68,11 @@ struct Label: Command {
                     throw CommandError(error.what, fix: error.fix)
                 }
             }
-            known[parts[0]] = parts[1].isEmpty ? nil : parts[1]
+            changes.append((parts[0], parts[1].isEmpty ? nil : parts[1]))
         }
-        try hosts.send(.host(hostStatus.host, duty: hostStatus.duty.rawValue, labels: known))
+        let known: [String: String] = try hosts.changeHost(host) { settings in
+            for (name, value) in changes { settings.labels[name] = value }
+        }.labels
         let text = known.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }.joined(separator: " ")
         return options.json
             ? CommandOutput(text: "\(JSON.object(["host": .text(host), "labels": .text(text)]))\n")
@@ -84,13 +86,10 @@ extension HostDuty {
     {
         let hosts = try DomainHosts.needed(options.directories.value)
         // A host that was given up while it was only cut off takes part again by this order.
-        let former = try hosts.placed().formerStatuses.first {
-            $0.host == name
+        if try !hosts.placed().formerStatuses.contains(where: { $0.host == name }) {
+            _ = try HostDuty.hostStatus(of: name, hosts)
         }
-        try hosts.send(
-            .host(
-                name, duty: duty.rawValue, labels: try (former ?? HostDuty.hostStatus(of: name, hosts)).labels
-            ))
+        try hosts.changeHost(name) { $0.duty = duty.rawValue }
         let isDone = try hosts.runner.wait(deadline: MonotonicTime.awakeMilliseconds() + 5_000) {
             try hosts.all().contains { $0.hostStatus.host == name && $0.hostStatus.duty == duty }
         }

@@ -28,7 +28,7 @@ package struct PlacementOrder: Hashable, Sendable {
     package var subject: Subject
     /// Nil in orders of earlier releases.
     package var origin: Origin?
-    /// The order stops the workload for a moment only: published ports stay open, and new connections wait. For a domain alone.
+    /// The order stops the workload only until a command has finished. Published ports stay open, and new connections wait.
     package var isPause = false
     /// Replaces the spec's timeout for the instances that this order ends. With 0 they get SIGKILL at once.
     package var stopTimeout: MonotonicTime.Duration?
@@ -184,9 +184,11 @@ extension PlacementOrder {
 
     /// As an order for one host is sent and stored.
     package func unsigned() -> [UInt8] {
-        let options: [CBOR] = [stopTimeout.map { .unsigned($0.milliseconds) } ?? .null, .bool(isUnstarted)]
-        return CBOR.array([issuedAt.item, subject.item] + (stopTimeout != nil || isUnstarted ? options : []))
-            .encoded()
+        var items: [CBOR] = [issuedAt.item, subject.item]
+        if stopTimeout != nil || isUnstarted || isPause {
+            items += [stopTimeout.map { .unsigned($0.milliseconds) } ?? .null, .bool(isUnstarted)]
+        }
+        return CBOR.array(items + (isPause ? [.bool(true)] : [])).encoded()
     }
 
     private mutating func setOptions(stopTimeout milliseconds: UInt64?, isUnstarted: Bool) {
@@ -198,6 +200,7 @@ extension PlacementOrder {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "order")
         try self.init(domain: nil, issuedAt: fields.wallTime(0), subject: Subject(fields.item(1)))
         setOptions(stopTimeout: fields[2]?.asUnsigned, isUnstarted: fields.isTrue(3))
+        isPause = fields.isTrue(4)
     }
 
     /// An order of either scope that this host's runner has accepted, and so verified.

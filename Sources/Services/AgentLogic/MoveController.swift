@@ -16,7 +16,7 @@ package struct MoveController {
         /// The target checks that it can run the group, and fetches the images.
         case prepare
         case send(isLast: Bool)
-        /// The home gets the orders that start the group again, and then the group is stopped (`MoveStop`).
+        /// The home gets the orders that start the group again, and then the group is stopped (`ServicePause`).
         case stop(VolumeGroup)
         /// The group's programs haven't ended yet.
         case wait

@@ -126,17 +126,6 @@ package struct VolumeView {
         return max(group.epoch, stored, promised.max() ?? 0)
     }
 
-    /// The orders that give all members another home, in an epoch above all that any host has seen.
-    package func orders(moving group: VolumeGroup, to host: String) -> [PlacementOrder.Subject] {
-        let epoch: UInt64 = highestEpoch(of: group) + 1
-        return group.members.map { member in
-            var spec: WorkloadSpec = member.spec
-            spec.setHome(to: host, among: hosts)
-            if !group.volumes.isEmpty { spec.placement.data.epoch = epoch }
-            return .run(spec, isStopped: member.isStopped, turn: member.turn)
-        }
-    }
-
     /// Whether an order of a later epoch has given one of this host's volumes another home. The order of a service that shares the
     /// volume may be stale, and its program mustn't start before the repair.
     package func isHandedOver(_ volumes: [String], after epoch: UInt64) -> Bool {

@@ -20,6 +20,9 @@ extension DomainHosts {
         package var stopTimeout: MonotonicTime.Duration?
         package var isUnstarted: Bool = false
         package var restartsInPlace: Bool = false
+        package var isPause: Bool = false
+        var hostKeyID: [UInt8]?
+        var hostRun: UInt64?
 
         package init(_ subject: PlacementOrder.Subject, expecting expected: PlacementOrder.Subject?) {
             self.subject = subject
@@ -33,16 +36,23 @@ extension DomainHosts {
         return PlacementOrder(accepted: bytes)
     }
 
+    /// The time that a batch of these orders would get. If two batches cross, the later one wins all workloads that both name.
+    package func nextTime(for subjects: [PlacementOrder.Subject]) -> WallTime {
+        subjects.map { stamped($0).issuedAt }.max() ?? WallTime.current()
+    }
+
+    /// - Parameter given: a time that was chosen in advance; nil for `nextTime`.
     /// - Returns: false if another order holds than an entry expects. Nothing has changed then.
-    package func place(_ entries: [BatchEntry]) throws(CommandError) -> Bool {
-        var orders: [PlacementOrder] = entries.map { stamped($0.subject).order }
-        // If two batches cross, the later one wins all workloads that both name.
-        let time: WallTime = orders.map(\.issuedAt).max() ?? WallTime.current()
+    package func place(_ entries: [BatchEntry], at given: WallTime? = nil) throws(CommandError) -> Bool {
+        var orders: [PlacementOrder] = entries.map { stamped($0.subject) }
+        let time: WallTime = given ?? nextTime(for: entries.map(\.subject))
         var requests: [RunnerRequest] = []
         for (index, entry) in entries.enumerated() {
             orders[index].issuedAt = time
             (orders[index].stopTimeout, orders[index].isUnstarted) = (entry.stopTimeout, entry.isUnstarted)
             orders[index].restartsInPlace = entry.restartsInPlace
+            orders[index].isPause = entry.isPause
+            (orders[index].hostKeyID, orders[index].hostRun) = (entry.hostKeyID, entry.hostRun)
             requests.append(.stage(try encoded(orders[index]), expecting: entry.expected?.digest ?? 0))
             if let fallback = entry.fallback {
                 var next = PlacementOrder(

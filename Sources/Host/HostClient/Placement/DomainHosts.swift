@@ -94,22 +94,8 @@ package struct DomainHosts {
                 \.workload))
     }
 
-    /// Sends a single order, whichever one holds so far.
-    ///
-    /// - Parameter hostKeyID: see `PlacementOrder.hostKeyID`.
-    package func send(_ subject: PlacementOrder.Subject, hostKeyID: [UInt8]? = nil) throws(CommandError) {
-        let (new, last): (PlacementOrder, PlacementOrder?) = stamped(subject)
-        var order: PlacementOrder = new
-        order.hostKeyID = hostKeyID
-        if case .host(let name, PlacementOrder.removedDuty, _) = subject {
-            order.hostRun = try volumeView().lastRun(of: name)
-        }
-        order.subject = subject.continuingLease(of: last?.spec, at: VolumeRecords.clock)
-        _ = try ask(.place(try encoded(order)))
-    }
-
-    /// An order with its time and origin, and the one that it follows.
-    func stamped(_ subject: PlacementOrder.Subject) -> (order: PlacementOrder, last: PlacementOrder?) {
+    /// An order with its time and origin.
+    func stamped(_ subject: PlacementOrder.Subject) -> PlacementOrder {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
         let last: PlacementOrder? = StoredOrders.order(order.key, scope, in: runner.paths)
         // The order must be later than the last order and its fallback, whatever the hosts' clocks say.
@@ -119,7 +105,7 @@ package struct DomainHosts {
                 PlacementOrder.Origin(host: $0, after: last)
             }
         }
-        return (order, last)
+        return order
     }
 
     func encoded(_ order: PlacementOrder) throws(CommandError) -> [UInt8] {

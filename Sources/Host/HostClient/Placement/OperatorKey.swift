@@ -87,12 +87,8 @@ package struct OperatorKey {
     }
 
     /// An order with the next number after this one.
-    package func order(_ subject: PlacementOrder.Subject, after former: WallTime, isPause: Bool = false)
-        -> [UInt8]
-    {
-        var order = PlacementOrder(domain: bundle.id, issuedAt: former, subject: subject)
-        order.isPause = isPause
-        return signedAgain(order)
+    package func order(_ subject: PlacementOrder.Subject, after former: WallTime) -> [UInt8] {
+        signedAgain(PlacementOrder(domain: bundle.id, issuedAt: former, subject: subject))
     }
 }
 

@@ -25,15 +25,21 @@ extension VolumeGroup {
     }
 
     /// Gives all members another home, in an epoch above all that any host has seen.
+    ///
+    /// A member keeps the changes that other commands have made since this group was read, unless they concern its home or
+    /// its volumes. A pause ends if the member was running when the group was read.
     package func rehome(on host: String, _ hosts: DomainHosts) throws {
-        let orders: [PlacementOrder.Subject] = try hosts.volumeView().orders(moving: self, to: host)
-        let entries: [DomainHosts.BatchEntry] = try zip(members, orders).map { member, order in
-            let last: PlacementOrder.Subject? = try hosts.acceptedOrder(.order(member.spec.workload))?.subject
-            return DomainHosts.BatchEntry(
-                order.continuingLease(of: last?.spec, at: VolumeRecords.clock), expecting: last)
-        }
-        guard try hosts.place(entries) else {
-            throw CommandError("another command has just changed \(title)", fix: "see mesh ps, and try again")
+        let view: VolumeView = try hosts.volumeView()
+        let epoch: UInt64 = view.highestEpoch(of: self) + 1
+        try hosts.change(members.map(\.spec.workload)) { last in
+            guard case .run(var spec, let isStopped, let turn) = last.subject,
+                let seen = members.first(where: { $0.spec.workload == spec.workload }),
+                spec.placement.home == seen.spec.placement.home, spec.volumes == seen.spec.volumes,
+                spec.placement.data.epoch == seen.spec.placement.data.epoch
+            else { throw CommandError.concurrentChange(of: title) }
+            spec.setHome(to: host, among: view.hosts)
+            if !volumes.isEmpty { spec.placement.data.epoch = epoch }
+            return .run(spec, isStopped: last.isPause ? seen.isStopped : isStopped, turn: turn)
         }
     }
 }

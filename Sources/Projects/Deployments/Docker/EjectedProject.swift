@@ -41,8 +41,10 @@ package struct EjectedProject {
     /// Binds whose data isn't at the path that docker will mount, with the group that has to come from another host first.
     package private(set) var binds: [(volume: ManagedVolume, path: String, move: VolumeGroup?)] = []
     package private(set) var images: [DockerImage] = []
-    /// The workloads that aren't stopped, by the orders that hold for them.
-    package private(set) var running: [(hosts: DomainHosts, names: [WorkloadName])] = []
+    /// Whether any of the `services` isn't paused.
+    package private(set) var isRunning: Bool = false
+    /// The workloads that are running, or that an interrupted command has left paused.
+    package private(set) var services: [(hosts: DomainHosts, names: [WorkloadName])] = []
     package private(set) var notes: [String] = []
     package private(set) var domain: DomainHosts?
 
@@ -87,16 +89,21 @@ package struct EjectedProject {
     private mutating func addWork(_ hosts: DomainHosts, _ compose: AppliedCompose) throws(CommandError) {
         // Services of other profiles count, and so do those that the file has lost.
         let known = (plan.project.root["services"]?.entries ?? []).map { ProgramName.label($0.key) }
-        let names = try hosts.placed().works.filter {
-            $0.isWanted && $0.workload.namespace == plan.namespace
+        let works: [PlacedList.Work] = try hosts.placed().works.filter {
+            $0.workload.namespace == plan.namespace
                 && ($0.source == compose.source || known.contains($0.workload.name))
-        }.map(\.workload)
+        }
+        var names: [WorkloadName] = []
+        for work in works where try work.isWanted || hosts.acceptedOrder(.order(work.workload))?.isPause == true {
+            names.append(work.workload)
+        }
+        isRunning = isRunning || works.contains(where: \.isWanted)
         if let name = names.first(where: { !hosts.mayOperate($0) }) {
             throw CommandError(
                 "this host has no operator key for \(name)",
                 fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
         }
-        if !names.isEmpty { running.append((hosts, names)) }
+        if !names.isEmpty { services.append((hosts, names)) }
     }
 
     // MARK: Volumes

@@ -141,7 +141,8 @@ package struct PlanExecutor {
         case .offerFiles(let archives, let isForManagers): offer(archives, isForManagers: isForManagers)
         case .place(let orders, let scope):
             guard try place(orders, in: scope) else { return .outdated(orders.map(\.name)) }
-        case .placeHost(let subject, let scope): try hosts(of: scope).send(subject)
+        case .placeHost(let name, let duty, let labels, let scope):
+            try hosts(of: scope).changeHost(name) { ($0.duty, $0.labels) = (duty, labels) }
         case .restartInstance(let slot): try InstanceRestart.run(slot, try hosts(of: .host).runner, &outcomes)
         case .awaitState(let state): try wait(for: state)
         case .awaitEnd(let names, let scope):

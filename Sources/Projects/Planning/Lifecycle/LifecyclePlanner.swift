@@ -222,10 +222,11 @@ struct LifecyclePlanner {
 
     private func end(_ names: [WorkloadName], in scope: OrderScope, because cause: String) {
         let orders: [PlannedOrder] = withRelays(names).compactMap { name in
-            // A timeout also shortens an end that an earlier command has started.
+            // A timeout also shortens an end that an earlier command has started. A pause becomes a lasting stop.
             guard case .run(let spec, let isStopped, let turn)? = draft.subject(of: name, in: scope),
                 !spec.isOutline || !isStopped,
-                !isStopped || options.stopTimeout != nil && facts[scope]?.assignments[name] != nil
+                !isStopped || facts[scope]?.orders[name]?.isPause == true
+                    || options.stopTimeout != nil && facts[scope]?.assignments[name] != nil
             else { return nil }
             var order = PlannedOrder(name, .run(spec, isStopped: true, turn: turn), because: cause)
             order.stopTimeout = options.stopTimeout

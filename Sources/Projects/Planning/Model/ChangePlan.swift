@@ -39,8 +39,8 @@ package indirect enum PlannedOperation {
     case deliverEdits(MovedBind)
     /// The runner takes all of these orders, or none.
     case place([PlannedOrder], OrderScope)
-    /// An order about a host's duty and labels.
-    case placeHost(PlacementOrder.Subject, OrderScope)
+    /// Sets a host's duty and labels.
+    case placeHost(String, duty: String, labels: [String: String], OrderScope)
     case restartInstance(Slot)
     case awaitState(AwaitedState)
     /// Waits until no living host runs the workloads, and their ports are closed.

@@ -22,7 +22,7 @@ final class VolumeRequests {
     /// The link to the host that a move goes to, kept from the first pass for the last one.
     private var target: HostLink?
     private let move = MoveSource()
-    /// See `MoveStop`.
+    /// See `ServicePause`.
     private var resumptions: [[UInt8]] = []
 
     init(_ link: HostLink, _ paths: MeshPaths) throws {
@@ -36,7 +36,7 @@ final class VolumeRequests {
     }
 
     func resume() {
-        MoveStop.resume(by: resumptions, hosts)
+        ServicePause.resume(by: resumptions, hosts)
         resumptions = []
     }
 

@@ -107,17 +107,19 @@ package enum BackupRestore {
             own.host == nil, try place.map(BackupSettings.repository) ?? own.repository == own.repository
         else { return }
         for hosts in [DomainHosts(own: runner), DomainHosts.ofVolumes(paths)].compactMap({ $0 }) {
-            for member in try hosts.groups().flatMap(\.members) {
-                var spec: WorkloadSpec = member.spec
-                guard spec.workload.namespace == volume.namespace, hosts.mayOperate(spec.workload),
+            let names: [WorkloadName] = try hosts.groups().flatMap(\.members).map(\.spec.workload).filter {
+                $0.namespace == volume.namespace && hosts.mayOperate($0)
+            }
+            try hosts.change(names) { order in
+                guard case .run(var spec, let isStopped, let turn) = order.subject,
                     let settings = spec.placement.data.backup, settings.repository == own.repository,
                     settings.keyID == own.keyID
-                else { continue }
+                else { return nil }
                 spec.placement.data.backup?.keyID = key.id
-                try hosts.send(.run(spec, isStopped: member.isStopped, turn: member.turn))
                 Notices.send(
                     "note: backups of \(spec.workload) will use this key (the restored backup's) "
                         + "instead of the new one\n")
+                return .run(spec, isStopped: isStopped, turn: turn)
             }
         }
     }

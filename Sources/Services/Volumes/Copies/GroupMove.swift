@@ -121,7 +121,7 @@ package struct GroupMove {
             try CommandError.at(name) { try link.ask(request) }
         }
         var (stoppedAt, sentAt): (Int, UInt64) = (0, 0)
-        var resumptions: [[UInt8]] = []
+        var pause: ServicePause?
         var handlers: [(Int32, sig_t?)] = []
         defer { for (number, handler) in handlers { signal(number, handler) } }
         do {
@@ -137,19 +137,21 @@ package struct GroupMove {
                     // Ctrl-C could leave the service stopped.
                     handlers = [SIGINT, SIGHUP, SIGTERM].map { ($0, signal($0, SIG_IGN)) }
                     stoppedAt = MonotonicTime.awakeMilliseconds()
-                    let stop = try MoveStop(current, hosts)
+                    // `mesh eject` moves services that it has paused itself.
+                    let stop = try ServicePause(
+                        of: current.members.map(\.spec.workload), hosts, includesPaused: false)
                     try ask(group.home, .hold(volume: volume, orders: stop.resumptions))
-                    resumptions = stop.resumptions
-                    try stop.stop(hosts)
+                    pause = stop
+                    try stop.begin()
                 case .wait: break
                 case .adopt: try ask(host, .adopt(volume: volume, time: sentAt))
                 case .returnToOrigin: try returnToOrigin(link(host))
-                case .resume: MoveStop.resume(by: resumptions, hosts)
+                case .resume: try pause?.resume()
                 case .rehome(let current): try current.rehome(on: host, hosts)
                 }
             }
         } catch {
-            if controller.resumesAfterFailure { MoveStop.resume(by: resumptions, hosts) }
+            if controller.resumesAfterFailure { pause?.resumeAfterFailure() }
             throw (error as? MoveController.Failure).map(wording) ?? error
         }
         return stoppedAt

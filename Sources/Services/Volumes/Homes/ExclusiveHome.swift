@@ -15,15 +15,16 @@ package enum ExclusiveHome {
     package static func empty(_ host: String, _ hosts: DomainHosts) throws -> [String] {
         let failures = try GroupMove.empty(host, hosts)
         for name in try HostDuty.claims(of: host, hosts) {
-            guard let order = try hosts.order(of: name),
-                case .run(var spec, let isStopped, let turn) = order.subject, spec.placement.home == host,
-                spec.volumes.isEmpty, !spec.mounts.contains(where: \.isFixed),
-                let home = try? HomeChoice(hosts.volumeView()).choose(
-                    for: HomeGroup([spec]), after: host, but: [host]),
-                home != host
-            else { continue }
-            spec.placement.home = home
-            try hosts.send(.run(spec, isStopped: isStopped, turn: turn))
+            try hosts.change([name]) { order in
+                guard case .run(var spec, let isStopped, let turn) = order.subject, spec.placement.home == host,
+                    spec.volumes.isEmpty, !spec.mounts.contains(where: \.isFixed),
+                    let home = try? HomeChoice(hosts.volumeView()).choose(
+                        for: HomeGroup([spec]), after: host, but: [host]),
+                    home != host
+                else { return nil }
+                spec.placement.home = home
+                return .run(spec, isStopped: isStopped, turn: turn)
+            }
         }
         return failures
     }

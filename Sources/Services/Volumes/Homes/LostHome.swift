@@ -97,8 +97,8 @@ package struct LostHome {
         try LostHome.refuseAlive(host, hosts)
         if !isConfirmed { try refuseMinority(of: all) }
         let result: (begun: [String], failures: String) = carryOut(hosts)
-        if let status = all.first(where: { $0.hostStatus.host == host })?.hostStatus {
-            try hosts.send(.host(host, duty: PlacementOrder.removedDuty, labels: status.labels))
+        if all.contains(where: { $0.hostStatus.host == host }) {
+            try hosts.changeHost(host) { $0.duty = PlacementOrder.removedDuty }
         }
         return result
     }

@@ -20,8 +20,33 @@ package struct VolumeRestoration {
     /// Continues a sentence that starts with a volume's name.
     package private(set) var outcome: String = ""
     package private(set) var remarks: [String] = []
+    private var pauses: [ServicePause] = []
 
     package init(of title: String, from source: Source, _ directories: MeshDirectories) throws {
+        do { try restore(title, from: source, directories) } catch {
+            for pause in pauses { pause.resumeAfterFailure() }
+            throw error
+        }
+        for pause in pauses { try pause.resume() }
+    }
+
+    /// Pauses the other services of a volume's project. The services that mount the volume itself are the user's to stop.
+    private mutating func pauseServices(besides volume: String, _ paths: MeshPaths) throws {
+        guard let runner = try RunnerClient(paths) else { return }
+        let hosts: DomainHosts = try VolumeRecovery.living(volume, paths)?.1 ?? DomainHosts(own: runner)
+        guard let group = try hosts.groups().first(where: { $0.volumes.contains(volume) }) else { return }
+        let own: [String] = group.part(with: volume).workloads
+        let pause = try ServicePause(
+            of: group.members.map(\.spec.workload).filter { !own.contains($0.description) }, hosts)
+        pauses.append(pause)
+        for name in pause.names {
+            Notices.send("mesh: \(name) is stopped during the restore, and its data is restored too\n")
+        }
+        try pause.begin()
+        try hosts.waitUntilEnded(pause.names)
+    }
+
+    private mutating func restore(_ title: String, from source: Source, _ directories: MeshDirectories) throws {
         let paths: MeshPaths = directories.paths
         let parts: [String] = title.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         if source == .copy, title.contains("@") {
@@ -35,11 +60,9 @@ package struct VolumeRestoration {
                 "\"\(title)\" is not a valid volume name", fix: "write NAMESPACE/NAME", exitCode: 64)
         }
         let volume = ManagedVolume(title, in: paths)
-        var stop = ProjectStop()
-        defer { stop.resume() }
         if source == .copy, let (group, hosts) = try VolumeRecovery.living(volume.title, paths) {
             try VolumeRecovery.refuseRunning(volume.title, paths)
-            try stop.stopServices(besides: volume.title, paths)
+            try pauseServices(besides: volume.title, paths)
             let (host, record) = try VolumeRecovery.useNewestCopy(group, hosts)
             volumes = group.volumes.filter(record.volumes.contains).map { ManagedVolume($0, in: paths) }
             outcome = "is as it was on \(record.source) \(record.age) ago, and \(host) is its home"
@@ -51,7 +74,7 @@ package struct VolumeRestoration {
         case .backup(let place):
             try VolumeRecovery.refuseChangingHome(volume.title, paths)
             let (restored, age) = try BackupRestore.restore(volume, from: place, directories) {
-                try stop.stopServices(besides: volume.title, paths)
+                try pauseServices(besides: volume.title, paths)
             }
             (volumes, outcome) = (restored, "is as it was backed up \(Amount.duration(seconds: age)) ago")
         case .file(let file):

@@ -70,9 +70,11 @@ extension DomainWorld {
     func changeAsEarlierRelease(_ names: [WorkloadName], isStopped: Bool, on host: DomainMachine) {
         type(isStopped ? "stop" : "restart", on: host) { hosts in
             for name in names {
-                guard case .run(var spec, _, let turn)? = try hosts.order(of: name)?.subject else { continue }
+                guard let last = try hosts.order(of: name), case .run(var spec, _, let turn) = last.subject
+                else { continue }
                 (spec.placement.data.homeMachine, spec.placement.data.group) = (0, "")
-                try hosts.send(.run(spec, isStopped: isStopped, turn: isStopped ? turn : turn + 1))
+                let next = PlacementOrder.Subject.run(spec, isStopped: isStopped, turn: isStopped ? turn : turn + 1)
+                _ = try hosts.place([DomainHosts.BatchEntry(next, expecting: last.subject)])
             }
         }
     }
@@ -82,7 +84,7 @@ extension DomainWorld {
     @discardableResult
     func set(_ name: String, to duty: HostStatus.Duty, on host: DomainMachine) -> SimulatedProcess {
         type("hosts \(duty.rawValue) \(name)", as: duty == .drained ? .move : .command, on: host) { hosts in
-            try hosts.send(.host(name, duty: duty.rawValue, labels: [:]))
+            try hosts.changeHost(name) { $0.duty = duty.rawValue }
             guard duty == .drained else { return }
             sleep(1)
             if try HostDuty.isAlive(name, hosts) { _ = try ExclusiveHome.empty(name, hosts) }

@@ -1,0 +1,61 @@
+// Changes orders outside the planner. Each new order is derived from the last one, and is refused if that order has changed.
+
+import AgentLogic
+import HostSupport
+import Identity
+import Orders
+import Placement
+import Primitives
+import Workloads
+
+extension DomainHosts {
+    /// Changes the orders of these workloads in one batch.
+    ///
+    /// - Parameter derive: returns a workload's next order, or nil to leave it as it is.
+    package func change(
+        _ names: [WorkloadName], at time: WallTime? = nil,
+        _ derive: (PlacementOrder) throws -> PlacementOrder.Subject?
+    ) throws {
+        var entries: [BatchEntry] = []
+        for name in names {
+            guard let last = try acceptedOrder(.order(name)), last.spec != nil, let next = try derive(last)
+            else { continue }
+            var entry = BatchEntry(
+                next.continuingLease(of: last.spec, at: VolumeRecords.clock), expecting: last.subject)
+            if next.isStopped { (entry.isPause, entry.isUnstarted) = (last.isPause, last.isUnstarted) }
+            entries.append(entry)
+        }
+        guard try entries.isEmpty || place(entries, at: time) else {
+            throw CommandError.concurrentChange(of: names.map(\.description).joined(separator: ", "))
+        }
+    }
+
+    /// Changes a host's duty or labels.
+    ///
+    /// - Parameter keyID: see `PlacementOrder.hostKeyID`.
+    /// - Returns: the new settings.
+    @discardableResult
+    package func changeHost(
+        _ name: String, keyID: [UInt8]? = nil, _ derive: (inout HostSettings) throws -> Void
+    ) throws -> HostSettings {
+        // A host's own order has no name, so that it survives a change of that name.
+        let subjectName: String = scope == .host ? "" : name
+        let last: PlacementOrder? = StoredOrders.order(
+            PlacementOrder.key(ofHost: subjectName), scope, in: runner.paths)
+        let view: VolumeView = try volumeView()
+        var settings = HostSettings(of: name, after: last, view)
+        try derive(&settings)
+        var entry = BatchEntry(
+            .host(subjectName, duty: settings.duty, labels: settings.labels), expecting: last?.subject)
+        entry.hostKeyID = keyID
+        if settings.duty == PlacementOrder.removedDuty { entry.hostRun = view.lastRun(of: name) }
+        guard try place([entry]) else { throw CommandError.concurrentChange(of: "the host \(name)") }
+        return settings
+    }
+}
+
+extension CommandError {
+    package static func concurrentChange(of subject: String) -> CommandError {
+        CommandError("another command has just changed \(subject)", fix: "see mesh ps, and try again")
+    }
+}

@@ -1,0 +1,23 @@
+// A host's duty and labels, from which its next order is derived. Pure.
+
+import Orders
+import Placement
+
+package struct HostSettings: Equatable {
+    /// A `HostStatus.Duty`, or `PlacementOrder.removedDuty`.
+    package var duty: String = HostStatus.Duty.open.rawValue
+    package var labels: [String: String] = [:]
+
+    /// The last order takes precedence over the host's status, because an absent host hasn't confirmed that order.
+    package init(of name: String, after last: PlacementOrder?, _ view: VolumeView) {
+        let present: HostStatus? = view.status(of: name)
+        // A host that takes part after its removal may be a new machine, which has none of the former settings.
+        if case .host(_, let duty, let labels)? = last?.subject,
+            duty != PlacementOrder.removedDuty || present == nil && last?.hostKeyID == nil
+        {
+            (self.duty, self.labels) = (duty, labels)
+        } else if let status = present ?? view.list.formerStatuses.first(where: { $0.host == name }) {
+            (duty, labels) = (status.duty.rawValue, status.labels)
+        }
+    }
+}

@@ -1,0 +1,87 @@
+// Stops services while a command moves, restores or exports their data, and resumes them afterwards.
+//
+// Theory of operation
+//
+//   Each stop is an order that is marked as a pause. The mark outlives an interrupted command, so a repeated command resumes
+//   those services too, while services that a user has stopped stay stopped.
+//
+//   A move also hands `resumptions` to the home, which places them if the command is killed or cut off. The home discards them
+//   when it answers the last pass, since only then may another home be named.
+
+import HostClient
+import HostSupport
+import Identity
+import Orders
+import Primitives
+import Workloads
+
+package struct ServicePause {
+    private let hosts: DomainHosts
+    /// The orders of the services that are running.
+    private let running: [PlacementOrder.Subject]
+    private let time: WallTime
+    /// The services that `resume` starts.
+    package let names: [WorkloadName]
+
+    /// - Parameter includesPaused: whether the services that another command has left paused are resumed too.
+    package init(of names: [WorkloadName], _ hosts: DomainHosts, includesPaused: Bool = true) throws {
+        let orders: [PlacementOrder] = try names.compactMap { try hosts.acceptedOrder(.order($0)) }.filter {
+            $0.spec != nil && (!$0.subject.isStopped || $0.isPause && includesPaused)
+        }
+        self.hosts = hosts
+        self.names = orders.compactMap(\.spec?.workload)
+        running = orders.map(\.subject).filter { !$0.isStopped }
+        time = hosts.nextTime(for: running)
+    }
+
+    /// The orders that end the pause. They directly follow its orders in time, so any other change takes precedence.
+    var resumptions: [[UInt8]] { running.compactMap { hosts.key?.order($0, after: time) } }
+
+    package func begin() throws {
+        let entries: [DomainHosts.BatchEntry] = running.map { subject in
+            var entry = DomainHosts.BatchEntry(subject.stopped(true), expecting: subject)
+            entry.isPause = true
+            return entry
+        }
+        guard try entries.isEmpty || hosts.place(entries, at: time) else {
+            throw CommandError.concurrentChange(of: names.map(\.description).joined(separator: ", "))
+        }
+    }
+
+    /// Starts the services that are still paused. Their orders may name another home by now.
+    package func resume() throws {
+        var failure: (any Error)?
+        for name in names {
+            do {
+                let isUnchanged: Bool = try hosts.acceptedOrder(.order(name))?.issuedAt == time
+                try hosts.change([name], at: isUnchanged ? time + .milliseconds(1) : nil) { order in
+                    // The runner of an earlier release doesn't store the mark of a host's own order.
+                    let isOwn: Bool = hosts.scope == .host && running.contains(order.subject.stopped(false))
+                    return order.subject.isStopped && (order.isPause || isOwn) ? order.subject.stopped(false) : nil
+                }
+            } catch {
+                guard (try? hosts.acceptedOrder(.order(name)))?.subject.isStopped != false else { continue }
+                failure = CommandError(
+                    "\(name) stays stopped: \(CommandError(error).what)", fix: "run mesh restart \(name)")
+            }
+        }
+        if let failure { throw failure }
+    }
+
+    /// Reports a service that stays stopped as a notice, because the command fails with another error.
+    package func resumeAfterFailure() {
+        do { try resume() } catch { Notices.send(Table.visible("mesh: \(CommandError(error))") + "\n") }
+    }
+
+    /// Places the orders that a home has held. The runner verifies each, and refuses those that a later order has replaced.
+    package static func resume(by orders: [[UInt8]], _ hosts: DomainHosts) {
+        for order in orders { _ = try? hosts.ask(.place(order)) }
+    }
+}
+
+extension PlacementOrder.Subject {
+    fileprivate func stopped(_ isStopped: Bool) -> Self {
+        guard case .run(let spec, _, let turn) = self else { return self }
+        return .run(spec, isStopped: isStopped, turn: turn)
+    }
+}
