@@ -54,6 +54,7 @@ package struct Planner {
         case .share: try WorkloadSharing(nil, draft).addOperations()
         case .rehome(let name, let movable, let refused):
             Rollout.rehome(name, movable: movable, refused: refused, draft)
+        case .reset(let state): ResetPlanner.plan(state, draft)
         case .start(let names, let named, let options):
             try LifecyclePlanner(draft, options).start(names, named: named)
         case .change(let change, let selection, let options):

@@ -103,6 +103,10 @@ extension DomainHosts {
         return found[0]
     }
 
+    package func group(of name: WorkloadName) throws(CommandError) -> VolumeGroup? {
+        try groups().first { $0.workloads.contains(name.description) }
+    }
+
     /// Whether this host's operator key covers all services of the group.
     package func mayOperate(_ group: VolumeGroup) -> Bool {
         group.members.allSatisfy { mayOperate($0.spec.workload) }

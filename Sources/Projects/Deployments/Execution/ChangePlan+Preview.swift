@@ -55,6 +55,7 @@ extension PlannedOperation {
                 }
                 return row(isStopped ? "stop" : "run", [order.name], cause: order.cause)
             }
+        case .acceptVolumes(let name, _, _): return [row("accept-volumes", [name.description])]
         case .placeHost: return [row("share-duty")]
         case .restartInstance(let slot): return [row("restart-instance", [slot])]
         case .awaitState(let state):

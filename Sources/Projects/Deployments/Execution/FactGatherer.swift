@@ -82,7 +82,7 @@ struct FactGatherer {
             else { return }
             try domain.waitUntilHeard()
             try domain.waitForNewHosts()
-        case .update(_, .host): return
+        case .update(_, .host), .reset: return
         case .update, .share, .rehome, .start, .down, .discard: try domain.waitUntilHeard()
         }
     }
@@ -96,6 +96,16 @@ struct FactGatherer {
         return ScopeFacts(hosts.scope, view, orders: orders)
     }
 
+    private func holds(of name: WorkloadName, _ hosts: DomainHosts) throws -> [VolumeHold] {
+        guard let group = try hosts.group(of: name) else { return [] }
+        let own: [String] = group.members.first { $0.spec.workload == name }?.spec.volumes ?? []
+        return try group.volumes.compactMap { try HeldVolume(among: [$0], home: group.home, hosts) }.map {
+            VolumeHold(
+                $0.hold.reason, location: $0.location, isOnlyInstance: $0.isOnlyInstance,
+                isMounted: own.contains($0.volume), description: $0.reason)
+        }
+    }
+
     private func hosts(of scope: OrderScope) -> DomainHosts? {
         scope == .domain ? domain : runner.map(DomainHosts.init(own:))
     }
@@ -107,6 +117,7 @@ struct FactGatherer {
         case .path(let path): return .path(state(of: location(of: path)))
         case .marks(let path): return .marks(DirectoryMark.all(of: path, paths))
         case .edits(let bind): return .edits(BindEdits(bind, paths).preview())
+        case .holds(let name, let scope): return .holds(try hosts(of: scope).map { try holds(of: name, $0) } ?? [])
         case .pathOwners(let asked):
             return .pathOwners(try domain.map { try PathOwners(of: asked, $0) } ?? PathOwners())
         case .file(let path, let confinement):

@@ -144,6 +144,10 @@ package struct PlanExecutor {
         case .placeHost(let name, let duty, let labels, let scope):
             try hosts(of: scope).changeHost(name) { ($0.duty, $0.labels) = (duty, labels) }
         case .restartInstance(let slot): try InstanceRestart.run(slot, try hosts(of: .host).runner, &outcomes)
+        case .acceptVolumes(let name, let scope, let notice):
+            let hosts: DomainHosts = try hosts(of: scope)
+            if let group = try hosts.group(of: name) { try VolumeRecovery.accept(group, hosts) }
+            Notices.send(Table.visible(notice) + "\n")
         case .awaitState(let state): try wait(for: state)
         case .awaitEnd(let names, let scope):
             try hosts(of: scope).waitUntilEnded(names)
@@ -244,6 +248,11 @@ package struct PlanExecutor {
         {
             let move: ChangePlan = try preview(.rehome(state.name, movable: state.movable, refused: refused))
             guard !move.operations.isEmpty, case .done = try run(move.operations) else { break }
+            outcome = try wait.outcome()
+        }
+        if case .failed = outcome, state.acceptsOnlyInstance, case let reset = try preview(.reset(state)),
+            !reset.operations.isEmpty, case .done = try run(reset.operations)
+        {
             outcome = try wait.outcome()
         }
         try wait.report(outcome, &outcomes)

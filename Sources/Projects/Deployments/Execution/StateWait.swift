@@ -7,7 +7,6 @@ import Identity
 import Orders
 import Placement
 import Planning
-import Volumes
 import Workloads
 
 struct StateWait {
@@ -37,11 +36,7 @@ struct StateWait {
             fix: "make a service depend on its completion, or omit --wait")
     }
 
-    func report(_ first: DomainHosts.Outcome, _ outcomes: inout ManagedOutcomes) throws {
-        var outcome: DomainHosts.Outcome = first
-        if case .failed = outcome, state.acceptsOnlyInstance, try acceptOnlyInstance() {
-            outcome = try self.outcome()
-        }
+    func report(_ outcome: DomainHosts.Outcome, _ outcomes: inout ManagedOutcomes) throws {
         switch state.reason {
         case .linked: return
         case .restarted: outcomes.add(name, try afterStart(outcome), hosts)
@@ -105,33 +100,6 @@ struct StateWait {
             let isFresh: Bool = !formerProcesses.isEmpty && !instances.isEmpty
             outcomes.add(name, outcome, hosts, prefix: isFresh ? "was restarted, and " : "")
         }
-    }
-
-    private func isReset(_ held: HeldVolume) -> Bool {
-        guard state.isFirstStart, !held.location.isEmpty else {
-            return held.isOnlyInstance
-        }
-        return held.isOnlyInstance || held.hold.reason == .emptied
-            || held.hold.reason == .foreign && state.newDirectories.contains(held.location)
-    }
-
-    /// People reset a service by removing it with its files. If no other instance exists, there is nothing to wait for.
-    private func acceptOnlyInstance() throws -> Bool {
-        guard let group = try hosts.groups().first(where: { $0.workloads.contains(name.description) }),
-            let spec = group.members.first(where: { $0.spec.workload == name })?.spec,
-            let held = try HeldVolume(among: spec.volumes, home: group.home, hosts),
-            try group.volumes.allSatisfy({
-                try HeldVolume(among: [$0], home: group.home, hosts).map(isReset) != false
-            })
-        else { return false }
-        try VolumeRecovery.accept(group, hosts)
-        Notices.send(
-            Table.visible(
-                "note: \(held.reason); \(held.isOnlyInstance ? "it has no copy" : "its copy is set aside"), "
-                    + "and \(name) starts with the data that is there now"
-            )
-                + "\n")
-        return true
     }
 }
 

@@ -42,6 +42,8 @@ package indirect enum PlannedOperation {
     /// Sets a host's duty and labels.
     case placeHost(String, duty: String, labels: [String: String], OrderScope)
     case restartInstance(Slot)
+    /// Accepts the blocked volumes of a workload's group as they are.
+    case acceptVolumes(of: WorkloadName, OrderScope, notice: String)
     case awaitState(AwaitedState)
     /// Waits until no living host runs the workloads, and their ports are closed.
     case awaitEnd([WorkloadName], OrderScope)

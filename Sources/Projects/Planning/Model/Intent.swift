@@ -15,6 +15,8 @@ package indirect enum Intent {
     case share
     /// A group of new workloads needs another home, because these hosts have refused it.
     case rehome(WorkloadName, movable: Set<WorkloadName>, refused: Set<String>)
+    /// A workload has failed to start, perhaps because its user has replaced its directories.
+    case reset(AwaitedState)
     /// Starts the services that were stopped or have crashed. A job runs again only if it is among the `named` ones.
     case start([WorkloadName], named: Set<WorkloadName>, LifecycleOptions = LifecycleOptions())
     case change(LifecycleChange, WorkloadSelection, LifecycleOptions = LifecycleOptions())

@@ -48,6 +48,8 @@ package enum PlanQuestion: Hashable {
     case managerAdvice
     /// The one-off runs of a namespace; answered by `runs`.
     case runs(namespace: String)
+    /// The blocked volumes of a workload's group; answered by `holds`.
+    case holds(WorkloadName, OrderScope)
     case addressBook
     case policy
 }
@@ -91,6 +93,7 @@ package indirect enum PlanAnswer {
     case order(PlacementOrder?)
     case configuration(WorkloadConfiguration?)
     case runs(OneOffRuns)
+    case holds([VolumeHold])
     case addressBook(AddressBook?)
     case policy(CompiledPolicy?)
 }
