@@ -90,6 +90,7 @@ extension StateVerify: NamingCommand { var subjectNames: [String?] { [subject] }
 extension VolumeAccept: VolumeNamingCommand { var subjectNames: [String?] { [volume] } }
 extension VolumeBackup: VolumeNamingCommand { var subjectNames: [String?] { [volume] } }
 extension VolumeCopy: VolumeNamingCommand { var subjectNames: [String?] { [volume] } }
+extension VolumeEdits: VolumeNamingCommand { var subjectNames: [String?] { [volume] } }
 extension VolumeMove: VolumeNamingCommand { var subjectNames: [String?] { [volume] } }
 extension VolumeRestore: VolumeNamingCommand { var subjectNames: [String?] { [volume] } }
 extension VolumeRemove: VolumeNamingCommand { var subjectNames: [String?] { names } }

@@ -9,7 +9,7 @@ struct VolumeCommand: ParsableCommand {
         abstract: "List, copy, move, back up and restore volumes.",
         subcommands: [
             VolumeList.self, VolumeCopy.self, VolumeMove.self, VolumeBackup.self, VolumeRestore.self,
-            VolumeAccept.self,
+            VolumeAccept.self, VolumeEdits.self,
             VolumeRemove.self,
         ])
 }

@@ -62,7 +62,7 @@ package struct StaleDirectory {
     }
 }
 
-/// A bind whose data isn't in the user's directory on this host any more.
+/// A bind whose data isn't in the user's directory on this host: it has moved away, or the directory is in another checkout.
 package struct MovedBind: Hashable, Sendable {
     /// The changes that the user has made to the directory since.
     package struct Edits: Hashable, Sendable {
@@ -70,6 +70,12 @@ package struct MovedBind: Hashable, Sendable {
         package var files: [String] = []
         /// The files that the service has changed too.
         package var conflicts: [String] = []
+        /// The files that belong to a database on the home.
+        package var databases: [String] = []
+        /// The files that a running service has open for writing, or has mapped.
+        package var openFiles: [String] = []
+        /// Whether this host has no record of the directory. The files are then those that differ from the service's.
+        package var isFirst: Bool = false
         /// Why the home can't take the edits; empty if it can.
         package var obstacle: String = ""
         /// Whether so many files were removed that this counts as a cleanup of the unused directory.
@@ -86,6 +92,7 @@ package struct MovedBind: Hashable, Sendable {
     /// As `NAMESPACE/NAME`.
     package let volume: String
     package let directory: String
+    /// Empty on a standalone host.
     package let home: String
     /// A workload that mounts the volume, for which this host has an operator's key.
     package let workload: WorkloadName
@@ -96,6 +103,9 @@ package struct MovedBind: Hashable, Sendable {
         self.home = home
         self.workload = workload
     }
+
+    /// `shop/db on b`
+    package var service: String { workload.description + (home.isEmpty ? "" : " on \(home)") }
 
     /// The first few of some files, with their whole paths.
     package func paths(of files: [String]) -> String {

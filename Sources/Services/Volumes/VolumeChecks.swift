@@ -68,10 +68,13 @@ package enum VolumeChecks {
     private static func volumesAside(_ hosts: [HostStatus], _ paths: MeshPaths) -> [Finding] {
         let failures = OrphanedChanges.sweep(paths).map { Finding.bad("volumes", $0.what, fix: $0.fix) }
         let own: String? = ImageHost.ownName(paths)
+        func isVersion(_ title: String) -> Bool {
+            title.contains("@") && !title.hasSuffix(ManagedVolume.editedFilesSuffix)
+        }
         let names: [String] =
-            ManagedVolume.all(in: paths).map(\.title).filter { $0.contains("@") }
+            ManagedVolume.all(in: paths).map(\.title).filter(isVersion)
             + hosts.filter { $0.host != own }.flatMap { host in
-                host.volumes.filter { $0.contains("@") }.sorted().map { "\($0) on \(host.host)" }
+                host.volumes.filter(isVersion).sorted().map { "\($0) on \(host.host)" }
             }
         guard let first = names.first else { return failures }
         let later: [Finding] =

@@ -18,8 +18,8 @@ final class FileEditsTests {
     }
 
     /// Copies `user` to `home`, and then changes both.
-    private func edits(user: String, home: String = ":") throws -> FileEdits {
-        try shell("mkdir -p user/sub outside; echo 1 >user/a; echo 1 >user/sub/b; cp -a user home")
+    private func edits(user: String, home: String = ":", both: String = ":") throws -> FileEdits {
+        try shell("mkdir -p user/sub outside; echo 1 >user/a; echo 1 >user/sub/b; (cd user; \(both)); cp -a user home")
         let listing = FileListing(
             directory: "", usedAt: 0, entries: FileState.all(in: top + "/user", known: [:]))
         try shell("(cd user; \(user)); (cd home; \(home))")
@@ -32,9 +32,11 @@ final class FileEditsTests {
         return edits
     }
 
-    private func conflicts(_ edits: FileEdits) throws -> [String] {
-        try EditWriter.apply(edits, to: top + "/home", aside: top + "/aside")
+    private func review(_ edits: FileEdits) throws -> EditReview {
+        try EditWriter.apply(edits, to: top + "/home", aside: top + "/aside/now")
     }
+
+    private func conflicts(_ edits: FileEdits) throws -> [String] { try review(edits).conflicts }
 
     @Test(
         "the home ends up as the user's directory is",
@@ -72,10 +74,69 @@ final class FileEditsTests {
         #expect(FilePlace(root: top + "/home")?.below("../outside") == nil)
     }
 
-    @Test("a removed file is set aside")
+    @Test("removed and replaced files are set aside")
     func removal() throws {
-        #expect(try conflicts(edits(user: "rm sub/b")).isEmpty)
-        try shell("grep -q 1 aside/sub/b; ! [ -e home/sub/b ]")
+        #expect(try conflicts(edits(user: "rm sub/b; echo 2 >a")).isEmpty)
+        try shell("grep -q 1 aside/now/sub/b; grep -q 1 aside/now/a; grep -q 2 home/a; ! [ -e home/sub/b ]")
+    }
+
+    @Test("a volume that is a single file keeps its inode, and its former content is set aside")
+    func singleFile() throws {
+        try shell("echo 1 >user; cp -a user home; ln home mounted")
+        let listing = FileListing(directory: "", usedAt: 0, entries: FileState.all(in: top + "/user", known: [:]))
+        try shell("echo 22 >user")
+        var edits = FileEdits(from: listing, to: try #require(FileState.all(in: top + "/user", known: [:])))
+        (edits.edits[0].content, edits.isTrial) = (Array("22\n".utf8), false)
+        #expect(try !review(edits).isBlocked)
+        try shell("grep -qx 22 mounted; grep -qx 1 aside/now")
+    }
+
+    private static let sqlite = #"printf 'SQLite format 3\0' >store"#
+    private static let postgres =
+        #"mkdir -p pg/base/1 pg/pg_tblspc; echo 15 >pg/PG_VERSION; printf '\0' >pg/base/1/77; echo x >pg/pg_hba.conf"#
+
+    @Test(
+        "no file of a database is replaced, removed or added, and no other edit is written then",
+        arguments: [
+            (sqlite, "echo 2 >>store", "store"), (sqlite, "rm store", "store"), (sqlite, "echo 2 >store-wal", "store-wal"),
+            (sqlite + "; echo 1 >store-wal", "rm store-wal", "store-wal"),
+            ("echo encrypted >vault; : >vault-wal", "echo 2 >vault", "vault"),
+            (#"printf '\0x' >app.db"#, "echo 2 >app.db", "app.db"), ("echo SET >app.aof", "echo 2 >app.aof", "app.aof"),
+            (postgres, "echo 2 >pg/base/1/77", "pg/base/1/77"), (postgres, "echo 2 >pg/base/1/78", "pg/base/1/78"),
+            (postgres, "rmdir pg/pg_tblspc", "pg/pg_tblspc"), (postgres, "echo 16 >pg/PG_VERSION", "pg/PG_VERSION"),
+            ("echo MANIFEST-000002 >CURRENT", "echo 2 >000003.log", "000003.log"),
+        ])
+    func database(_ files: String, _ change: String, _ refused: String) throws {
+        var edits = try edits(user: change + "; echo 2 >sub/b", both: files)
+        #expect(try review(edits).databases == [refused])
+        edits.readsReview = false
+        #expect(throws: (any Error).self) { try review(edits) }
+        try shell("grep -q 1 home/sub/b")
+    }
+
+    @Test(
+        "config files are delivered beside a database",
+        arguments: [
+            (sqlite, "echo 2 >a; echo 2 >app.yaml"), (postgres, "echo 2 >pg/pg_hba.conf; echo 2 >pg/server.crt"),
+            ("echo zone >example.com.db", "echo 2 >example.com.db"), ("echo MANIFEST-000002 >CURRENT", "echo 2 >a"),
+            (":", sqlite),
+        ])
+    func besideDatabase(_ files: String, _ change: String) throws {
+        #expect(try !review(edits(user: change, both: files)).isBlocked)
+        try shell("diff -r user home")
+    }
+
+    @Test("a file in use is neither replaced nor removed, also if the kernel doesn't tell", arguments: ["echo 2 >a", "rm a"])
+    func inUse(_ change: String) throws {
+        var edits = try edits(user: change)
+        let inode = try #require(FilePlace(root: top + "/home")?.below("a")?.inode)
+        for inodes in [[inode], nil] as [Set<UInt64>?] {
+            edits.inodesInUse = inodes
+            #expect(try review(try FileEdits(canonical: edits.encoded())).openFiles == ["a"])
+        }
+        try shell("grep -q 1 home/a")
+        let maps = "1-2 r--s 00000000 fe:10 7   /a b\n3-4 rw-p 00000000 00:00 0\n5-6 rw-s 00000000 00:01 8 /c\n"
+        #expect(FilesInUse.mapped(in: Array(maps.utf8), on: ["254:16"]) == [7])
     }
 
     @Test("an emptied directory removes nothing")

@@ -264,6 +264,8 @@ extension PlanRefusal {
         switch self {
         case .invalid(let what, let fix, let exitCode): CommandError(what, fix: fix, exitCode: exitCode)
         case .noHome(let reason, let spec): reason.wording(for: spec)
+        case .blockedEdits(let edits, let bind, let mount):
+            EditAdvice(bind, mount, here: ImageHost.ownName(paths) ?? "").refusal(of: edits)
         case .alertsNeedManager:
             CommandError(
                 "alerts apply to the whole domain, and this host is not a manager; nothing was changed",

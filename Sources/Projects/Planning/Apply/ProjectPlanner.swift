@@ -56,7 +56,11 @@ struct ProjectPlanner {
         rollout.joinProjects(parts.filter { $0.scope == .domain }.map(\.workload.spec), homes)
         for spec in Need.sorted(kept, by: { $0 }) { try rollout.keep(spec, in: scope(of: spec.workload)) }
         for part in parts { try rollout.add(part.workload, in: part.scope, &homes) }
-        try UnusedDirectories(draft).deliverEdits(for: rollout.domainSpecs)
+        for scope in OrderScope.allCases {
+            try EditDelivery(draft, scope).add(for: rollout.specs(in: scope)) { spec in
+                project.workloads.first { $0.spec.workload == spec.workload }?.spec.sourceDirectory
+            }
+        }
 
         try NetworkLinks(project.workloads.map(\.spec)).addOrders(for: project.neighbours, draft)
         // Hosts that lack a directory refuse its workload, so the files go before the orders.

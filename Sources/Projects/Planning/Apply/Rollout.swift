@@ -58,7 +58,7 @@ struct Rollout {
     /// The data volumes of workloads that have no order yet.
     var newVolumes: Set<String> { Set(steps.filter { $0.change == .new }.flatMap(\.spec.dataVolumes)) }
 
-    var domainSpecs: [WorkloadSpec] { steps.filter { $0.scope == .domain }.map(\.spec) }
+    func specs(in scope: OrderScope) -> [WorkloadSpec] { steps.filter { $0.scope == scope }.map(\.spec) }
 
     /// docker compose waits for the dependencies of a service that keeps running too, and fails if a job of them fails.
     var needsOfUnchanged: [Need] {

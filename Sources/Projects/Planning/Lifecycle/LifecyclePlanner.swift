@@ -271,7 +271,7 @@ struct LifecyclePlanner {
         let specs: [WorkloadSpec] = Need.sorted(
             names.compactMap { draft.spec(of: $0, in: scope).map(withAllNeeds) }
         ) { $0 }
-        if scope == .domain { try UnusedDirectories(draft).deliverEdits(for: specs) }
+        try EditDelivery(draft, scope).add(for: specs) { _ in options.checkout }
         for spec in specs { try refuseMovedProject(of: spec, in: scope) }
         let starting: Set<WorkloadName> = awaited.union(names)
         var orders: [PlannedOrder] = []

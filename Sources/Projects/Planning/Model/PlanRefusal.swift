@@ -8,6 +8,7 @@ package indirect enum PlanRefusal: Error {
     case noHome(HomeChoice.Refusal, WorkloadSpec)
     /// This host has no operator's key for the subject, which is a workload or a description of the change.
     case noOperatorKey(for: String)
+    case blockedEdits(MovedBind.Edits, of: MovedBind, Mount)
     case alertsNeedManager
 
     /// Whether a status that is about to arrive may lift the refusal, as after a volume was restored or moved.

@@ -14,6 +14,16 @@ extension ManagedVolume {
     /// Ends the name of a database's version that has writes after its project's snapshot.
     package static let laterWritesSuffix: String = "-later"
 
+    /// Ends the name of the directory that keeps the files which edits have replaced or removed.
+    package static let editedFilesSuffix: String = "@edits"
+
+    /// A free path for the files that one delivery of edits replaces.
+    var placeForEditedFiles: String {
+        var location: String = "\(directory)\(ManagedVolume.editedFilesSuffix)/\(ManagedVolume.stamp)"
+        while FileStatus(location, followsLink: false) != nil { location += "+" }
+        return location
+    }
+
     /// `20261224-120300`
     static var stamp: String {
         let time = WallTime.rfc3339(seconds: WallTime.currentSeconds()).filter(\.isNumber)

@@ -1,4 +1,10 @@
-// The origin's part: finds the user's edits of a bind's directory since its data left, and sends them to the volume's home.
+// Finds the user's edits in a bind's directory that the service doesn't use, and sends them to the volume's home.
+//
+// Theory of operation
+//
+//   A `FileListing` records the directory as it was when the data left it, or at the last delivery. Each difference from that
+//   record is an edit. A directory without a record is compared with the home's files instead: nothing is removed, and each file
+//   that differs is a conflict, which only the user can decide.
 
 import AgentLogic
 import HostClient
@@ -11,64 +17,124 @@ import Workloads
 package struct BindEdits {
     private let bind: MovedBind
     private let paths: MeshPaths
+    /// Nil if there is nothing to compare.
     private var listing: FileListing?
     private var current: [String: FileState] = [:]
+    private var isCheckout: Bool = false
+    private var isFirst: Bool = false
     private var isTooLarge: Bool = false
 
     package init(_ bind: MovedBind, _ paths: MeshPaths) {
         self.bind = bind
         self.paths = paths
-        guard let found = FileListing(of: bind, paths) else { return }
-        guard let known = found.entries, let entries = FileState.all(in: bind.directory, known: known) else {
+        if isHome {
+            guard let record = LineageRecords(paths: paths).record(of: bind.volume), record.isMade,
+                record.location.isEmpty
+            else { return }
+        }
+        let own: FileListing? = FileListing(of: bind, paths)
+        let found: FileListing? = own ?? FileListing.stored(ofCheckout: bind, paths)
+        (isCheckout, isFirst) = (own == nil, found == nil)
+        let record: FileListing = found ?? FileListing(directory: bind.directory, usedAt: 0, entries: [:])
+        guard let known = record.entries, let entries = FileState.all(in: bind.directory, known: known) else {
             isTooLarge = true
             return
         }
-        (listing, current) = (found, entries)
+        if !isFirst || !entries.isEmpty { (listing, current) = (record, entries) }
     }
+
+    private var isHome: Bool { bind.home.isEmpty || bind.home == ImageHost.ownName(paths) }
 
     /// Changes nothing, here or on the home.
     package func preview() -> MovedBind.Edits {
         var result = MovedBind.Edits()
         result.isTooLarge = isTooLarge
         guard let listing else { return result }
-        let edits = FileEdits(from: listing, to: current)
-        (result.files, result.isCleared) = (edits.edits.map(\.path), edits.isCleared)
-        guard !result.files.isEmpty else { return result }
+        var edits = FileEdits(from: listing, to: current)
+        (result.isFirst, result.isCleared) = (isFirst, edits.isCleared)
         do {
-            try refuseLarge(edits)
-            result.conflicts = try send(edits)
+            let review: EditReview = try review(&edits)
+            (result.conflicts, result.databases) = (review.conflicts, review.databases)
+            result.openFiles = review.openFiles
+            if !review.isBlocked { try refuseLarge(edits) }
         } catch { result.obstacle = CommandError(error).what }
+        result.files = edits.edits.map(\.path)
         return result
     }
 
-    package func deliver() throws {
-        guard var listing, case var edits = FileEdits(from: listing, to: current), !edits.edits.isEmpty else {
+    /// - Parameter overwrites: whether conflicts are decided for the user's files. Edits of databases then stay pending, and
+    ///   don't block the others.
+    package func deliver(overwrites: Bool = false) throws {
+        guard let listing, case var edits = FileEdits(from: listing, to: current), !edits.edits.isEmpty else {
             return
         }
-        try refuseLarge(edits)
-        edits.isTrial = false
-        let root: FilePlace? = FilePlace(root: bind.directory)
-        for (index, edit) in edits.edits.enumerated() {
-            listing.entries?[edit.path] = edit.after
-            guard let after = edit.after else { continue }
-            guard let place = root?.below(edit.path),
-                let content = after.content(place.name, in: place.parent),
-                FileState(place.name, in: place.parent, known: after) == after
-            else {
-                throw CommandError(
-                    "\(bind.paths(of: [edit.path])) can't be read, or is being changed",
-                    fix: "check it, and try again")
+        var settled: [FileEdits.Edit] = edits.edits
+        let first: EditReview = try review(&edits)
+        if overwrites, first.openFiles.isEmpty {
+            guard first.isComplete else { throw earlierHome }
+            let (conflicts, databases) = (Set(first.conflicts), Set(first.databases))
+            settled.removeAll { databases.contains($0.path) }
+            edits.edits = edits.edits.filter { !databases.contains($0.path) }.map {
+                conflicts.contains($0.path)
+                    ? FileEdits.Edit(path: $0.path, before: nil, after: $0.after, isKnown: false) : $0
             }
-            edits.edits[index].content = content
+            edits.usedAt = .max
+        } else {
+            try refuseIfBlocked(first)
         }
-        let conflicts: [String] = try send(edits)
-        guard conflicts.isEmpty else {
-            throw CommandError(
-                "cannot apply your edits: \(bind.workload) has changed \(bind.paths(of: conflicts)) too",
-                fix: "try again")
+        if !edits.edits.isEmpty {
+            try refuseLarge(edits)
+            try addContent(to: &edits)
+            edits.isTrial = false
+            try refuseIfBlocked(try send(edits))
         }
-        listing.edited = []
-        listing.keep(for: bind.volume, paths)
+        try record(settled)
+    }
+
+    /// Keeps the service's version of each blocked file. Without a record of the directory, all of its files count as blocked.
+    ///
+    /// - Returns: the paths of the discarded edits.
+    package func discardBlocked() throws -> [String] {
+        guard let listing, case var edits = FileEdits(from: listing, to: current) else { return [] }
+        let all: [FileEdits.Edit] = edits.edits
+        let review: EditReview = try review(&edits)
+        let blocked = Set(review.conflicts + review.databases + review.openFiles)
+        try record(all.filter { isFirst || blocked.contains($0.path) })
+        return edits.edits.map(\.path).filter { isFirst || blocked.contains($0) }
+    }
+
+    // MARK: Steps
+
+    /// Asks the home about the edits. Without a record of the directory, the files that the home already has are dropped.
+    private func review(_ edits: inout FileEdits) throws -> EditReview {
+        guard !edits.edits.isEmpty else { return EditReview() }
+        var review: EditReview = try send(edits)
+        if !review.isComplete {
+            guard !isFirst, let root = FilePlace(root: bind.directory) else { throw earlierHome }
+            var databases = DatabaseFiles(in: root)
+            review.databases = edits.edits.map(\.path).filter { databases.contains($0) }
+        }
+        guard isFirst else { return review }
+        let unchanged = Set(review.unchanged)
+        edits.edits.removeAll { unchanged.contains($0.path) }
+        // A directory that once held the data may have files that the service has deleted since.
+        if MarkerAttribute.marker(of: bind.directory) != nil {
+            let others = Set(review.databases + review.openFiles)
+            review.conflicts = edits.edits.map(\.path).filter { !others.contains($0) }
+        }
+        return review
+    }
+
+    private var earlierHome: CommandError {
+        CommandError("\(bind.home) runs an earlier release, which can't do this safely", fix: "see mesh upgrade")
+    }
+
+    private func refuseIfBlocked(_ review: EditReview) throws {
+        guard review.isBlocked else { return }
+        throw CommandError(
+            "cannot apply your edits: \(bind.workload) is using or has changed "
+                + bind.paths(of: review.databases + review.openFiles + review.conflicts),
+            fix: "see mesh volume edits \(bind.volume) \(ShellWord.quoted(bind.directory))")
     }
 
     private func refuseLarge(_ edits: FileEdits) throws {
@@ -80,10 +146,35 @@ package struct BindEdits {
             fix: "move the large files away, and copy them with mesh cp")
     }
 
-    /// - Returns: the conflicts.
-    private func send(_ edits: FileEdits) throws -> [String] {
+    private func addContent(to edits: inout FileEdits) throws {
+        let root: FilePlace? = FilePlace(root: bind.directory)
+        for (index, edit) in edits.edits.enumerated() {
+            guard let after = edit.after else { continue }
+            guard let place = root?.below(edit.path),
+                let content = after.content(place.name, in: place.parent),
+                FileState(place.name, in: place.parent, known: after) == after
+            else {
+                throw CommandError(
+                    "\(bind.paths(of: [edit.path])) can't be read, or is being changed",
+                    fix: "check it, and try again")
+            }
+            edits.edits[index].content = content
+        }
+    }
+
+    /// Updates the listing, so that these edits are no longer pending.
+    private func record(_ edits: [FileEdits.Edit]) throws {
+        guard var listing else { return }
+        for edit in edits {
+            listing.entries?[edit.path] = edit.after
+            listing.edited.remove(edit.path)
+        }
+        try listing.write(for: bind.volume, isCheckout: isCheckout, paths)
+    }
+
+    private func send(_ edits: FileEdits) throws -> EditReview {
         let answer: [UInt8]
-        if bind.home == ImageHost.ownName(paths) {
+        if isHome {
             answer = try EditWriter.run(edits.encoded(), on: ManagedVolume(bind.volume, in: paths), paths)
         } else {
             answer = try CommandError.at(bind.home) {
@@ -93,6 +184,6 @@ package struct BindEdits {
                 return try link.answerBytes(within: HostLink.workSeconds)
             }
         }
-        return try CBORFields(array: CBOR(canonical: answer)).texts(0)
+        return try EditReview(canonical: answer)
     }
 }

@@ -10,11 +10,11 @@ import Workloads
 
 package struct EditWriter {
     private let root: FilePlace
-    /// Removed files go there, since their removal from an unused directory may have been a cleanup.
+    /// The directory that keeps the former versions of replaced and removed files.
     private let aside: String
 
-    /// - Returns: the encoded paths of the conflicts. If there are any, nothing was written.
-    package static func run(_ edits: [UInt8], on volume: ManagedVolume, _ paths: MeshPaths) throws -> [UInt8]
+    /// - Returns: an encoded `EditReview`.
+    package static func run(_ bytes: [UInt8], on volume: ManagedVolume, _ paths: MeshPaths) throws -> [UInt8]
     {
         let records = LineageRecords(paths: paths)
         return try records.locking(volume.title) {
@@ -25,10 +25,12 @@ package struct EditWriter {
                     "cannot apply your edits: the volume \(volume.title) is missing or blocked on its host",
                     fix: "see mesh ps")
             }
-            let worker = try SnapshotWorker(["edit", volume.directory, volume.placeAside(paths)])
-            try worker.stream.send(edits)
+            var edits = try FileEdits(canonical: bytes)
+            edits.inodesInUse = FilesInUse.inodes(of: volume, paths)
+            let worker = try SnapshotWorker(["edit", volume.directory, volume.placeForEditedFiles])
+            try worker.stream.send(edits.encoded())
             switch try HostMessage(canonical: worker.stream.receive(atMost: HostMessage.bytesMaximum)) {
-            case .bytes(let conflicts): return conflicts
+            case .bytes(let review): return review
             case .refused(let what, let fix): throw CommandError(what, fix: fix)
             default: throw HostMessage.unexpected
             }
@@ -41,27 +43,51 @@ package struct EditWriter {
         let answer: HostMessage
         do {
             let edits = try FileEdits(canonical: stream.receive(atMost: HostMessage.bytesMaximum))
-            answer = .bytes(CBOR.array([.texts(try apply(edits, to: directory, aside: aside))]).encoded())
+            answer = .bytes(try apply(edits, to: directory, aside: aside).encoded())
         } catch { answer = .refused(what: CommandError(error).what, fix: CommandError(error).fix) }
         try stream.send(answer.encoded())
     }
 
-    /// - Returns: the paths of the conflicts.
-    static func apply(_ edits: FileEdits, to directory: String, aside: String) throws -> [String] {
+    static func apply(_ edits: FileEdits, to directory: String, aside: String) throws -> EditReview {
         guard let root = FilePlace(root: directory) else { throw DiskSpace.failure(directory) }
+        let review: EditReview = review(edits, in: root)
+        if !edits.readsReview, let path = (review.databases + review.openFiles).first {
+            throw CommandError(
+                "replacing \(path) would lose the service's writes", fix: "upgrade this host for details")
+        }
+        guard !review.isBlocked, !edits.isTrial else { return review }
         let writer = EditWriter(root: root, aside: aside)
+        for edit in edits.edits { try writer.write(edit) }
+        return review
+    }
+
+    private static func review(_ edits: FileEdits, in root: FilePlace) -> EditReview {
+        var (review, databases) = (EditReview(), DatabaseFiles(in: root))
         let new = Set(edits.edits.filter { $0.after?.kind == .directory }.map(\.path))
-        let conflicts: [String] = edits.edits.filter { edit in
+        for edit in edits.edits {
             guard let place = root.below(edit.path) else {
                 // The service has removed or replaced a directory above the file.
                 let parent = String(edit.path[..<(edit.path.lastIndex(of: "/") ?? edit.path.startIndex)])
-                return edit.after != nil && !new.contains(parent)
+                guard edit.after != nil else { continue }
+                if databases.contains(edit.path) {
+                    review.databases.append(edit.path)
+                } else if !new.contains(parent) {
+                    review.conflicts.append(edit.path)
+                }
+                continue
             }
-            return edits.isConflict(edit, with: FileState(place.name, in: place.parent))
-        }.map(\.path)
-        guard conflicts.isEmpty, !edits.isTrial else { return conflicts }
-        for edit in edits.edits { try writer.write(edit) }
-        return []
+            let current: FileState? = FileState(place.name, in: place.parent)
+            if current.map({ edit.after?.hasContent(of: $0) == true }) ?? (edit.after == nil) {
+                review.unchanged.append(edit.path)
+            } else if databases.contains(edit.path) {
+                review.databases.append(edit.path)
+            } else if current?.kind == .file, place.inode.map({ edits.inodesInUse?.contains($0) ?? true }) == true {
+                review.openFiles.append(edit.path)
+            } else if edits.isConflict(edit, with: current) {
+                review.conflicts.append(edit.path)
+            }
+        }
+        return review
     }
 
     private func write(_ edit: FileEdits.Edit) throws {
@@ -79,13 +105,15 @@ package struct EditWriter {
             if current.kind == .directory {
                 unlinkat(parent, name, AT_REMOVEDIR)
             } else {
-                try setAside(edit.path, place)
+                try setAside(edit.path, place, current)
+                try check(unlinkat(parent, name, 0))
             }
         }
         if let after = edit.after {
             if after.kind == .directory {
                 if current?.kind != .directory { try check(mkdirat(parent, name, 0o700)) }
             } else if current?.hasContent(of: after) != true {
+                if let current, current.kind == after.kind { try setAside(edit.path, place, current) }
                 try replace(place, with: edit.content, after, isMounted: edit.path.isEmpty, check)
             }
             if after.kind != .link, let file = place.parent.child(name) {
@@ -124,17 +152,34 @@ package struct EditWriter {
         try check(renameat(parent, draft, parent, place.name))
     }
 
-    private func setAside(_ path: String, _ place: FilePlace) throws {
-        var target: String = aside
-        for name in path.split(separator: "/") {
-            guard mkdir(target, 0o755) == 0 || errno == EEXIST,
+    /// Keeps a file's present version. A hard link also gets the writes of a program that has opened the file since the review.
+    private func setAside(_ path: String, _ place: FilePlace, _ state: FileState) throws {
+        var target: String = FilePath.directory(of: aside)
+        for name in aside.split(separator: "/").suffix(1) + path.split(separator: "/") {
+            guard mkdir(target, 0o755) == 0 && Durable.syncName(target) || errno == EEXIST,
                 FileStatus(target, followsLink: false)?.isDirectory == true
             else { throw DiskSpace.failure(target) }
             target += "/" + name
         }
-        guard renameat(place.parent.descriptor, place.name, AT_FDCWD, target) == 0, Durable.syncName(target)
-        else {
-            throw DiskSpace.failure(target)
+        // A volume that is a single file is overwritten in place, and a user's directory may lie on another disk.
+        if path.isEmpty || linkat(place.parent.descriptor, place.name, AT_FDCWD, target, 0) != 0 {
+            try copy(place, state, to: target)
         }
+        guard Durable.syncName(target) else { throw DiskSpace.failure(target) }
+    }
+
+    private func copy(_ place: FilePlace, _ state: FileState, to target: String) throws {
+        if state.kind == .link {
+            guard let content = state.content(place.name, in: place.parent), symlink(content.terminated, target) == 0
+            else { throw DiskSpace.failure(target) }
+            return
+        }
+        guard let source = place.parent.child(place.name) else { throw DiskSpace.failure(target) }
+        let copy = try CopiedFile(target, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW)
+        let step: Int = 1 << 20
+        for offset in stride(from: 0, to: state.size, by: step) {
+            try copy.write(try source.read(min(step, state.size - offset), at: offset), at: offset)
+        }
+        guard fsync(copy.descriptor) == 0 else { throw DiskSpace.failure(target) }
     }
 }

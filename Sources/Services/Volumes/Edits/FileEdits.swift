@@ -23,6 +23,10 @@ struct FileEdits: Equatable {
     var usedAt: Int = 0
     /// Whether the home only looks for conflicts.
     var isTrial: Bool = true
+    /// Whether the sender reads all fields of an `EditReview`. Earlier releases read only the conflicts.
+    var readsReview: Bool = true
+    /// The inodes of `FilesInUse`, which the home adds for its worker; nil if they are unknown.
+    var inodesInUse: Set<UInt64>? = []
     private(set) var isCleared: Bool = false
 
     init(from listing: FileListing, to current: [String: FileState]) {
@@ -61,7 +65,10 @@ struct FileEdits: Equatable {
                 .bytes($0.content),
             ])
         }
-        return CBOR.array([.array(items), .unsigned(UInt64(clamping: usedAt)), .bool(isTrial)]).encoded()
+        let inodes: CBOR = inodesInUse.map { .array($0.sorted().map { .unsigned($0) }) } ?? .null
+        return CBOR.array([
+            .array(items), .unsigned(UInt64(clamping: usedAt)), .bool(isTrial), .bool(readsReview), inodes,
+        ]).encoded()
     }
 
     init(canonical bytes: [UInt8]) throws(CBORError) {
@@ -75,5 +82,33 @@ struct FileEdits: Equatable {
                     content: edit.bytes(4)))
         }
         (usedAt, isTrial) = try (Int(clamping: fields.unsigned(1)), fields.bool(2))
+        readsReview = fields.isTrue(3)
+        guard fields.count > 4 else { return }
+        inodesInUse = (try? fields.array(4)).map { Set($0.compactMap(\.asUnsigned)) }
+    }
+}
+
+/// The home's answer to `FileEdits`. If any edit is blocked, nothing was written.
+struct EditReview: Equatable {
+    /// The files that the service has changed too.
+    var conflicts: [String] = []
+    var databases: [String] = []
+    var openFiles: [String] = []
+    /// The files that already have the edited content.
+    var unchanged: [String] = []
+    /// False for the answer of an earlier release, which has only the conflicts.
+    private(set) var isComplete: Bool = true
+
+    var isBlocked: Bool { !(conflicts.isEmpty && databases.isEmpty && openFiles.isEmpty) }
+
+    func encoded() -> [UInt8] { CBOR.array([conflicts, databases, openFiles, unchanged].map { .texts($0) }).encoded() }
+}
+
+extension EditReview {
+    init(canonical bytes: [UInt8]) throws(CBORError) {
+        let fields = try CBORFields(array: CBOR(canonical: bytes), of: "edit review", atLeast: 1)
+        conflicts = try fields.texts(0)
+        isComplete = fields.count > 3
+        if isComplete { (databases, openFiles, unchanged) = try (fields.texts(1), fields.texts(2), fields.texts(3)) }
     }
 }

@@ -13,6 +13,7 @@ import Workloads
 
 struct FileListing: Equatable {
     private static let fileBytesMaximum: Int = 64 << 20
+    private static let checkoutPrefix: String = ".checkout-"
 
     var directory: String
     /// The marker ID that identifies the directory after a rename, or nil if the directory has no marker.
@@ -28,10 +29,20 @@ struct FileListing: Equatable {
         "\(paths.originsDirectory)/\(volume)"
     }
 
-    static func stored(for volume: String, _ paths: MeshPaths) -> FileListing? {
-        FileBytes.read(file(for: volume, paths), limit: fileBytesMaximum).flatMap {
-            try? FileListing(canonical: $0)
-        }
+    /// The listing of a directory that never held the volume's data is a hidden file beside that of its origin.
+    private static func file(for volume: String, checkout directory: String, _ paths: MeshPaths) -> String {
+        let hash: String = BLAKE2b.hash(Array("\(volume):\(directory)".utf8), count: 16).hex
+        return "\(FilePath.directory(of: file(for: volume, paths)))/\(checkoutPrefix)\(hash)"
+    }
+
+    private static func read(_ file: String) -> FileListing? {
+        FileBytes.read(file, limit: fileBytesMaximum).flatMap { try? FileListing(canonical: $0) }
+    }
+
+    static func stored(for volume: String, _ paths: MeshPaths) -> FileListing? { read(file(for: volume, paths)) }
+
+    static func stored(ofCheckout bind: MovedBind, _ paths: MeshPaths) -> FileListing? {
+        read(file(for: bind.volume, checkout: bind.directory, paths))
     }
 
     /// The listings of all volumes, by their names.
@@ -47,12 +58,24 @@ struct FileListing: Equatable {
         if unlink(file(for: volume, paths)) == 0 { _ = Durable.syncName(file(for: volume, paths)) }
     }
 
-    /// On a full disk the listing is made again when it is needed.
-    func keep(for volume: String, _ paths: MeshPaths) {
-        let parent: String = FilePath.directory(of: FileListing.file(for: volume, paths))
-        try? PrivateDirectory.make(parent, in: paths)
-        try? FileBytes.replace(
-            FileListing.file(for: volume, paths), with: encoded(), draft: "\(parent)/.\(getpid())")
+    /// Ignores errors, because the listing of an origin can be rebuilt.
+    func keep(for volume: String, _ paths: MeshPaths) { try? write(for: volume, isCheckout: false, paths) }
+
+    func write(for volume: String, isCheckout: Bool, _ paths: MeshPaths) throws {
+        let file: String =
+            isCheckout
+            ? FileListing.file(for: volume, checkout: directory, paths) : FileListing.file(for: volume, paths)
+        let parent: String = FilePath.directory(of: file)
+        try PrivateDirectory.make(parent, in: paths)
+        // Deployment tools make a new checkout for each release, and remove the old ones.
+        for name in FileBytes.names(in: parent)
+        where isCheckout && FileStatus(file) == nil && name.hasPrefix(FileListing.checkoutPrefix) {
+            guard let other = FileListing.read("\(parent)/\(name)"), FileStatus(other.directory) == nil else {
+                continue
+            }
+            unlink("\(parent)/\(name)")
+        }
+        try FileBytes.replace(file, with: encoded(), draft: "\(parent)/.\(getpid())")
     }
 
     func encoded() -> [UInt8] {

@@ -118,6 +118,11 @@ struct FilePlace {
 
     private init(parent: CopiedFile, name: String) { (self.parent, self.name) = (parent, name) }
 
+    var inode: UInt64? {
+        var status = stat()
+        return fstatat(parent.descriptor, name, &status, AT_SYMLINK_NOFOLLOW) == 0 ? UInt64(status.st_ino) : nil
+    }
+
     /// Nil if a directory on the way is missing, or the path could leave the root.
     func below(_ path: String) -> FilePlace? {
         var place: FilePlace = self

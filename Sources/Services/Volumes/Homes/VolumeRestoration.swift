@@ -49,6 +49,11 @@ package struct VolumeRestoration {
     private mutating func restore(_ title: String, from source: Source, _ directories: MeshDirectories) throws {
         let paths: MeshPaths = directories.paths
         let parts: [String] = title.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
+        if title.hasSuffix(ManagedVolume.editedFilesSuffix) {
+            throw CommandError(
+                "\(title) has only the single files that edits have replaced",
+                fix: "export them on its host: mesh volume backup \(title) FILE")
+        }
         if source == .copy, title.contains("@") {
             try useAside(ManagedVolume(title, in: paths), directories)
             return

@@ -64,12 +64,14 @@ package enum OriginDirectory {
         while FileStatus(stale, followsLink: false) != nil || FileStatus(stale + ".new") != nil {
             stale += "+"
         }
-        // Edits that conflict with the data stay in the renamed directory.
+        var undelivered: String = ""
         if let own = ImageHost.ownName(paths),
-            let user = try? WorkloadName(namespace: volume.namespace, name: "service")
+            let user = try? WorkloadName(namespace: volume.namespace, name: "service"),
+            case let bind = MovedBind(volume: volume.title, directory: path, home: own, workload: user),
+            case let edits = BindEdits(bind, paths), case let found = edits.preview(), !found.isFirst,
+            (try? edits.deliver()) == nil
         {
-            try? BindEdits(MovedBind(volume: volume.title, directory: path, home: own, workload: user), paths)
-                .deliver()
+            undelivered = "; your edits of \(bind.paths(of: found.files)) were not applied, and are only in that directory"
         }
         let records = LineageRecords(paths: paths)
         try records.locking(volume.title) {
@@ -93,7 +95,7 @@ package enum OriginDirectory {
         where aside.title.hasPrefix(volume.title + "@") && aside.linkTarget == path {
             try? link(aside, to: stale, paths)
         }
-        return "the data is at \(path) again; the previous directory was renamed to \(stale)"
+        return "the data is at \(path) again; the previous directory was renamed to \(stale)" + undelivered
     }
 
     /// Moves `$1` to `$2`, after `$2` has become `$3`. A mount point can't be renamed, and is found out before anything is copied.

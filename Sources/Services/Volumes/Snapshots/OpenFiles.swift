@@ -5,7 +5,9 @@ import HostSupport
 
 enum OpenFiles {
     /// Their inode numbers; nil where the kernel doesn't tell, as before Linux 5.14.
-    static func written(by processes: [pid_t]) -> Set<UInt64>? {
+    ///
+    /// - Parameter mounts: the ids of the mounts whose files count; nil for all.
+    static func written(by processes: [pid_t], onMounts mounts: Set<UInt64>? = nil) -> Set<UInt64>? {
         var inodes: Set<UInt64> = []
         var buffer = [CChar](repeating: 0, count: 256)
         for process in processes {
@@ -30,6 +32,9 @@ enum OpenFiles {
                 guard let flags = number(after: "\nflags:", radix: 8, in: buffer),
                     let inode = number(after: "\nino:", radix: 10, in: buffer)
                 else { return nil }
+                if let mounts, number(after: "\nmnt_id:", radix: 10, in: buffer).map(mounts.contains) == false {
+                    continue
+                }
                 if flags & UInt64(O_WRONLY | O_RDWR) != 0 { inodes.insert(inode) }
             }
         }

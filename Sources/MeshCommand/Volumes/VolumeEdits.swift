@@ -1,0 +1,118 @@
+import AgentLogic
+import Applications
+import ArgumentParser
+import Deployments
+import HostClient
+import HostSupport
+import Identity
+import Planning
+import SystemIO
+import Volumes
+import Workloads
+
+struct VolumeEdits: Command {
+    static let configuration = CommandConfiguration(
+        commandName: "edits", abstract: "List, deliver or discard the edits in a bind's unused directory.",
+        discussion: """
+            When a service's data isn't in the directory of its bind, mesh up delivers the edits in that \
+            directory. It refuses files that the service has changed too, and files that differ in a new \
+            checkout. This command decides for one version. Replaced files are set aside on the service's \
+            host. The files of a database are never replaced.
+
+            Exit codes: 0 success; 1 failed, or some edits were not delivered.
+            """)
+
+    @Argument(help: "A bind mount path such as ./config, or its volume's name.") var volume: String
+    @Argument(
+        help: "The directory with the edits (default: the bind's path in the current project).",
+        completion: .directory)
+    var directory: String?
+    @Flag(help: "Replace the service's files with those of the directory.") var deliver: Bool = false
+    @Flag(help: "Keep the service's version of each refused file. The directory is left unchanged.")
+    var discard: Bool = false
+    @OptionGroup var options: ReportOptions
+
+    func validate() throws {
+        guard !(deliver && discard) else { throw ValidationError("--deliver and --discard cannot be combined") }
+    }
+
+    func answer() throws -> CommandOutput {
+        let paths: MeshPaths = options.directories.paths
+        let (bind, mount) = try findBind(paths)
+        let edits = BindEdits(bind, paths)
+        if discard { return output(try edits.discardBlocked().map { ($0, "discarded") }, bind) }
+        let found: MovedBind.Edits = edits.preview()
+        let advice = EditAdvice(bind, mount, here: ImageHost.ownName(paths) ?? "")
+        guard found.obstacle.isEmpty else { throw advice.refusal(of: found) }
+        guard !found.isTooLarge else {
+            throw CommandError(
+                "\(bind.directory) has more than \(MovedBind.Edits.filesMaximum) files",
+                fix: "copy the edited files with mesh cp")
+        }
+        var states: [String: String] = [:]
+        for file in found.conflicts { states[file] = deliver ? "delivered" : "conflict" }
+        for file in found.openFiles { states[file] = "in use" }
+        for file in found.databases { states[file] = "database" }
+        var result: CommandOutput = output(
+            found.files.map { ($0, states[$0] ?? (deliver ? "delivered" : "pending")) }, bind)
+        guard deliver else { return result }
+        var rest: MovedBind.Edits = found
+        (rest.conflicts, rest.databases) = ([], [])
+        guard rest.openFiles.isEmpty else { throw advice.refusal(of: rest) }
+        try edits.deliver(overwrites: true)
+        rest.databases = found.databases
+        if !rest.databases.isEmpty, case let (what, fix) = advice.problem(with: rest) {
+            result.warning = Table.visible("mesh: \(CommandError(what, fix: fix))") + "\n"
+            result.exitCode = 1
+        }
+        return result
+    }
+
+    private func findBind(_ paths: MeshPaths) throws -> (MovedBind, Mount) {
+        for member in try VolumeGroup.known(paths).flatMap(\.members) {
+            let spec: WorkloadSpec = member.spec
+            for mount in spec.mounts where mount.role == .data && spec.title(ofVolume: mount.volume) == volume {
+                guard let origin = mount.origin, let path = mount.path else { continue }
+                let bind = MovedBind(
+                    volume: volume,
+                    directory: try directory.map { MountRoles.whole($0, in: FilePath.resolved(".")) }
+                        ?? usualDirectory(String(path.dropLast(mount.subpath.count)), origin, spec, paths),
+                    home: spec.placement.home, workload: spec.workload)
+                return (bind, mount)
+            }
+        }
+        throw CommandError("no service has a writable bind \"\(volume)\"", fix: "see mesh volume list")
+    }
+
+    private func usualDirectory(_ path: String, _ origin: Mount.Origin, _ spec: WorkloadSpec, _ paths: MeshPaths)
+        throws -> String
+    {
+        if let project = try ProjectNames(paths), project.namespace == spec.workload.namespace,
+            let checkout = project.checkout, path.isWithin(path: spec.sourceDirectory)
+        {
+            return MountRoles.whole(MountRoles.relative(path, to: spec.sourceDirectory), in: checkout)
+        }
+        guard spec.placement.home.isEmpty || origin.host == ImageHost.ownName(paths) else {
+            throw CommandError(
+                "this host has no directory for \(volume)", fix: "run this command in a checkout of the project")
+        }
+        return origin.path
+    }
+
+    private func output(_ files: [(path: String, state: String)], _ bind: MovedBind) -> CommandOutput {
+        guard !options.json else {
+            let rows: [JSON] = files.map { .object(["path": .text($0.path), "state": .text($0.state)]) }
+            let facts: JSON = .object([
+                "volume": .text(bind.volume), "directory": .text(bind.directory), "files": .list(rows),
+            ])
+            return CommandOutput(text: "\(facts)\n")
+        }
+        guard !files.isEmpty else {
+            let text: String = "\(bind.directory) has no \(discard ? "refused" : "pending") edits"
+            return CommandOutput(text: Table.visible(text) + "\n")
+        }
+        var table = Table(["FILE", "STATE"])
+        for (path, state) in files { table.add([BindPaths.spelling(bind.paths(of: [path])), state]) }
+        return CommandOutput(text: table.text)
+    }
+}

@@ -1,0 +1,94 @@
+// Plans the delivery of a user's edits in the directories of binds that their services don't use.
+
+import AgentLogic
+import Applications
+import Identity
+import Orders
+import Placement
+import Workloads
+
+struct EditDelivery {
+    private let draft: PlanDraft
+    private let scope: OrderScope
+
+    init(_ draft: PlanDraft, _ scope: OrderScope) {
+        self.draft = draft
+        self.scope = scope
+    }
+
+    /// - Parameters:
+    ///   - specs: with their homes.
+    ///   - checkout: the directory of the file that the command has read for a spec.
+    func add(for specs: [WorkloadSpec], checkout: (WorkloadSpec) -> String?) throws(PlanRefusal) {
+        var seen: Set<String> = []
+        for spec in specs {
+            for mount in spec.mounts where mount.role == .data {
+                let volume: String = spec.title(ofVolume: mount.volume)
+                guard let directory = directory(of: mount, in: spec, checkout: checkout(spec)),
+                    seen.insert(volume).inserted, isElsewhere(volume, than: directory, home: spec.placement.home),
+                    case let bind = MovedBind(
+                        volume: volume, directory: directory, home: scope == .host ? "" : spec.placement.home,
+                        workload: spec.workload),
+                    case .edits(let edits)? = draft.ask(.edits(bind))
+                else { continue }
+                try deliver(edits, of: bind, mount)
+            }
+        }
+    }
+
+    /// The user's directory of a bind on this host. A path outside the project is the bind's only on its origin.
+    private func directory(of mount: Mount, in spec: WorkloadSpec, checkout: String?) -> String? {
+        guard let origin = mount.origin, let path = mount.path.map({ String($0.dropLast(mount.subpath.count)) })
+        else { return nil }
+        if scope == .host || origin.host == draft.facts.domain?.here && !origin.isOptional { return origin.path }
+        guard let checkout, path.isWithin(path: spec.sourceDirectory) else { return nil }
+        return MountRoles.whole(MountRoles.relative(path, to: spec.sourceDirectory), in: checkout)
+    }
+
+    /// Whether the volume may exist apart from this directory. `BindEdits` examines this host's own volumes itself.
+    private func isElsewhere(_ volume: String, than directory: String, home: String) -> Bool {
+        guard scope == .domain, let domain = draft.facts.domain, home != domain.here else { return true }
+        guard let record = domain.view.status(of: home)?.details.lineages?[volume], record.isMade else { return false }
+        guard !record.location.isEmpty else { return true }
+        // On a network share this directory may be the very one that the service uses.
+        guard case .marks(let marks)? = draft.ask(.marks(directory)) else { return false }
+        return !marks.contains { $0.marker != nil && $0.marker?.id == record.lineage?.id }
+    }
+
+    private func deliver(_ edits: MovedBind.Edits, of bind: MovedBind, _ mount: Mount) throws(PlanRefusal) {
+        draft.plan.notes += warnings(about: edits, of: bind, mount, isNew: draft.facts[scope]?.orders[bind.workload] == nil)
+        // The wait for a service whose home is down fails by itself, and must not block the project's other services.
+        if edits.isFirst, !edits.obstacle.isEmpty { return }
+        guard edits.obstacle.isEmpty, (edits.conflicts + edits.databases + edits.openFiles).isEmpty else {
+            throw .blockedEdits(edits, of: bind, mount)
+        }
+        guard edits.isFirst || !edits.files.isEmpty else { return }
+        draft.add(.deliverEdits(bind))
+        if !edits.files.isEmpty {
+            draft.plan.notes.append("note: \(bind.service) gets the edits of \(bind.paths(of: edits.files))")
+        }
+    }
+
+    /// - Parameter isNew: whether the workload has no order yet.
+    private func warnings(about edits: MovedBind.Edits, of bind: MovedBind, _ mount: Mount, isNew: Bool) -> [String] {
+        var lines: [String] = []
+        if edits.isCleared, isNew {
+            let place: String = bind.home.isEmpty ? "" : " on \(bind.home)"
+            lines.append(
+                "warning: \(bind.directory) was emptied, but \(bind.workload) continues with its data\(place);"
+                    + " for a fresh start: mesh down, then\(place): mesh volume remove \(bind.volume)")
+        }
+        if edits.isTooLarge {
+            lines.append(
+                "warning: edits of \(bind.directory) don't reach \(bind.service), because it has more than"
+                    + " \(MovedBind.Edits.filesMaximum) files; copy them with mesh cp FILE \(bind.workload):\(mount.target)"
+            )
+        }
+        if edits.isFirst, !edits.obstacle.isEmpty {
+            lines.append(
+                "warning: the files in \(bind.directory) may differ from those of \(bind.service), and were not delivered: "
+                    + edits.obstacle)
+        }
+        return lines
+    }
+}

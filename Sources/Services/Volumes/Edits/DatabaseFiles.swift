@@ -1,0 +1,90 @@
+// Recognizes the files that belong to a database. Replacing one of them loses the database's writes, even while it is stopped.
+
+import Glibc
+import HostSupport
+
+struct DatabaseFiles {
+    private static let headBytes: Int = 4_096
+    /// The offsets and bytes that identify SQLite, DuckDB, Redis, H2, bbolt, LMDB, and the two formats of Berkeley DB.
+    private static let signatures: [(offset: Int, bytes: [UInt8])] = [
+        (0, Array("SQLite format 3\0".utf8)), (8, Array("DUCK".utf8)), (0, Array("REDIS0".utf8)),
+        (0, Array("H:2,".utf8)), (16, [0xED, 0xDA, 0x0C, 0xED]), (16, [0xDE, 0xC0, 0xEF, 0xBE]),
+        (12, [0x62, 0x31, 0x05, 0x00]), (12, [0x61, 0x15, 0x06, 0x00]),
+    ]
+    /// The endings of the logs that lie beside a database in a single file.
+    private static let logEndings: [String] = ["-wal", "-shm", "-journal", ".wal"]
+    private static let endings: [String] = [
+        ".sqlite", ".sqlite3", ".duckdb", ".rdb", ".aof", ".aof.manifest", ".ibd", ".frm", ".myd", ".myi", ".wt",
+        ".ldb", ".sst", ".mdb", ".bolt",
+    ]
+    /// Zone files and other text files have these endings too, so only binary files count.
+    private static let ambiguousEndings: [String] = [".db", ".db3"]
+    /// These files mark the directories of PostgreSQL, MySQL, MariaDB, MongoDB, LMDB, etcd and Prometheus.
+    private static let markers: [String] = [
+        "PG_VERSION", "ibdata1", "aria_log_control", "WiredTiger", "data.mdb", "member/wal", "chunks_head",
+    ]
+    /// The text files that a database writes into its own directory.
+    private static let textPrefixes: [String] = [
+        "PG_VERSION", "backup_label", "tablespace_map", "CURRENT", "MANIFEST-", "WiredTiger", "db.opt", "meta.json",
+    ]
+    private static let configEndings: [String] = [
+        ".conf", ".cnf", ".cfg", ".ini", ".yaml", ".yml", ".toml", ".json", ".xml", ".env", ".pem", ".crt", ".key",
+        ".sh", ".sql", ".txt", ".md", ".signal",
+    ]
+
+    private let root: FilePlace
+    /// Whether each directory that has been examined is a database's, by its relative path.
+    private var directories: [String: Bool] = [:]
+
+    init(in root: FilePlace) { self.root = root }
+
+    /// Whether writing or removing this path would change a database. The path needn't exist.
+    mutating func contains(_ path: String) -> Bool {
+        let parts: [Substring] = path.split(separator: "/")
+        let name: String = parts.last.map(String.init) ?? ""
+        let head: [UInt8]? = head(of: path)
+        if let head, isDatabase(path, head) { return true }
+        for ending in DatabaseFiles.logEndings where path.hasSuffix(ending) {
+            let main: String = String(path.dropLast(ending.count))
+            if head != nil || self.head(of: main) != nil { return true }
+        }
+        guard let depth = parts.indices.first(where: { isDatabase(directory: parts[..<$0].joined(separator: "/")) }),
+            !name.hasPrefix(".")
+        else { return false }
+        if DatabaseFiles.textPrefixes.contains(where: name.hasPrefix) { return true }
+        if DatabaseFiles.configEndings.contains(where: name.hasSuffix) { return false }
+        if let head { return head.isEmpty || head.contains(0) }
+        // A database needs its empty directories, and may take a new file for a log or a table.
+        return exists(path) || depth < parts.count - 1 || name.first?.isNumber == true
+    }
+
+    private func isDatabase(_ path: String, _ head: [UInt8]) -> Bool {
+        let name: String = path.lowercased()
+        return DatabaseFiles.signatures.contains { head.dropFirst($0.offset).starts(with: $0.bytes) }
+            || DatabaseFiles.endings.contains(where: name.hasSuffix)
+            || DatabaseFiles.ambiguousEndings.contains(where: name.hasSuffix) && (head.isEmpty || head.contains(0))
+            || !path.isEmpty && DatabaseFiles.logEndings.contains { exists(path + $0) }
+    }
+
+    private mutating func isDatabase(directory: String) -> Bool {
+        if let known = directories[directory] { return known }
+        // LevelDB and RocksDB name their manifest in the file CURRENT.
+        let found: Bool =
+            DatabaseFiles.markers.contains { exists("\(directory)/\($0)") }
+            || head(of: directory + "/CURRENT")?.starts(with: "MANIFEST-".utf8) == true
+        directories[directory] = found
+        return found
+    }
+
+    private func exists(_ path: String) -> Bool { state(of: path) != nil }
+
+    private func state(of path: String) -> FileState? {
+        root.below(path).flatMap { FileState($0.name, in: $0.parent, hashes: false) }
+    }
+
+    /// The first bytes of a regular file; nil for any other path.
+    private func head(of path: String) -> [UInt8]? {
+        guard let state = state(of: path), state.kind == .file, let place = root.below(path) else { return nil }
+        return (try? place.parent.child(place.name)?.read(min(state.size, DatabaseFiles.headBytes), at: 0)) ?? []
+    }
+}
