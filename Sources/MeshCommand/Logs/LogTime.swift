@@ -10,24 +10,23 @@ import Workloads
 enum LogTime {
     /// Returns the prefix of a log's timestamps for a time, or for a duration before `now`.
     static func prefix(_ text: String, now: WallTime) throws(ValidationError) -> String {
-        let time: WallTime
-        if text.count >= 9, let seconds = UInt32(text) {
-            time = WallTime(seconds: Int64(seconds))
-        } else if let duration = (try? PolicyGrammar.duration(text))
-            ?? (try? ConfigurationGrammar.duration(text))
-        {
-            time = WallTime(milliseconds: now.milliseconds - Int64(duration.milliseconds))
-        } else if let milliseconds = WallTime.milliseconds(rfc3339: text) {
-            time = WallTime(milliseconds: Int64(milliseconds))
-        } else if let (seconds, offset) = date(text) {
-            time = WallTime(seconds: Int64(seconds - (offset ?? 0)))
-        } else {
+        guard let time = parse(text, now: now) else {
             throw ValidationError(
                 "\(text) is not a valid time for --since or --until; use 90s, 10m, 2h, 7d, 2026-03-01 or "
                     + "2026-03-01T12:30:00Z"
             )
         }
         return String(WallTime(milliseconds: max(0, time.milliseconds)).rfc3339.dropLast())
+    }
+
+    /// Parses a time, or a duration before `now`. A date without a zone is in UTC.
+    static func parse(_ text: String, now: WallTime) -> WallTime? {
+        if text.count >= 9, let seconds = UInt32(text) { return WallTime(seconds: Int64(seconds)) }
+        if let duration = (try? PolicyGrammar.duration(text)) ?? (try? ConfigurationGrammar.duration(text)) {
+            return WallTime(milliseconds: now.milliseconds - Int64(duration.milliseconds))
+        }
+        if let milliseconds = WallTime.milliseconds(rfc3339: text) { return WallTime(milliseconds: Int64(milliseconds)) }
+        return date(text).map { WallTime(seconds: Int64($0.seconds - ($0.offset ?? 0))) }
     }
 
     /// Converts a date without a zone from this machine's zone to UTC, as docker does. Other values stay unchanged.

@@ -34,7 +34,7 @@ enum BareNames {
         for case (let position, let name?) in command.subjectNames.enumerated() {
             guard
                 let full = isBind(name, of: command)
-                    ? BindPaths(.current()).volume(at: name, namespace: project?.namespace)
+                    ? BindPaths(.current()).volume(at: name, namespace: project?.namespace) ?? project?.volume(ofBind: name)
                     : command is any VolumeNamingCommand
                         ? project?.volume(called: name) : project?.workload(called: name)
             else { continue }
@@ -89,6 +89,7 @@ extension StateVerify: NamingCommand { var subjectNames: [String?] { [subject] }
 
 extension VolumeAccept: VolumeNamingCommand { var subjectNames: [String?] { [volume] } }
 extension VolumeBackup: VolumeNamingCommand { var subjectNames: [String?] { [volume] } }
+extension VolumeBackups: VolumeNamingCommand { var subjectNames: [String?] { [subject] } }
 extension VolumeCopy: VolumeNamingCommand { var subjectNames: [String?] { [volume] } }
 extension VolumeEdits: VolumeNamingCommand { var subjectNames: [String?] { [volume] } }
 extension VolumeMove: VolumeNamingCommand { var subjectNames: [String?] { [volume] } }

@@ -1,35 +1,73 @@
+import AgentLogic
 import ArgumentParser
 import HostSupport
+import Primitives
+import SystemIO
 import Volumes
 
 struct VolumeRestore: Command {
     static let configuration = CommandConfiguration(
-        commandName: "restore", abstract: "Restore a volume from a backup.",
+        commandName: "restore", abstract: "Restore a volume or a project from a backup.",
         discussion: """
             Replaces the volume's contents, and sets the previous contents aside. If the volume is new, the \
             next workload with a volume of this name uses it. Without a file, restores from the latest copy. \
-            The service resumes on the host that has the restored data.
-            Restoring a copy or backup also restores all project data in the same snapshot.
-            Exit codes: 0 restored; 1 failed, and nothing was changed.
+            The service resumes on the host that has the restored data. Restoring a copy or backup also \
+            restores all project data in the same snapshot. With --backup and a project's name, all of its \
+            services are stopped, restored and resumed.
+
+            Exit codes: 0 restored; 1 failed, or the service doesn't use the restored data.
             """)
 
     @Argument(
-        help: "NAMESPACE/NAME, a bind mount path such as ./data, or a version that was set aside: NAME@….")
+        help: """
+            NAMESPACE/NAME, a bind mount path such as ./data, a version that was set aside (NAME@…), or with \
+            --backup a project's name.
+            """)
     var volume: String
     @Argument(
         help: "The tar file; with --backup, a location that overrides the one in the service's file.",
         completion: .file())
     var file: String?
-    @Flag(help: "Restore all volumes from the latest scheduled backup. Existing volumes are set aside.")
+    @Flag(help: "Restore all volumes from a scheduled backup. Existing volumes are set aside.")
     var backup = false
+    @Option(
+        help: ArgumentHelp(
+            """
+            With --backup: a backup's ID, or the last backup until a time such as '2026-12-30 04:00' or 2h \
+            (default: the newest backup).
+            """, valueName: "id|time"))
+    var at: String?
+    @Flag(name: .shortAndLong, help: "Restore a version that was set aside without asking.") var yes: Bool = false
     @OptionGroup var options: ReportOptions
 
+    func validate() throws {
+        guard backup || at == nil else { throw ValidationError("--at requires --backup") }
+        _ = try choice()
+    }
+
     func answer() throws -> CommandOutput {
-        let source: VolumeRestoration.Source = backup ? .backup(place: file) : file.map { .file($0) } ?? .copy
+        let source: VolumeRestoration.Source =
+            backup ? .backup(place: file, try choice()) : file.map { .file($0) } ?? .copy
+        if source == .copy, let loss = try AsideLoss(volume, options.directories.paths) {
+            try Confirmation.ask(loss.text, isConfirmed: yes)
+        }
         let done = try VolumeRestoration(of: volume, from: source, options.directories.value)
         return CommandOutput(
-            text: done.volumes.map { VolumeOutcome($0, done.outcome).answer(json: options.json).text }
-                .joined(),
+            text: done.restored.map { VolumeOutcome($0.volume, $0.outcome).answer(json: options.json).text }.joined(),
+            exitCode: done.isInEffect ? 0 : 1,
             warning: done.remarks.map { Table.visible("mesh: \($0)") + "\n" }.joined())
+    }
+
+    private func choice() throws -> BackupRules.Choice {
+        guard let at else { return .newest }
+        let isUnixTime: Bool = at.count == 10 && at.allSatisfy(\.isNumber)
+        if at.count >= 8, at.allSatisfy(\.isHexDigit), !isUnixTime { return .id(at.lowercased()) }
+        let text: String = LogTime.fromLocalZone(at.split(separator: " ").joined(separator: "T"))
+        guard let time = LogTime.parse(text, now: WallTime.current()) else {
+            throw ValidationError(
+                "--at \(at) is neither an ID nor a time; use an ID from mesh volume backups, "
+                    + "'2026-12-30 04:00', 2026-12-30T04:00:00Z or 2h")
+        }
+        return .time(Int(time.seconds))
     }
 }

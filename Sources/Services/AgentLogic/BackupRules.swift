@@ -27,6 +27,15 @@ package struct BackupRules {
         package var volumes: [String] { tags.filter { $0.utf8.contains(UInt8(ascii: "/")) } }
     }
 
+    /// The backup that a user asks for.
+    package enum Choice: Hashable, Sendable {
+        case newest
+        /// The beginning of an id.
+        case id(String)
+        /// The newest data that was backed up until then, in seconds since 1970.
+        case time(Int)
+    }
+
     private struct Rank: Comparable {
         var id: UInt64 = 0
         var generation: UInt64 = 0
@@ -38,7 +47,7 @@ package struct BackupRules {
         }
     }
 
-    private let backups: [Backup]
+    package let backups: [Backup]
 
     /// - Parameter backups: in the order of their times.
     package init(_ backups: [Backup]) { self.backups = backups }
@@ -63,6 +72,30 @@ package struct BackupRules {
 
     /// The backup with the newest data.
     package func newest(of volume: String) -> Backup? { ranked(volume).last?.backup }
+
+    /// Nil if no backup of the volume matches, or if an id matches several.
+    package func backup(of volume: String, _ choice: Choice) -> Backup? {
+        switch choice {
+        case .newest: return newest(of: volume)
+        case .time(let seconds): return ranked(volume).last { $0.backup.seconds <= seconds }?.backup
+        case .id(let prefix):
+            let found: [Backup] = backups.filter { $0.id.hasPrefix(prefix) && $0.tags.contains(volume) }
+            return found.count == 1 ? found[0] : nil
+        }
+    }
+
+    /// The backups that restore these volumes, each with one of its volumes. No volume is in two of them, and later backups win.
+    package func backups(of volumes: [String], _ choice: Choice) -> [(volume: String, backup: Backup)] {
+        let found: [(volume: String, backup: Backup)] = volumes.sorted().compactMap { volume in
+            backup(of: volume, choice).map { (volume, $0) }
+        }
+        var covered: Set<String> = []
+        return found.sorted { $0.backup.seconds > $1.backup.seconds }.filter { _, backup in
+            guard covered.isDisjoint(with: backup.volumes) else { return false }
+            covered.formUnion(backup.volumes)
+            return true
+        }
+    }
 
     /// The backup that was made last.
     package func last(of volume: String) -> Backup? {

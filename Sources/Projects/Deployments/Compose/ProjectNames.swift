@@ -19,6 +19,8 @@ package struct ProjectNames {
     package private(set) var checkout: String?
     private var services: Set<String>?
     private var volumes: Set<String>?
+    /// The project's directory, and the sources of its writable binds.
+    private var binds: (directory: String, paths: [String]) = ("/", [])
     /// Stored names are read only for a name that the files lack.
     private let paths: MeshPaths
 
@@ -50,6 +52,14 @@ package struct ProjectNames {
         {
             services = Set(entries.map { ProgramName.label($0.key) })
             volumes = Set(project.namedVolumes.map(\.meshName))
+            let sources: [String] = entries.flatMap { $0.value["volumes"]?.items ?? [] }.compactMap { mount in
+                guard mount.text?.hasSuffix(":ro") != true, mount["read_only"]?.text != "true" else { return nil }
+                return mount["source"]?.text ?? mount.text.map { String($0.prefix { $0 != ":" }) }
+            }
+            binds = (
+                project.directory,
+                sources.filter { $0.hasPrefix(".") || $0.hasPrefix("/") }.map { MountRoles.whole($0, in: project.directory) }
+            )
             return
         }
         let keys: [String] = ProjectNames.lines(of: directory).flatMap(ProjectNames.keys)
@@ -79,8 +89,16 @@ package struct ProjectNames {
         guard !text.isEmpty, !text.contains("/") else { return nil }
         let isOwn: Bool =
             volumes?.contains(String(text.prefix { $0 != "@" })) != false
-            || text.hasPrefix("bind-") || services?.contains(String(text.prefix { $0 != "_" })) == true
+            || text.hasPrefix("bind-") || text.contains("_") && services?.contains(String(text.prefix { $0 != "_" })) == true
         return isOwn ? "\(namespace)/\(text)" : nil
+    }
+
+    /// The volume that a writable bind will have once the project is applied; nil for other paths, and for nested binds.
+    package func volume(ofBind text: String) -> String? {
+        let path: String = MountRoles.whole(TypedPath.whole(text), in: "/")
+        guard binds.paths.contains(path), !binds.paths.contains(where: { $0 != path && path.isWithin(path: $0) })
+        else { return nil }
+        return "\(namespace)/\(MountRoles.volumeName(ofBind: path, in: binds.directory))"
     }
 
     // MARK: Reading

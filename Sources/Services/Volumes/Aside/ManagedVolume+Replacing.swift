@@ -86,7 +86,7 @@ extension ManagedVolume {
     package static func advice(onAside title: String) -> String? {
         guard title.contains("@"), title.hasSuffix(laterWritesSuffix) else { return nil }
         return "has database writes newer than its project's snapshot, and related files may be missing; "
-            + "to continue with them: mesh volume restore \(title)"
+            + "to continue with them, and drop all writes since the failover: mesh volume restore \(title)"
     }
 
     /// Sets the directory aside and keeps its records, so that its services wait if the volume doesn't get other content.

@@ -1,4 +1,4 @@
-// `mesh volume restore --backup`: all volumes of the newest backup, from one moment. Volumes that lie here are kept aside.
+// `mesh volume restore --backup`: all volumes of one backup, from one moment. Volumes that lie here are kept aside.
 
 import AgentLogic
 import ConfigFiles
@@ -15,34 +15,24 @@ import Workloads
 package enum BackupRestore {
     /// - Parameters:
     ///   - repository: nil for that of the service's order.
-    ///   - stopProject: is called once the backup has been read, if it has volumes of the project's other services.
+    ///   - stopsAll: whether `stopProject` also stops the services that mount the volume itself.
+    ///   - stopProject: is called once the backup has been read, if it has volumes of services that it has to stop.
     /// - Returns: the volumes, and the backup's age in seconds.
     package static func restore(
-        _ volume: ManagedVolume, from repository: String?, _ directories: MeshDirectories,
-        stopProject: () throws -> Void
-    )
-        throws -> (
-            volumes: [ManagedVolume], age: Int
-        )
-    {
+        _ volume: ManagedVolume, from repository: String?, _ choice: BackupRules.Choice, stopsAll: Bool,
+        _ directories: MeshDirectories, stopProject: () throws -> Void
+    ) throws -> (volumes: [ManagedVolume], age: Int) {
         let paths = directories.paths
-        let typed = getenv("RESTIC_PASSWORD").flatMap {
-            $0[0] == 0 ? nil : BackupKey(text: String(cString: $0))
-        }
-        let restic = try restic(of: volume, repository, typed, paths)
-        try VolumeRecovery.refuseRunning(volume.title, paths)
-        try restic.chooseKeyFile()
+        let typed: BackupKey? = typedKey
+        if !stopsAll { try VolumeRecovery.refuseRunning(volume.title, paths) }
+        let restic: Restic = try open(for: volume.title, at: repository, paths)
         let backups: BackupRules = try restic.backups()
-        guard let backup = backups.newest(of: volume.title) else {
-            throw CommandError(
-                "the repository has no backup of \(volume.title)",
-                fix: "check the repository and volume names")
-        }
-        if let last = backups.last(of: volume.title), last != backup {
+        guard let backup = backups.backup(of: volume.title, choice) else { throw choice.failure(of: volume.title) }
+        if choice == .newest, let last = backups.last(of: volume.title), last != backup {
             Notices.send(
                 Table.visible(
                     "note: the later backup \(last.id.prefix(8)) has data that was abandoned; "
-                        + "use restic to restore it"
+                        + "restore it with --at \(last.id.prefix(8))"
                 ) + "\n")
         }
         let groups: [VolumeGroup] = try VolumeGroup.known(paths)
@@ -53,12 +43,12 @@ package enum BackupRestore {
         }
         .filter { $0.namespace == volume.namespace && (try? ConfigurationGrammar.volumeName($0.name)) != nil }
         let others: [String] =
-            group?.parts.filter { !$0.volumes.contains(volume.title) }.flatMap(\.volumes) ?? []
+            group?.parts.filter { stopsAll || !$0.volumes.contains(volume.title) }.flatMap(\.volumes) ?? []
         for volume in volumes {
             if !others.contains(volume.title) { try volume.refuseRunning(directories) }
             try volume.refuseMounted()
         }
-        if let lacking = group?.dataVolumes.first(where: {
+        if !stopsAll, let lacking = group?.dataVolumes.first(where: {
             others.contains($0) && !backup.volumes.contains($0)
         }) {
             Notices.send(
@@ -145,15 +135,14 @@ package enum BackupRestore {
         return "\(group.title) starts with the restored data on \(own.host)"
     }
 
-    /// - Parameter typed: the key in place of the service's.
-    private static func restic(
-        of volume: ManagedVolume, _ repository: String?, _ typed: BackupKey?, _ paths: MeshPaths
-    )
-        throws -> Restic
-    {
-        let group = try VolumeGroup.known(paths).first {
-            $0.volumes.contains(volume.title) && !$0.backups.isEmpty
-        }
+    /// The key that replaces the service's.
+    private static var typedKey: BackupKey? {
+        getenv("RESTIC_PASSWORD").flatMap { $0[0] == 0 ? nil : BackupKey(text: String(cString: $0)) }
+    }
+
+    /// - Parameter subject: a volume, or a namespace whose services aren't known.
+    static func open(for subject: String, at repository: String?, _ paths: MeshPaths) throws -> Restic {
+        let group = try VolumeGroup.known(paths).first { $0.volumes.contains(subject) && !$0.backups.isEmpty }
         var settings = group?.backups.first ?? BackupSettings()
         if let repository {
             settings.repository = try PolicyGrammar.stated { () throws(ConfigurationError) in
@@ -161,13 +150,13 @@ package enum BackupRestore {
             }
         } else if group == nil {
             throw CommandError(
-                "no known service backs up \(volume.title)",
+                "no known service backs up \(subject)",
                 fix:
                     "specify the repository: RESTIC_PASSWORD=… mesh volume restore --backup "
-                    + "\(volume.title) PLACE"
+                    + "\(subject) PLACE"
             )
         }
-        guard let key = try typed ?? group.map({ try BackupKey.needed(for: $0, paths) }) else {
+        guard let key = try typedKey ?? group.map({ try BackupKey.needed(for: $0, paths) }) else {
             throw CommandError(
                 "the backup key is missing", fix: "set the variable RESTIC_PASSWORD", exitCode: 64)
         }
@@ -175,6 +164,9 @@ package enum BackupRestore {
         if repository != nil, FileStatus("\(settings.repository)/\(key.id)/config") != nil {
             settings.repository += "/\(key.id)"
         }
-        return try Restic(settings, key: key, for: volume.title, paths)
+        // A repository belongs to a namespace, so any volume's name finds it.
+        let restic = try Restic(settings, key: key, for: subject.contains("/") ? subject : subject + "/data", paths)
+        try restic.chooseKeyFile()
+        return restic
     }
 }

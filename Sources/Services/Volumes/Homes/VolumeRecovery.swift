@@ -111,14 +111,14 @@ package enum VolumeRecovery {
 
     /// Lets the volumes that this host has just restored take effect.
     ///
-    /// - Returns: lines for the user.
-    package static func afterRestore(of volume: String, _ paths: MeshPaths) throws -> [String] {
+    /// - Returns: lines for the user, and false if a home that responds keeps using its own data.
+    package static func afterRestore(of volume: String, _ paths: MeshPaths) throws -> (lines: [String], isUsed: Bool) {
         let own: String? = ImageHost.ownName(paths)
         guard let group = try VolumeGroup.known(paths).first(where: { $0.volumes.contains(volume) }) else {
-            return []
+            return ([], true)
         }
         var lines: [String] = OriginDirectory.returnData(of: group, paths)
-        guard let own, group.home != own, let (_, hosts) = try living(volume, paths) else { return lines }
+        guard let own, group.home != own, let (_, hosts) = try living(volume, paths) else { return (lines, true) }
         let view: VolumeView = try hosts.volumeView()
         let isWhole: Bool = group.volumes.allSatisfy {
             FileStatus(ManagedVolume($0, in: paths).directory) != nil
@@ -131,13 +131,13 @@ package enum VolumeRecovery {
                 "\(group.title) continues with the restored data on \(own), "
                     + "and \(group.home) sets its previous data aside"
             )
-        } else {
-            lines.append(
-                "warning: \(group.title) still uses the data on its home host \(group.home); "
-                    + "restore on \(group.home) to replace that data"
-            )
+            return (lines, true)
         }
-        return lines
+        let line: String =
+            "\(group.title) still uses the data on its home host \(group.home); "
+            + "restore on \(group.home) to replace that data"
+        // A project's volumes may be restored from files one after the other, and the last one moves its services.
+        return (lines + ["warning: " + line], !isWhole)
     }
 
     /// A home that was cut off a moment ago still counts as alive, and may have started the service again.

@@ -12,13 +12,14 @@ package struct VolumeRestoration {
     package enum Source: Equatable {
         case copy
         /// Without a place, the backup comes from the place that the service's file names.
-        case backup(place: String?)
+        case backup(place: String?, BackupRules.Choice = .newest)
         case file(String)
     }
 
-    package private(set) var volumes: [ManagedVolume] = []
-    /// Continues a sentence that starts with a volume's name.
-    package private(set) var outcome: String = ""
+    /// Each outcome continues a sentence that starts with its volume's name.
+    package private(set) var restored: [(volume: ManagedVolume, outcome: String)] = []
+    /// False if a service keeps using other data than the restored.
+    package private(set) var isInEffect: Bool = true
     package private(set) var remarks: [String] = []
     private var pauses: [ServicePause] = []
 
@@ -30,20 +31,70 @@ package struct VolumeRestoration {
         for pause in pauses { try pause.resume() }
     }
 
-    /// Pauses the other services of a volume's project. The services that mount the volume itself are the user's to stop.
-    private mutating func pauseServices(besides volume: String, _ paths: MeshPaths) throws {
-        guard let runner = try RunnerClient(paths) else { return }
-        let hosts: DomainHosts = try VolumeRecovery.living(volume, paths)?.1 ?? DomainHosts(own: runner)
-        guard let group = try hosts.groups().first(where: { $0.volumes.contains(volume) }) else { return }
-        let own: [String] = group.part(with: volume).workloads
-        let pause = try ServicePause(
-            of: group.members.map(\.spec.workload).filter { !own.contains($0.description) }, hosts)
-        pauses.append(pause)
-        for name in pause.names {
-            Notices.send("mesh: \(name) is stopped during the restore, and its data is restored too\n")
+    private mutating func note(_ volumes: [ManagedVolume], _ outcome: String) {
+        restored += volumes.map { ($0, outcome) }
+    }
+
+    /// Pauses the services that share their snapshots with these volumes.
+    ///
+    /// - Parameter includesUsers: whether the services that mount the volumes are paused too. Otherwise the user has stopped them.
+    private mutating func pauseServices(of volumes: [String], includesUsers: Bool, _ paths: MeshPaths) throws {
+        guard pauses.isEmpty, let runner = try RunnerClient(paths) else { return }
+        for volume in volumes {
+            let hosts: DomainHosts = try VolumeRecovery.living(volume, paths)?.1 ?? DomainHosts(own: runner)
+            guard let group = try hosts.groups().first(where: { $0.volumes.contains(volume) }) else { continue }
+            let skipped: [String] =
+                (includesUsers ? [] : group.part(with: volume).workloads) + pauses.flatMap(\.names).map(\.description)
+            let pause = try ServicePause(
+                of: group.members.map(\.spec.workload).filter { !skipped.contains($0.description) }, hosts)
+            pauses.append(pause)
+            for name in pause.names {
+                Notices.send("mesh: \(name) is stopped during the restore, and its data is restored too\n")
+            }
+            try pause.begin()
+            try hosts.waitUntilEnded(pause.names)
         }
-        try pause.begin()
-        try hosts.waitUntilEnded(pause.names)
+    }
+
+    /// Restores all volumes of a namespace. Its services resume only after the last of them.
+    private mutating func restore(
+        project namespace: String, from place: String?, _ choice: BackupRules.Choice, _ directories: MeshDirectories
+    ) throws {
+        let paths: MeshPaths = directories.paths
+        let backups = try ProjectBackups(of: namespace, from: place, paths)
+        let chosen: [(volume: String, backup: BackupRules.Backup)] = backups.chosen(by: choice)
+        guard !chosen.isEmpty else { throw choice.failure(of: namespace) }
+        for (volume, _) in chosen { try VolumeRecovery.refuseChangingHome(volume, paths) }
+        for (volume, backup) in chosen {
+            let (volumes, age) = try BackupRestore.restore(
+                ManagedVolume(volume, in: paths), from: place, .id(backup.id), stopsAll: true, directories
+            ) { try pauseServices(of: chosen.map(\.volume), includesUsers: true, paths) }
+            note(volumes, "is as it was backed up \(Amount.duration(seconds: age)) ago")
+        }
+        var finished: Set<String> = []
+        for (volume, _) in chosen where !finished.contains(volume) {
+            finished.formUnion(try VolumeGroup.known(paths).first { $0.volumes.contains(volume) }?.volumes ?? [])
+            try putInEffect(ManagedVolume(volume, in: paths), isBackup: true, paths)
+        }
+        try warnOfOtherVolumes(in: namespace, paths)
+    }
+
+    private mutating func putInEffect(_ volume: ManagedVolume, isBackup: Bool, _ paths: MeshPaths) throws {
+        let (lines, isUsed) = try VolumeRecovery.afterRestore(of: volume.title, paths)
+        remarks += (lines + (isBackup ? [try BackupRestore.resume(volume, paths)] : [])).filter { !$0.isEmpty }
+        isInEffect = isInEffect && isUsed
+    }
+
+    /// A database's records may refer to files in the project's other volumes.
+    private mutating func warnOfOtherVolumes(in namespace: String, _ paths: MeshPaths) throws {
+        let others = Set(try VolumeGroup.known(paths).filter { $0.namespace == namespace }.flatMap(\.dataVolumes))
+            .subtracting(restored.map(\.volume.title))
+        guard !others.isEmpty else { return }
+        let binds: [String: String] = BindPaths(paths).all
+        let names: [String] = others.sorted().map { title in binds[title].map { "\(title) (\($0))" } ?? title }
+        remarks.append(
+            "warning: these volumes were not restored and may be newer, so the project's data is from different times: "
+                + names.joined(separator: ", "))
     }
 
     private mutating func restore(_ title: String, from source: Source, _ directories: MeshDirectories) throws {
@@ -56,7 +107,10 @@ package struct VolumeRestoration {
         }
         if source == .copy, title.contains("@") {
             try useAside(ManagedVolume(title, in: paths), directories)
-            return
+            return try warnOfOtherVolumes(in: parts[0], paths)
+        }
+        if case .backup(let place, let choice) = source, parts.count == 1, WorkloadName.isLabel(title) {
+            return try restore(project: title, from: place, choice, directories)
         }
         guard parts.count == 2, WorkloadName.isLabel(parts[0]),
             (try? ConfigurationGrammar.volumeName(parts[1])) != nil
@@ -67,39 +121,40 @@ package struct VolumeRestoration {
         let volume = ManagedVolume(title, in: paths)
         if source == .copy, let (group, hosts) = try VolumeRecovery.living(volume.title, paths) {
             try VolumeRecovery.refuseRunning(volume.title, paths)
-            try pauseServices(besides: volume.title, paths)
+            try pauseServices(of: [volume.title], includesUsers: false, paths)
             let (host, record) = try VolumeRecovery.useNewestCopy(group, hosts)
-            volumes = group.volumes.filter(record.volumes.contains).map { ManagedVolume($0, in: paths) }
-            outcome = "is as it was on \(record.source) \(record.age) ago, and \(host) is its home"
-            return
+            return note(
+                group.volumes.filter(record.volumes.contains).map { ManagedVolume($0, in: paths) },
+                "is as it was on \(record.source) \(record.age) ago, and \(host) is its home")
         }
         try volume.refuseRunning(directories)
         switch source {
-        case .copy: try useOwnCopy(of: volume, paths)
-        case .backup(let place):
+        case .copy:
+            try useOwnCopy(of: volume, paths)
+            try putInEffect(volume, isBackup: false, paths)
+        case .backup(let place, let choice):
             try VolumeRecovery.refuseChangingHome(volume.title, paths)
-            let (restored, age) = try BackupRestore.restore(volume, from: place, directories) {
-                try pauseServices(besides: volume.title, paths)
+            let (volumes, age) = try BackupRestore.restore(volume, from: place, choice, stopsAll: false, directories) {
+                try pauseServices(of: [volume.title], includesUsers: false, paths)
             }
-            (volumes, outcome) = (restored, "is as it was backed up \(Amount.duration(seconds: age)) ago")
+            note(volumes, "is as it was backed up \(Amount.duration(seconds: age)) ago")
+            try putInEffect(volume, isBackup: true, paths)
         case .file(let file):
             try ArchiveRestore.restore(volume, from: file, paths)
-            (volumes, outcome) = ([volume], "is as \(file) has it")
+            note([volume], "is as \(file) has it")
+            try putInEffect(volume, isBackup: false, paths)
+            try warnOfOtherVolumes(in: volume.namespace, paths)
         }
-        remarks = try VolumeRecovery.afterRestore(of: volume.title, paths)
-        if case .backup = source { remarks.append(try BackupRestore.resume(volume, paths)) }
-        remarks.removeAll(where: \.isEmpty)
     }
 
     private mutating func useAside(_ aside: ManagedVolume, _ directories: MeshDirectories) throws {
         let paths: MeshPaths = directories.paths
         let volume: ManagedVolume = aside.original(paths)
-        (volumes, outcome) = ([volume], "is as \(aside.name) had it, and its former content is set aside")
+        note([volume], "is as \(aside.name) had it, and its former content is set aside")
         guard let (group, hosts) = try VolumeRecovery.living(volume.title, paths) else {
             try volume.refuseRunning(directories)
             try aside.replaceOriginal(paths)
-            remarks = try VolumeRecovery.afterRestore(of: volume.title, paths)
-            return
+            return try putInEffect(volume, isBackup: false, paths)
         }
         // A version that was set aside a moment ago isn't in a status yet, so only a known place counts against it.
         let owners: [String] = try hosts.all().map(\.hostStatus).filter { $0.volumes.contains(aside.title) }
@@ -127,7 +182,6 @@ package struct VolumeRestoration {
         // A new id tells a person's choice from a takeover that broke off.
         record.lineages = record.lineages.mapValues { Lineage(id: .random(in: 0 ... .max), point: $0.point) }
         try HeldCopy(of: record.volumes, paths).adopt(record, only: record.volumes)
-        volumes = record.volumes.map { ManagedVolume($0, in: paths) }
-        outcome = "is as it was on \(record.source) \(record.age) ago"
+        note(record.volumes.map { ManagedVolume($0, in: paths) }, "is as it was on \(record.source) \(record.age) ago")
     }
 }

@@ -1,0 +1,57 @@
+// The backups of a project or of one volume, from all destinations that their services name.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Primitives
+import SystemIO
+import Workloads
+
+package struct ProjectBackups {
+    /// The backups of each destination, with the volumes that are looked for there.
+    private var sources: [(rules: BackupRules, volumes: [String])] = []
+
+    /// - Parameters:
+    ///   - subject: a namespace, or a volume as `NAMESPACE/NAME`.
+    ///   - place: a repository that replaces the destinations of the services.
+    package init(of subject: String, from place: String?, _ paths: MeshPaths) throws {
+        func isMeant(_ volume: String) -> Bool { volume == subject || volume.hasPrefix(subject + "/") }
+        let groups: [VolumeGroup] = try VolumeGroup.known(paths).filter {
+            !$0.backups.isEmpty && $0.volumes.contains(where: isMeant)
+        }
+        for group in groups {
+            let rules: BackupRules = try BackupRestore.open(for: group.volumes[0], at: place, paths).backups()
+            sources.append((rules, group.dataVolumes.filter(isMeant)))
+        }
+        guard groups.isEmpty else { return }
+        let rules: BackupRules = try BackupRestore.open(for: subject, at: place, paths).backups()
+        sources = [(rules, Set(rules.backups.flatMap(\.volumes)).filter(isMeant).sorted())]
+    }
+
+    /// All backups, the oldest first.
+    package var all: [BackupRules.Backup] {
+        Set(sources.flatMap { rules, volumes in rules.backups.filter { $0.volumes.contains(where: volumes.contains) } })
+            .sorted { ($0.seconds, $0.id) < ($1.seconds, $1.id) }
+    }
+
+    package var volumes: [String] { sources.flatMap(\.volumes) }
+
+    /// The backups that a restore would use, each with one of its volumes.
+    package func chosen(by choice: BackupRules.Choice) -> [(volume: String, backup: BackupRules.Backup)] {
+        sources.flatMap { $0.rules.backups(of: $0.volumes, choice) }
+    }
+}
+
+extension BackupRules.Choice {
+    /// The error if no backup matches.
+    func failure(of subject: String) -> CommandError {
+        let fix: String = "see mesh volume backups \(subject)"
+        return switch self {
+        case .newest:
+            CommandError("the repository has no backup of \(subject)", fix: "check the repository and volume names")
+        case .id(let id): CommandError("no single backup of \(subject) has the id \(id)", fix: fix)
+        case .time(let seconds):
+            CommandError("\(subject) has no backup from \(WallTime.rfc3339(seconds: seconds)) or earlier", fix: fix)
+        }
+    }
+}
