@@ -1,5 +1,6 @@
 // Decides which data may be overwritten or deleted: an ancestor of data that is on another disk. All else is set aside.
 
+import Orders
 import Placement
 
 package enum CopyRules {
@@ -63,6 +64,18 @@ package enum CopyRules {
                 || copies.contains {
                     $0.volumes.contains(volume) && ($0.epoch, $0.time) > (older.epoch, older.time)
                 }
+        }
+    }
+
+    /// The volumes of a copy that no service mounts any more, and that have no other copy on this host. They keep their copy for
+    /// as long as their home has them, as they do after `mesh down`.
+    package static func departedVolumes(of copy: VolumeRecord, among copies: [VolumeRecord], _ view: VolumeView)
+        -> [String]
+    {
+        copy.volumes.filter { volume in
+            copy.lineages[volume] != nil && !view.list.works.contains { $0.volumes.contains(volume) }
+                && !copies.contains { $0.volumes != copy.volumes && $0.volumes.contains(volume) }
+                && view.status(of: copy.source)?.volumes.contains(volume) != false
         }
     }
 

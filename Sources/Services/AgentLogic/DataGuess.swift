@@ -17,6 +17,7 @@ package enum DataGuess {
         "/usr/share/locale", "/var/lib/apt", "/var/lib/dpkg", "/var/lib/rpm", "/var/lib/dnf",
         "/var/lib/nginx",
         "/var/lib/systemd", "/var/lib/apache2", "/var/lib/php", "/var/lib/ucf", "/var/lib/pam",
+        "/var/lib/dovecot", "/var/lib/postfix", "/var/lib/logrotate", "/var/lib/sudo", "/var/lib/chrony",
     ]
     private static let skippedEndings: [String] = [".log", ".pid", ".lock", ".pyc"]
     private static let databaseEndings: [String] = [

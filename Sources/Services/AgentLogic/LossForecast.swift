@@ -21,8 +21,8 @@ package struct LossForecast {
         case takesOver(by: String, age: Int?)
         /// `mesh hosts drain --off` starts it there. The age is nil for a workload without data.
         case waitsForCommand(on: String, age: Int?)
-        /// Newer data is on a silent host, so that command needs `--accept-age`.
-        case waitsForConsent(on: String, age: Int?)
+        /// Newer data is on a silent host, or the copy lacks some volumes, so that command needs `--accept-age`.
+        case waitsForConsent(on: String, age: Int?, lacking: [String] = [])
         /// That host has the copy, and can't start the service.
         case blocked(on: String, reason: String?)
         case waitsForBackup(age: Int, place: String)
@@ -136,8 +136,8 @@ package struct LossForecast {
                 ?? .waitsForCommand(on: succession.home, age: succession.data.flatMap(copies.age))
         }
         guard !group.volumes.isEmpty else { return .lacksHost(left: 0, obstacle: nil) }
-        guard let older = copies.living(but: host) else { return withoutCopy(group) }
-        return .waitsForConsent(on: older.host, age: copies.age(of: older))
+        guard let older = copies.acceptable(but: host) else { return withoutCopy(group) }
+        return .waitsForConsent(on: older.host, age: copies.age(of: older), lacking: older.lacking)
     }
 
     /// The host that the controller of an operator's host would name, once its turn has come.
@@ -161,6 +161,9 @@ package struct LossForecast {
     private func blockage(of group: VolumeGroup, on host: String) -> Outcome? {
         guard let status = after.status(of: host) else { return nil }
         if let reason = group.obstacle(on: status) { return .blocked(on: host, reason: reason) }
+        if !group.volumes.isEmpty, status.details.pressure == HostPressure(.disk, isAcute: true) {
+            return .blocked(on: host, reason: "its disk is full or nearly full")
+        }
         let names: [WorkloadName] = group.members.map(\.spec.workload)
         return group.fits(status) && placer.hasRoom(on: status, for: names)
             ? nil : .blocked(on: host, reason: nil)
@@ -215,7 +218,7 @@ package struct LossForecast {
         let next: [String]
         switch line.outcome {
         case .restarts(let hosts): next = hosts
-        case .takesOver(let host, _), .waitsForCommand(let host, _), .waitsForConsent(let host, _):
+        case .takesOver(let host, _), .waitsForCommand(let host, _), .waitsForConsent(let host, _, _):
             next = [host]
         default: return false
         }

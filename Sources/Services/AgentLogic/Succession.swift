@@ -55,14 +55,14 @@ package struct Succession {
                 throw .noHome(error)
             }
         case .older?:
-            guard let copy = copies.living(but: group.home) else { throw .noData }
+            guard let copy = copies.acceptable(but: group.home) else { throw .noData }
             guard copies.isAccepted(copy, by: consent) else {
                 throw .tooOld(copy)
             }
             (home, data) = (copy.host, copy)
         }
         self.consent = consent
-        needsAcceptance = data?.held == nil && view.status(of: home)?.details.lineages != nil
+        needsAcceptance = (data?.held == nil || data?.lacking.isEmpty == false) && view.status(of: home)?.details.lineages != nil
     }
 
     /// A host that hears few others is likely to be cut off itself, while the service still runs at its home.

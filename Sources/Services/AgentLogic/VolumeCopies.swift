@@ -30,9 +30,15 @@ package struct VolumeCopies {
         var isAdopted = false
         /// The ids of the volumes that pass their gate.
         var ids: Set<UInt64> = []
+        /// The volumes that the services have gained since the copy was made. They would start empty.
+        package var lacking: [String] = []
+        /// For volumes that a failover has made of a copy, the time of that copy.
+        var copiedAt: Int?
     }
 
     package let all: [Copy]
+    /// The copies that lack a volume, the newest first. Only a user may choose them.
+    private let partial: [Copy]
     private let now: Int
 
     /// - Parameters:
@@ -70,19 +76,33 @@ package struct VolumeCopies {
         }
         let hostStatuses: [(HostStatus, Copy.Standing)] =
             hosts.map { ($0.hostStatus, $0.isAlive ? .here : .silent) } + former.map { ($0, .off) }
-        let live = hostStatuses.compactMap(copy)
-        // A copy from before the service had all its volumes can't stand in for them.
         let needed = volumes.filter { volume in
             hostStatuses.contains { $0.0.details.record(of: volume) != nil }
         }
+        let live: [Copy] = hostStatuses.compactMap { hostStatus, standing in
+            guard var found = copy(hostStatus, standing) else { return nil }
+            if found.isAdopted,
+                let note = volumes.compactMap({ hostStatus.details.record(of: $0)?.takeover }).first(where: {
+                    $0.source == home
+                })
+            {
+                found.copiedAt = Int((note.time - min(note.time, note.copyAge)) / 1_000)
+                found.lacking = needed.filter { !hostStatus.volumes.contains($0) }
+            }
+            return found
+        }
         let records: [VolumeRecord] = hostStatuses.flatMap { $0.0.details.copies(of: volumes) }
-        let held = hostStatuses.filter { $0.1 != .off }.flatMap { hostStatus, standing in
-            hostStatus.details.copies(of: volumes).filter { needed.allSatisfy($0.volumes.contains) }.map {
-                Copy(
-                    host: hostStatus.host, standing: standing, usedAt: Int($0.time / 1_000),
-                    epoch: VolumeCopies.epoch(of: $0, among: records), held: $0)
+        let stored: [Copy] = hostStatuses.filter { $0.1 != .off }.flatMap { hostStatus, standing in
+            hostStatus.details.copies(of: volumes).map { record in
+                var found = Copy(
+                    host: hostStatus.host, standing: standing, usedAt: Int(record.time / 1_000),
+                    epoch: VolumeCopies.epoch(of: record, among: records), held: record)
+                found.lacking = needed.filter { !record.volumes.contains($0) }
+                return found
             }
         }
+        let held: [Copy] = stored.filter(\.lacking.isEmpty)
+        partial = VolumeCopies.ranked([], stored.filter { !$0.lacking.isEmpty }, home: home)
         all = VolumeCopies.ranked(live, held, home: home)
         self.now = now
     }
@@ -131,16 +151,21 @@ package struct VolumeCopies {
     /// The newest copy on a host that may run the workload now, other than `host`.
     package func living(but host: String) -> Copy? { all.first { $0.standing == .here && $0.host != host } }
 
+    /// The data that a user may accept in place of the home's: the newest copy, or else one that lacks a volume.
+    package func acceptable(but host: String) -> Copy? {
+        living(but: host) ?? partial.first { $0.standing == .here && $0.host != host }
+    }
+
     /// The data with which the workload starts once a person has given its home up, without further confirmation: the newest
     /// there is, or the newest of the copies that its file asks for.
     package func successor(of home: String, isCopied: Bool) -> Copy? {
-        guard let copy = living(but: home) else { return nil }
+        guard let copy = living(but: home), copy.lacking.isEmpty else { return nil }
         let isAskedFor: Bool = isCopied && (copy.held != nil || copy.isAdopted)
         let isNewest = all.first { $0.host != home || !isAskedFor } == copy
         return isNewest ? copy : nil
     }
 
-    package func age(of copy: Copy) -> Int? { copy.usedAt.map { max(0, now - $0) } }
+    package func age(of copy: Copy) -> Int? { (copy.copiedAt ?? copy.usedAt).map { max(0, now - $0) } }
 
     package func isAccepted(_ copy: Copy, by consent: Succession.Consent?) -> Bool {
         guard case .older(let seconds)? = consent else { return false }

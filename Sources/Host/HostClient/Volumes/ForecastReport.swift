@@ -129,10 +129,13 @@ extension ForecastReport.Row {
         case .waitsForCommand(let host, let seconds):
             (kind, state, successor, age) = ("waits", .ok, host, seconds)
             text = "waits for \(command), then runs on \(host), and \(missing(seconds))"
-        case .waitsForConsent(let host, let seconds):
+        case .waitsForConsent(let host, let seconds, let lacking):
             (kind, successor, age) = ("older-data", host, seconds)
             text = "\(host) has only older data, from \(Amount.duration(seconds: seconds)) ago"
             fix = "add copies: 2, or bring the unreachable hosts back"
+            guard !lacking.isEmpty else { break }
+            text += ", without \(lacking.joined(separator: ", "))"
+            fix = "the first copy with that volume has not completed yet; see mesh volume list"
         case .blocked(let host, let reason):
             (kind, successor) = ("blocked", host)
             text = "\(host) would take over but can't start it: \(reason ?? "it lacks capacity or labels")"
@@ -166,7 +169,7 @@ extension ForecastReport.Row {
             kind = "needs"
             text = "depends on \(other), which would be down"
         }
-        if age != nil { describeRestorePoint() }
+        if age != nil { describeRestorePoint(view) }
         if line.needsRegistry {
             state = .note
             text += ", if a registry has its image"
@@ -175,16 +178,21 @@ extension ForecastReport.Row {
         if line.unmet != nil { describeShortfall(view) }
     }
 
-    private mutating func describeRestorePoint() {
+    private mutating func describeRestorePoint(_ view: VolumeView) {
         if !line.apart.isEmpty {
             state = .note
             text +=
                 "; its data and that of \(line.apart.joined(separator: ", ")) may be restored from "
                 + "different points in time"
             guard fix.isEmpty else { return }
+            let isSpread: Bool = view.list.works.contains {
+                line.apart.contains($0.workload.description) && $0.home != line.group?.home
+            }
             fix =
-                "move them to one host with mesh volume move, and give them the same hosts:, "
-                + "takeover: and backup:; or write independent: true"
+                (isSpread
+                    ? "move them to one host with mesh volume move, and give them"
+                    : "they get one snapshot once all hosts run a current release, if they have")
+                + " the same hosts:, takeover: and backup:; or write independent: true"
         } else if line.group?.hasSeveralParts == true {
             text +=
                 "; all of the project's data reverts to that time (independent: true exempts a service)"

@@ -179,8 +179,15 @@ package struct PendingWorkload {
         let newer = copies.all.first { $0.held != nil && $0.standing == .silent }.map {
             ["\($0.host), which is not responding, has a copy that \(copies.wording(of: $0))"]
         }
-        guard let copy = copies.living(but: work.home) else {
-            return (newer ?? []) + [
+        guard let copy = copies.living(but: work.home), copy.lacking.isEmpty else {
+            let partial: [String]? = copies.acceptable(but: work.home).map {
+                [
+                    "\($0.host) has a copy without \($0.lacking.joined(separator: ", ")), which \(copies.wording(of: $0)); "
+                        + "to start the service there, with that volume empty: "
+                        + "\(command) --accept-age \(copies.typedAge(of: $0)) \(work.workload)"
+                ]
+            }
+            return (newer ?? []) + (partial ?? []) + [
                 "once \(work.home) is back, \(startAtBoot)",
                 "from a backup: mesh volume restore\(work.placement.data.backup == nil ? "" : " --backup \(work.volumes[0])") on another host,"
                     + " and then \(command)",

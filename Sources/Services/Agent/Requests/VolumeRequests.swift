@@ -149,8 +149,14 @@ final class VolumeRequests {
                 CopyRules.isSuperseded(
                     older, by: record, among: records.copies(of: older.volumes), try hosts.groups())
             else { continue }
-            try HeldCopy(of: older.volumes, paths).retire(after: record.lineages, of: peer.host)
+            try HeldCopy(of: older.volumes, paths).retire(
+                after: record.lineages, of: peer.host, keeping: try departedVolumes(of: older))
         }
+    }
+
+    private func departedVolumes(of copy: VolumeRecord) throws -> [String] {
+        CopyRules.departedVolumes(
+            of: copy, among: VolumeRecords(paths: paths).copies(of: copy.volumes), try hosts.volumeView())
     }
 
     /// Fetches what may exist only on the home, because users take a listed copy to mean that the home can be lost.
@@ -201,7 +207,7 @@ final class VolumeRequests {
         guard let record = records.copies(of: group.volumes).first, record.time >= time else {
             let lineages = LineageRecords(paths: paths)
             // Another group of the lost home has had its volumes in the same copy.
-            if isLoss, group.dataVolumes.allSatisfy({ lineages.record(of: $0)?.chosenOver != nil }),
+            if isLoss, group.dataVolumes.compactMap(lineages.record).allSatisfy({ $0.chosenOver != nil }),
                 group.dataVolumes.contains(where: { records.record(of: $0)?.takeover?.source == group.home })
             {
                 return
@@ -251,7 +257,7 @@ final class VolumeRequests {
             if lineages.isEmpty {
                 try copy.remove(record)
             } else {
-                try copy.retire(after: lineages, of: peer.host)
+                try copy.retire(after: lineages, of: peer.host, keeping: try departedVolumes(of: record))
             }
         }
     }

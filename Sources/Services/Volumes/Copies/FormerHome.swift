@@ -52,7 +52,7 @@ package enum FormerHome {
         return sent.lineages.filter { volume, lineage in
             let name = Array(ManagedVolume(volume, in: paths).name.utf8)
             return CopyRules.mayDelete([volume: lineage], beside: there)
-                && before.only(volume: name) == after.only(volume: name)
+                && before.only(volumes: [name]) == after.only(volumes: [name])
         }.map(\.key)
     }
 

@@ -133,8 +133,10 @@ package struct HeldCopy {
     }
 
     /// Deletes a copy that its home no longer renews, or sets it aside.
-    package func retire(after lineages: [String: Lineage], of home: String) throws {
-        guard let record else { return }
+    ///
+    /// - Parameter departed: the volumes that get a copy of their own first.
+    package func retire(after lineages: [String: Lineage], of home: String, keeping departed: [String]) throws {
+        guard let record, departed != volumes else { return }
         let mayDelete: Bool? = try? CopyRules.mayDelete(
             record, after: lineages, among: VolumeRecords(paths: paths).copies(of: volumes)
         ) {
@@ -142,7 +144,30 @@ package struct HeldCopy {
         }
         // Without the home's answer the copy stays until the next round.
         guard let mayDelete else { return }
-        if mayDelete { try remove(record) } else { try setAside(record) }
+        guard mayDelete else { return try setAside(record) }
+        if !departed.isEmpty { try split(departed, from: record) }
+        try remove(record)
+    }
+
+    /// Makes a separate copy of some volumes. It shares its files with this copy, which must be removed next.
+    private func split(_ titles: [String], from record: VolumeRecord) throws {
+        try files.replay()
+        let names: [[UInt8]] = titles.map { Array(ManagedVolume($0, in: paths).name.utf8) }
+        let index: SnapshotIndex = try SnapshotStore.index(indexFile).only(volumes: names)
+        let target = try SnapshotStore(.copy, of: titles, in: paths)
+        target.remove()
+        try target.make()
+        for (id, node) in index.nodes where node.isFile {
+            let file: String = SnapshotStore.file(id, in: target.directory)
+            guard link(SnapshotStore.file(id, in: store.directory), file) == 0 else { throw DiskSpace.failure(file) }
+        }
+        let pages = try PagedIndex(index, in: target.directory)
+        try DiskSpace.sync(target.directory)
+        try KeyFiles.replace(target.directory + "/index", pages.root.encoded())
+        var part: VolumeRecord = record
+        (part.volumes, part.lineages) = (titles, record.lineages.filter { titles.contains($0.key) })
+        part.bytes = UInt64(index.nodes.values.filter(\.isFile).reduce(0) { $0 + $1.size })
+        try VolumeRecords(paths: paths).write(part)
     }
 
     /// Keeps a copy whose writes its home lacks, as volumes that are set aside.

@@ -32,11 +32,12 @@ package enum LastCopies {
         let holders: [String] = view.hosts.filter(\.isAlive).map(\.hostStatus).filter {
             $0.host != group.home && !$0.details.copies(of: group.volumes).isEmpty
         }.map(\.host)
-        let targets: [String] =
-            holders.isEmpty ? Array(group.candidates(among: view.hosts).prefix(1)) : holders
+        // If a holder fails, for example with a full disk, the next host gets a copy in its place.
+        let targets: [String] = holders + group.candidates(among: view.hosts).filter { !holders.contains($0) }
+        let wanted: Int = max(1, holders.count)
         var sender: CopySender?
         var served: Int = 0
-        for host in targets {
+        for host in targets where served < wanted {
             do {
                 sender = try sender ?? CopySender(group, tries: 5, paths)
                 try sender?.send(over: try HostLink(to: host, paths))
@@ -46,6 +47,6 @@ package enum LastCopies {
                     "the final copy of \(group.title) to \(host) failed: \(CommandError(error))")
             }
         }
-        return served > 0 && served == targets.count
+        return served == wanted
     }
 }

@@ -82,8 +82,9 @@ package struct LostHome {
         }
         let kind: String =
             move.consent != nil ? "older data" : data.held == nil ? "the newest data" : "the newest copy"
+        let empty: String = data.lacking.isEmpty ? "" : "an empty \(data.lacking.joined(separator: ", ")), and with "
         return
-            "starts with \(kind), which "
+            "starts with \(empty)\(kind), which "
             + "\(view.copies(of: move.group.volumes, home: move.group.home).wording(of: data)),"
     }
 

@@ -1,10 +1,10 @@
 extension SnapshotIndex {
-    /// The index of one volume, which is given without its namespace.
-    func only(volume name: [UInt8]) -> SnapshotIndex {
+    /// The index of some volumes, which are given without their namespace.
+    func only(volumes names: [[UInt8]]) -> SnapshotIndex {
         var part = SnapshotIndex()
         var positions: [Int: Int] = [:]
         for (position, entry) in entries.enumerated()
-        where entry.parent.map({ positions[$0] != nil }) ?? (entry.name == name) {
+        where entry.parent.map({ positions[$0] != nil }) ?? names.contains(entry.name) {
             positions[position] = part.entries.count
             part.entries.append(
                 Entry(parent: entry.parent.flatMap { positions[$0] }, name: entry.name, node: entry.node))
