@@ -90,7 +90,8 @@ struct HostsRemove: Command {
             A standby that removes the last manager takes over. If it has no policy key, it must wait until \
             no manager has responded for ten minutes.
 
-            Exit codes: 0 removed; 1 failed, or a local sidecar does not enforce the removal yet.
+            Exit codes: 0 removed; 1 failed, a local sidecar does not enforce the removal yet, or the host was \
+            removed but one of its services can't start elsewhere.
             """)
 
     @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var name: String
@@ -119,9 +120,17 @@ struct HostsRemove: Command {
         let left = try removal.signOrdersAgain(revoking: ending)
         let words =
             ending.map { "issuer:\($0.hex)" } + ["--reason", reason.isEmpty ? "host \(host.name)" : reason]
+        var (services, failure): ([WorkloadName], String) = ([], "")
         if let domain = DomainHosts.running(paths), domain.key != nil {
-            try domain.changeHost(host.name, keyID: host.issuerKeyID) {
-                ($0.duty, $0.labels) = (PlacementOrder.removedDuty, [:])
+            // The host is revoked even if its order can't be written, for example on a full disk.
+            do {
+                services = try LostHome.services(of: host.name, domain)
+                try domain.changeHost(host.name, keyID: host.issuerKeyID) {
+                    ($0.duty, $0.labels) = (PlacementOrder.removedDuty, [:])
+                }
+            } catch {
+                let advice: String = "run mesh hosts drain \(host.name) --off"
+                failure = Table.visible("mesh: cannot release its services: \(CommandError(error).what); \(advice)") + "\n"
             }
         }
         var answer = try IdentityRevoke.parse(words + place + (options.json ? ["--json"] : [])).answer()
@@ -130,10 +139,11 @@ struct HostsRemove: Command {
         }.joined()
         answer.warning += HostsRemove.notes(
             left, doubtful + (try SignatureRenewal.strangeKeys(paths, besides: removal.hosts)))
-        answer.warning += exposed
-        let work = LostHome.afterRemoval(of: host.name, paths)
+        answer.warning += exposed + failure
+        let (work, areRunning) = LostHome.afterRemoval(of: host.name, services: services, paths)
+        if !areRunning || !failure.isEmpty { answer.exitCode = 1 }
         guard !options.json else {
-            answer.warning += notes
+            answer.warning += notes + (areRunning ? "" : work)
             return answer
         }
         return CommandOutput(

@@ -189,7 +189,9 @@ struct Drain: Command {
             (age: accepted[$0], workload: accepted[$0 + 1])
         }
         let lost = try LostHome(host, empty: empties, accepted: pairs, hosts)
-        let (begun, failures) = try lost.giveUp(isConfirmed: yes, hosts)
+        let services: [WorkloadName] = try LostHome.services(of: host, hosts)
+        var (begun, failures) = try lost.giveUp(isConfirmed: yes, hosts)
+        failures += try LostHome.awaitStart(of: services, besides: host, hosts)
         let waiting = try PendingWorkload.all(hosts).filter { $0.home == host }
         let exitCode: Int32 = failures.isEmpty && waiting.isEmpty ? 0 : 1
         guard !options.json else {

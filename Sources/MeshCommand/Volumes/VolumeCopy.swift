@@ -11,7 +11,7 @@ struct VolumeCopy: Command {
         discussion: """
             Applies to services with copies: in their files. Copies are otherwise updated every 10 to 60 s.
 
-            Exit codes: 0 all copies are up to date; 1 failed.
+            Exit codes: 0 all copies are up to date; 1 failed, or a host with a copy can't run the service.
             """)
 
     @Argument(help: "NAME, NAMESPACE/NAME, or a bind mount path such as ./data.") var volume: String
@@ -33,22 +33,23 @@ struct VolumeCopy: Command {
         guard
             case .renewed(let holders, _, let pause) = try link.renew(group.volumes[0], to: "", isLast: false)
         else { throw HostMessage.unexpected }
+        let problems: String = holders.compactMap { prepare($0, for: group, hosts) }.joined()
         let facts = JSON.object([
             "volumes": .list(group.volumes.map { .text($0) }), "hosts": .list(holders.map { .text($0) }),
-            "pause_ms": .number(Int(clamping: pause)), "done": .bool(true),
+            "pause_ms": .number(Int(clamping: pause)), "done": .bool(problems.isEmpty),
         ])
         let text =
             "\(group.volumes.joined(separator: ", ")): copied to \(holders.joined(separator: ", ")), with "
             + (pause == 0 ? "no pause" : "a pause of \(pause) ms")
         return CommandOutput(
             text: (options.json ? "\(facts)" : Table.visible(text)) + "\n",
-            warning: holders.compactMap { prepare($0, for: group, hosts) }.joined())
+            exitCode: problems.isEmpty ? 0 : 1, warning: problems)
     }
 
     /// Waits until a host with a copy has the group's images. The host also fetches them in the background, but a user may
     /// switch the home off right after this command. Only an operator can make the request.
     ///
-    /// - Returns: a warning if the host isn't ready to run the group.
+    /// - Returns: an error message if the host isn't ready to run the group.
     private func prepare(_ host: String, for group: VolumeGroup, _ hosts: DomainHosts) -> String? {
         guard group.fixedMount == nil, hosts.mayOperate(group) else {
             return nil
@@ -58,7 +59,7 @@ struct VolumeCopy: Command {
             return nil
         } catch {
             let risk: String = "\(host) has the copy, but may be unable to start \(group.title)"
-            return Table.visible("warning: \(risk): \(CommandError(error))") + "\n"
+            return Table.visible("mesh: \(risk): \(CommandError(error))") + "\n"
         }
     }
 }

@@ -13,6 +13,9 @@ import SystemIO
 import Workloads
 
 package struct LostHome {
+    /// The time that services have to start on other hosts, which may have to pull their images.
+    private static let startSeconds: Int = 300
+
     private let host: String
     private var moves: [Succession] = []
     private let view: VolumeView
@@ -175,11 +178,48 @@ package struct LostHome {
         }
     }
 
+    /// The services of a host that have to run elsewhere once it is given up. Jobs aren't repeated.
+    package static func services(of host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
+        let claimed = Set((try? HostDuty.claims(of: host, hosts)) ?? [])
+        return try hosts.placed().works.filter { work in
+            guard work.isWanted, work.home == host || claimed.contains(work.workload),
+                !IdentityPattern.meshOwn.matches(work.workload), let spec = try hosts.order(of: work.workload)?.spec
+            else { return false }
+            return !spec.job.isDeclared && !spec.schedule.isSet && spec.placement.count != .eachHost
+        }.map(\.workload)
+    }
+
+    /// Waits until these services have started, apart from those that still have the lost host as their home.
+    ///
+    /// - Returns: a line for each service that no host runs.
+    package static func awaitStart(of names: [WorkloadName], besides host: String, _ hosts: DomainHosts) throws
+        -> String
+    {
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + startSeconds * 1_000
+        var lines: String = ""
+        for name in names where try hosts.order(of: name)?.spec.map({ $0.placement.home != host }) == true {
+            guard
+                case .failed(let reason, _) = try hosts.waitUntilPlaced(name, awaitsOnlyLaunch: true, deadline: deadline),
+                try !hosts.all().contains(where: { other in
+                    other.isAlive
+                        && other.hostStatus.assignments.contains { $0.key.workload == name && $0.value.standing == .ready }
+                })
+            else { continue }
+            let isLate: Bool = MonotonicTime.awakeMilliseconds() >= deadline
+            let text: String = isLate ? "has not started within \(startSeconds) s" : reason
+            lines += Table.visible("mesh: \(name) \(text); see mesh why \(name)") + "\n"
+        }
+        return lines
+    }
+
     /// Starts the services of a host that has just been removed.
     ///
-    /// - Returns: lines about those that begin, and those that wait.
-    package static func afterRemoval(of host: String, _ paths: MeshPaths) -> String {
-        guard let hosts = DomainHosts.running(paths), hosts.key != nil else { return "" }
+    /// - Parameter names: its `services` before the removal.
+    /// - Returns: lines about the services that start and those that wait, and whether all of them run.
+    package static func afterRemoval(of host: String, services names: [WorkloadName], _ paths: MeshPaths)
+        -> (text: String, areRunning: Bool)
+    {
+        guard let hosts = DomainHosts.running(paths), hosts.key != nil else { return ("", names.isEmpty) }
         do {
             // Nothing repeats this step later, so it must not be skipped while the store reconnects.
             let deadline: Int = MonotonicTime.awakeMilliseconds() + 10_000
@@ -191,13 +231,17 @@ package struct LostHome {
                     fix: "")
             }
             let (begun, failures) = try LostHome(host, empty: [], accepted: [], hosts).carryOut(hosts)
-            Notices.send(failures)
+            let problems: String = failures + (try awaitStart(of: names, besides: host, hosts))
+            Notices.send(problems)
             let waiting = try PendingWorkload.all(hosts).filter { $0.home == host }
-            return begun.map { Table.visible($0) + "\n" }.joined() + waiting.map(\.text).joined()
+            return (
+                begun.map { Table.visible($0) + "\n" }.joined() + waiting.map(\.text).joined(),
+                problems.isEmpty && waiting.isEmpty
+            )
         } catch {
             Notices.send(
                 Table.visible("mesh: \(CommandError(error).what); try mesh hosts drain \(host) --off") + "\n")
-            return ""
+            return ("", names.isEmpty)
         }
     }
 }
