@@ -29,6 +29,8 @@ final class DomainWorld {
     var links: [(caller: DomainMachine, callee: DomainMachine, socket: SocketEnd)] = []
     /// Until then links break now and then.
     var lossyUntil: Int = 0
+    /// The typed command is killed at its next request about an order, or its next wait, but so many.
+    var interruption: Int?
     private(set) var processes: [SimulatedProcess] = []
     private(set) var time: Int = 0
     private var skipped: Int = 0

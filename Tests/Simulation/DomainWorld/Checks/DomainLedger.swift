@@ -22,6 +22,10 @@ struct DomainLedger {
             case lostHome, acceptance, ownCopy, backup
             /// The examination after a program's start or end.
             case recording
+            /// Commands that deliver edits, besides an apply.
+            case edit
+            /// A change of a host's labels.
+            case label
             case apply, move, repair, command, other
         }
 
@@ -34,6 +38,7 @@ struct DomainLedger {
         var choosesData: Bool {
             choosesNewestCopy || [.lostHome, .acceptance, .ownCopy, .backup, .apply].contains(kind)
         }
+        var deliversEdits: Bool { kind == .apply || kind == .edit }
         var isTyped: Bool { ![.takeover, .repair, .recording, .other].contains(kind) }
     }
 

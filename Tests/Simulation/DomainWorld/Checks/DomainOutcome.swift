@@ -20,6 +20,12 @@ struct DomainOutcome {
         case recovers
         /// From a settled state, a host's loss has the forecast's kind of outcome, and at most its age.
         case forecastHolds
+        /// No edit replaces a database or a file that a program holds open.
+        case sparesFiles
+        /// No command undoes a part of a host's last order that it wasn't asked to change.
+        case keepsOrders
+        /// A restore that succeeds has the chosen backup's data, and leaves no service paused, even by an earlier attempt.
+        case restoresAll
     }
 
     struct Violation {
@@ -29,7 +35,8 @@ struct DomainOutcome {
 
     enum Event: CaseIterable {
         case copy, setAside, deletion, hold, takeover, repair, move, lostHome, restoration, otherHome
-        case acceptance, backup, backupRestored
+        case acceptance, backup, backupRestored, olderBackupRestored
+        case edit, editDelivered, editDiscarded, interruption
         case crashBetweenSteps, lostMessage, rejoining, forecast
         /// Two hosts write, after a person has declared a running host off.
         case twoWritersAfterOff

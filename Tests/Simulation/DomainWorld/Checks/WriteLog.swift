@@ -74,12 +74,22 @@ extension DomainWorld {
 }
 
 extension DomainMachine {
-    func directory(of volume: String) -> Inode? { volumes.inode["shop"]?[String(volume.dropFirst(5))] }
+    func directory(of volume: String) -> Inode? { place(of: volume)?.inode }
+
+    /// The volume of a bind may be a link to the user's directory.
+    func place(of volume: String) -> DiskPlace? {
+        guard let entry = volumes.inode["shop"]?[String(volume.dropFirst(5))] else { return nil }
+        guard let target = entry.linkTarget else { return DiskPlace(disk: volumes.disk, inode: entry) }
+        return target.split(separator: "/").reduce(root.inode as Inode?) { $0?[String($1)] }.map {
+            DiskPlace(disk: root.disk, inode: $0)
+        }
+    }
 
     /// Everything from which a person could get writes back: volumes, versions that are set aside, and copies.
     /// The files of a transfer that hasn't been committed may be overwritten.
     var instances: [(log: WriteLog, isCommitted: Bool)] {
         var found: [(log: WriteLog, isCommitted: Bool)] = []
+        root.inode["shop"]?.walk { if let log = WriteLog($0) { found.append((log, true)) } }
         for top in allVolumes {
             top["shop"]?.walk { if let log = WriteLog($0) { found.append((log, true)) } }
             for store in top.stores {

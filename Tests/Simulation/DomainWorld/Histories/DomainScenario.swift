@@ -12,7 +12,7 @@ struct DomainStep: CustomStringConvertible {
         case unmount, emptyDisk, emptyDirectory, setDataBack, setHostBack, replaceMachine
         case bootAhead, crash
         case move, drain, drainOff, uncordon, stop, restart, remove, apply, accept, restore
-        case removeHost, backUp, restoreBackup
+        case removeHost, backUp, restoreBackup, edit, label, cordon
 
         /// A quarter of the seeds have these.
         fileprivate static let returns: [Kind] = [.bootAhead, .removeHost, .removeHost]
@@ -47,17 +47,25 @@ struct DomainStep: CustomStringConvertible {
     let variant: Int
     /// The seconds until the next step.
     let pause: Int
+    /// If set, the command is killed at its request to the runner with this number, and is typed again if that is odd.
+    var interruption: Int?
 
-    var description: String { "\(kind)(\(host), \(other), for \(seconds) s, form \(variant)), \(pause) s" }
+    var description: String {
+        "\(kind)(\(host), \(other), for \(seconds) s, form \(variant)\(interruption.map { ", killed at \($0)" } ?? "")), \(pause) s"
+    }
 }
 
 struct DomainScenario: CustomStringConvertible {
     static let repository: String = "/backups/shop"
+    static let bindPath: String = "/shop/data"
+    static let bindVolume: String = "shop/bind-data"
 
     let seed: UInt64
     let hosts: Int
     /// Whether the last host runs 0.2.0.
     let hasEarlierHost: Bool
+    /// Whether the volume `data` is a bind in the project's directory, of which each host has a checkout.
+    let hasBind: Bool
     /// The services, as their file has them.
     let workloads: [AppliedWorkload]
     let names: [WorkloadName]
@@ -69,6 +77,8 @@ struct DomainScenario: CustomStringConvertible {
         func pick<Value>(_ values: [Value]) -> Value { values[Int(random.next() % UInt64(values.count))] }
         let count: Int = pick([3, 3, 3, 4, 5])
         (self.seed, hosts, hasEarlierHost) = (seed, count, pick(Array(0..<6)) == 0)
+        let hasBind: Bool = seed % 8 == 3 && !hasEarlierHost
+        self.hasBind = hasBind
         var data = DataSettings()
         (data.copies, data.takesOver) = pick([
             (1, false), (2, false), (2, false), (3, false), (2, true), (3, true),
@@ -82,14 +92,14 @@ struct DomainScenario: CustomStringConvertible {
         // The second service may not run on the host that the first one would choose.
         let isBarred: Bool = count > 3 && [3, 5, 7].contains(seed % 10)
         workloads = zip(["db", "web"], services).map {
-            DomainScenario.workload($0, $1, data, barredFrom: $0 == "web" && isBarred ? ["h0"] : [])
+            DomainScenario.workload($0, $1, data, hasBind: hasBind, barredFrom: $0 == "web" && isBarred ? ["h0"] : [])
         }
         names = workloads.map(\.spec.workload)
         volumes = Set(workloads.flatMap(\.spec.volumes)).sorted()
         // Each seed leaves half of the kinds out, so that the others meet more often.
         let kinds: [DomainStep.Kind] =
             DomainStep.Kind.allCases.filter {
-                !(DomainStep.Kind.returns + DomainStep.Kind.backups + [.crash]).contains($0)
+                !(DomainStep.Kind.returns + DomainStep.Kind.backups + [.crash, .edit, .label, .cordon]).contains($0)
             }
             .filter { $0 == .idle || pick([true, false]) }.flatMap { Array(repeating: $0, count: $0.weight) }
             + (seed % 4 == 0 ? DomainStep.Kind.returns + [.kill, .cut] : [])
@@ -103,6 +113,14 @@ struct DomainScenario: CustomStringConvertible {
         }
         steps = (0..<12).map { _ in step(pick(kinds), on: targets) }
         if seed % 5 == 1 { steps.insert(step(.crash, on: [.home]), at: pick(Array(0..<12))) }
+        // These come last, so that the other steps of a seed stay the same.
+        let added: [DomainStep.Kind] =
+            (hasBind ? [.move, .edit, .edit, .edit, .edit] : [])
+            + (seed % 5 == 3 ? [.cordon, .label, .label, .restore] + (data.backup == nil ? [] : [.restoreBackup]) : [])
+        for kind in added { steps.insert(step(kind, on: targets), at: kind == .move ? 0 : pick(Array(0..<12))) }
+        for index in steps.indices where seed % 5 == 3 && steps[index].kind.isCommand {
+            steps[index].interruption = pick([nil, 1, 2, 3, 4, 5, 7])
+        }
     }
 
     private static var backup: BackupSettings {
@@ -112,16 +130,23 @@ struct DomainScenario: CustomStringConvertible {
     }
 
     private static func workload(
-        _ name: String, _ volumes: [String], _ data: DataSettings, barredFrom hosts: [String]
+        _ name: String, _ volumes: [String], _ data: DataSettings, hasBind: Bool, barredFrom hosts: [String]
     )
         -> AppliedWorkload
     {
         var configuration = WorkloadConfiguration(workload: try! WorkloadName(namespace: "shop", name: name))
         configuration.image.name = "app"
-        configuration.image.volumes = volumes.map { Volume(.named($0), at: "/" + $0, isReadOnly: false) }
+        configuration.image.volumes = volumes.map {
+            Volume(hasBind && $0 == "data" ? .path(bindPath) : .named($0), at: "/" + $0, isReadOnly: false)
+        }
         configuration.placement.data = data
         configuration.placement.conditions = hosts.map { .init(label: "host", value: $0, isWanted: false) }
         var workload = AppliedWorkload(configuration, source: "/shop/compose.yaml", directory: "/shop")
+        if hasBind, volumes.contains("data") {
+            var mount = Mount(.path(bindPath), at: "/data")
+            (mount.volume, mount.origin) = ("bind-data", Mount.Origin(host: "", path: bindPath))
+            workload.spec.mounts = [mount]
+        }
         workload.spec.volumes = workload.volumes
         return workload
     }

@@ -35,6 +35,17 @@ extension DomainWorld {
         }
     }
 
+    /// - Returns: whether the process was killed just now.
+    func interrupts(_ process: SimulatedProcess) -> Bool {
+        guard let left = interruption, process.title.hasPrefix("mesh ") else { return false }
+        interruption = left > 1 ? left - 1 : nil
+        guard left == 1 else { return false }
+        trace(process.host, "\(process.title) is killed")
+        count(.interruption)
+        for victim in [process] + process.children.values { victim.kill() }
+        return true
+    }
+
     /// Lets time pass until the command has ended, for at most so many seconds.
     ///
     /// - Returns: whether it has succeeded.
@@ -88,6 +99,14 @@ extension DomainWorld {
             guard duty == .drained else { return }
             sleep(1)
             if try HostDuty.isAlive(name, hosts) { _ = try ExclusiveHome.empty(name, hosts) }
+        }
+    }
+
+    func label(_ name: String, on host: DomainMachine) {
+        let label: String = "label-\(nextNumber())"
+        type("hosts label \(name) \(label)=1", as: .label, on: host) { hosts in
+            _ = try HostDuty.hostStatus(of: name, hosts)
+            try hosts.changeHost(name) { $0.labels[label] = "1" }
         }
     }
 
@@ -148,8 +167,10 @@ extension DomainWorld {
     func restore(_ volume: String, on host: DomainMachine) -> SimulatedProcess {
         let home: String? = host.memory.groups.first { $0.volumes.contains(volume) }?.home
         let isLiving: Bool = home.map(view(of: host).isAlive) == true
-        return type("volume restore \(volume)", as: isLiving ? .restoration : .ownCopy, on: host) { _ in
+        return type("volume restore \(volume)", as: isLiving ? .restoration : .ownCopy, on: host) { [unowned self] _ in
+            let paused: [WorkloadName: PlacementOrder] = pauses(on: host, besides: volume)
             _ = try VolumeRestoration(of: volume, from: .copy, MeshDirectories())
+            if isLiving { checkResumed(paused, on: host) }
         }
     }
 
@@ -161,13 +182,27 @@ extension DomainWorld {
         }
     }
 
+    /// On a host that the file excludes mesh only warns, and the person would have to remove the restored data again.
+    private func mayRestore(on host: DomainMachine) -> Bool {
+        !scenario.workloads.flatMap(\.spec.placement.conditions).contains { $0.value == host.name }
+    }
+
+    /// Restores any one backup of the running project on this host.
+    func restoreProject(on host: DomainMachine) {
+        guard mayRestore(on: host), !backups.isEmpty else { return }
+        let backup: StoredBackup = backups[number(below: backups.count)]
+        let command: SimulatedProcess = type("volume restore --backup shop --at \(backup.id)", as: .backup, on: host) {
+            [unowned self] _ in
+            _ = try VolumeRestoration(of: "shop", from: .backup(place: nil, .id(backup.id)), MeshDirectories())
+            checkRestored(backup, on: host)
+        }
+        if finish(command, within: 8), backup.id != backups.last?.id { count(.olderBackupRestored) }
+        run(seconds: 2)
+    }
+
     /// Stops the project, restores its newest backup on this host, and starts it again.
     func restoreBackup(of volume: String, on host: DomainMachine) {
-        // On a host that the file excludes mesh only warns, and the person would have to remove the restored data again.
-        guard
-            !scenario.workloads.flatMap(\.spec.placement.conditions).contains(where: { $0.value == host.name }
-            )
-        else { return }
+        guard mayRestore(on: host) else { return }
         finish(plan("stop", .change(.stop, WorkloadSelection(scenario.names)), on: host), within: 8)
         let command: SimulatedProcess = type("volume restore --backup \(volume)", as: .backup, on: host) {
             _ in
@@ -177,6 +212,6 @@ extension DomainWorld {
         count(.backupRestored)
         // Two people who restore on two hosts within one second, with a partition between them, get two homes.
         run(seconds: 2)
-        plan("restart", .change(.restart, WorkloadSelection(scenario.names)), on: host)
+        plan("restart", .change(.restart, WorkloadSelection(scenario.names)), as: .edit, on: host)
     }
 }

@@ -14,7 +14,12 @@ extension DomainWorld {
         if !step.kind.isCommand {
             strike(step, host)
         } else if isHeard(host), !host.isEarlier || step.kind == .stop || step.kind == .restart {
+            interruption = step.interruption
             enter(step, on: host)
+            runProcesses()
+            let wasKilled: Bool = interruption == nil
+            interruption = nil
+            if wasKilled, step.interruption.map({ $0 % 2 }) == 1, isHeard(host) { enter(step, on: host) }
         }
         runProcesses()
     }
@@ -46,12 +51,16 @@ extension DomainWorld {
         case .stop where host.isEarlier, .restart where host.isEarlier:
             changeAsEarlierRelease(named, isStopped: step.kind == .stop, on: host)
         case .stop: plan("stop", .change(.stop, WorkloadSelection(named)), on: host)
-        case .restart: plan("restart", .change(.restart, WorkloadSelection(named)), on: host)
+        case .restart: plan("restart", .change(.restart, WorkloadSelection(named)), as: .edit, on: host)
         case .remove: plan("rm", .change(.remove, WorkloadSelection(all)), on: host)
         case .apply: apply(on: host)
         case .accept: accept(volumes[0], on: host)
         case .backUp: backUp(on: host)
+        case .restoreBackup where step.variant % 3 == 2: restoreProject(on: host)
         case .restoreBackup: restoreBackup(of: volumes[step.variant % volumes.count], on: host)
+        case .edit: edit(step.variant, on: host)
+        case .label: label(other, on: host)
+        case .cordon: set(other, to: .cordoned, on: host)
         default: restore(volumes[0], on: host)
         }
     }
@@ -111,9 +120,10 @@ extension DomainWorld {
     }
 
     private func empty(_ volume: String, on host: DomainMachine) {
-        guard let directory = host.directory(of: volume) else { return }
-        host.volumes.disk.apply([(directory, WriteLog.fileName, nil)], at: readWallClock())
-        host.volumes.disk.syncAll()
+        guard let place = host.place(of: volume) else { return }
+        let names: [String] = place.inode.current.entries.keys.sorted()
+        place.disk.apply(names.map { (place.inode, $0, nil) }, at: readWallClock())
+        place.disk.syncAll()
         ledger.mayDifferInTime = true
     }
 

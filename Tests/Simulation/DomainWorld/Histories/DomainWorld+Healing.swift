@@ -67,7 +67,10 @@ extension DomainWorld {
                 set(other.name, to: .open, on: host)
             }
         }
-        guard host.memory.works.count(where: \.isWanted) < scenario.names.count,
+        guard host.memory.works.count(where: \.isWanted) < scenario.names.count else { return }
+        // The refusal of an edit names this command.
+        if scenario.hasBind { finish(decideEdits(overwrites: false, on: host), within: 3) }
+        guard
             !finish(apply(on: host), within: 5), host.memory.works.count < scenario.names.count
         else { return }
         // The refusal names this command.

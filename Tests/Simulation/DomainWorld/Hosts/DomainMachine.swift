@@ -43,6 +43,8 @@ final class DomainMachine {
         var launcher: OpenFile?
         /// The directories that the program has mounted.
         var directories: [String: DiskPlace] = [:]
+        /// The file of a bind that the program holds open, and the world's number at that moment.
+        var openFile: (inode: Inode, since: Int)?
         /// Whether the volumes were examined since the program started.
         var isNoted: Bool = false
         /// The end of the lease, as the launch was told it.

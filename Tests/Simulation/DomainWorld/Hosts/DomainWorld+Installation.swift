@@ -48,8 +48,8 @@ enum DomainKeys {
 }
 
 extension DomainWorld {
-    func makeInode(_ mode: mode_t) -> Inode {
-        Inode(number: UInt64(nextNumber()), mode: mode, at: readWallClock())
+    func makeInode(_ mode: mode_t, content: [UInt8] = []) -> Inode {
+        Inode(number: UInt64(nextNumber()), mode: mode, content: content, at: readWallClock())
     }
 
     func makeDisk() -> SimulatedDisk { SimulatedDisk(root: makeInode(S_IFDIR | 0o700)) }
@@ -64,6 +64,7 @@ extension DomainWorld {
         for path in [DomainWorld.paths.volumesDirectory, DomainWorld.paths.runtime, "/backups"] {
             put(nil, at: path, in: root)
         }
+        if scenario.hasBind { installCheckout(in: root) }
         return MachineDisks(system: system, data: makeDisk(), machine: machine)
     }
 

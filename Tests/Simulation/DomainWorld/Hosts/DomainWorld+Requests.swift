@@ -12,7 +12,12 @@ extension DomainWorld {
     func answerAsRunner(_ bytes: [UInt8], at socket: SocketEnd, for process: SimulatedProcess) {
         let host: DomainMachine = process.host
         let answer: RunnerAnswer
-        switch try! RunnerRequest(canonical: bytes) {
+        let request: RunnerRequest = try! RunnerRequest(canonical: bytes)
+        switch request {
+        case .place, .commit, .watch, .stage: if interrupts(process) { return }
+        default: break
+        }
+        switch request {
         case .own(.order(.domainStore)): answer = .order([])
         case .own(.order), .own(.formerOrder), .formerOrder: answer = .order(nil)
         case .own(.hosts): answer = .hosts([])
@@ -36,7 +41,7 @@ extension DomainWorld {
         case .commit:
             answer = commit(socket.staged, on: host, by: process.origin)
             socket.staged = []
-        case let request: preconditionFailure("the world's runner doesn't know \(request)")
+        default: preconditionFailure("the world's runner doesn't know \(request)")
         }
         socket.inbox.append(.init(bytes: LengthPrefix.frame(answer.encoded())[...]))
     }

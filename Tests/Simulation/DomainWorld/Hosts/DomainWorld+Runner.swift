@@ -243,10 +243,17 @@ extension DomainWorld {
         var instance: DomainMachine.Instance = given
         let name: WorkloadName = instance.spec.workload
         for volume in instance.spec.volumes {
-            instance.directories[volume] = put(nil, at: volume, in: host.volumes)
+            let place: DiskPlace = host.place(of: volume) ?? put(nil, at: volume, in: host.volumes)
+            instance.directories[volume] = place
+            if volume == DomainScenario.bindVolume { instance.openFile = openFiles(in: place, on: host) }
         }
         trace(host, "starts \(name) on \(instance.spec.volumes.map { wording(of: $0, on: host) })")
         checkStart(of: instance.spec, on: host)
+        // Only the spec tells which volume a bind is.
+        if scenario.hasBind {
+            let spec: [UInt8] = CBOR.array([.bytes(instance.spec.encoded())]).encoded()
+            put(spec, at: DomainWorld.paths.managedDirectory(name) + "/wish", in: host.root)
+        }
         let runtime = DiskPlace(disk: host.runtime, inode: host.runtime.root)
         put(instance.spec.compiled, at: "instances/\(name.name)/\(MeshPaths.configurationName)", in: runtime)
         let record: DiskPlace = put(

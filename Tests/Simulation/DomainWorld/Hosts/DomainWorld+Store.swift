@@ -59,6 +59,7 @@ extension DomainWorld {
         burnFuse(of: host)
         guard host.isUp else { return .done }
         noteOrders(orders, on: host, by: origin)
+        for order in orders { checkHostOrder(order, on: host, by: origin) }
         for (order, bytes) in zip(orders, batch) {
             trace(host, "orders \(DomainWorld.wording(of: order))")
             host.disks.store.orders[order.key] = (order, bytes)
@@ -100,8 +101,9 @@ extension DomainWorld {
             setWork(nil, of: name, on: host)
         case .host(host.name, PlacementOrder.removedDuty, _) where order.issuedAt.milliseconds < host.joinedAt:
             host.memory.placer.begin(after: order.lastGivenUpRun)
-        case .host(host.name, let duty, _):
+        case .host(host.name, let duty, let labels):
             host.memory.facts.duty = HostStatus.Duty(rawValue: duty) ?? .cordoned
+            host.memory.facts.labels = labels
         case .host(let name, PlacementOrder.removedDuty, _):
             host.memory.placer.forget(name, before: order.lastGivenUpRun)
         case .host(let name, _, _):

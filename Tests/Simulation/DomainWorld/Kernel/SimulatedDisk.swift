@@ -26,13 +26,16 @@ final class Inode {
     /// The holder of its flock(2).
     weak var lock: AnyObject?
 
-    init(number: UInt64, mode: mode_t, at time: Int) {
-        (self.number, self.mode) = (number, mode)
+    init(number: UInt64, mode: mode_t, content: [UInt8] = [], at time: Int) {
+        (self.number, self.mode, current.content) = (number, mode, content)
         touch(at: time)
         synced = current
     }
 
     var isDirectory: Bool { mode & S_IFMT == S_IFDIR }
+
+    /// The absolute path that a symbolic link names; nil for other inodes.
+    var linkTarget: String? { mode & S_IFMT == S_IFLNK ? String(decoding: current.content, as: UTF8.self) : nil }
 
     subscript(name: String) -> Inode? { current.entries[name] }
 

@@ -27,6 +27,12 @@ extension SimulatedProcess {
         case .memfd_create:
             return add(OpenFile(DiskPlace(disk: host.runtime, inode: world.makeInode(S_IFREG))))
         case .fstat: given.pointer(1)?.pointee = status(of: try place(given.int(0)))
+        case .fchmod:
+            let inode: Inode = try place(given.int(0)).inode
+            inode.mode = inode.mode & S_IFMT | mode_t(given.int(1))
+        case .futimens:
+            guard let time = given.pointer(1, to: timespec.self)?[1] else { throw Failure(EINVAL) }
+            try place(given.int(0)).inode.current.modified = time.tv_sec * 1_000_000_000 + time.tv_nsec
         case .ftruncate: resize(try place(given.int(0)), to: given[1])
         case .pread:
             return read(try place(given.int(0)), into: given.buffer(1, count: given[2]), at: given[3])

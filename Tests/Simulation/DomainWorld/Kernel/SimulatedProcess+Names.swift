@@ -1,4 +1,4 @@
-// System calls that take a path. The simulated disks have directories and regular files, but no links.
+// System calls that take a path. The simulated disks have directories, regular files, and symbolic links to absolute paths.
 
 import Glibc
 import InterceptedCalls
@@ -13,27 +13,44 @@ extension SimulatedProcess {
             return try stream(of: try open(given.text(0), at: AT_FDCWD, flags: O_DIRECTORY, mode: 0))
         // `ProgramPause` tests whether the kernel lists the children of processes.
         case .stat where given.text(0).hasPrefix("/proc/self/task/"): return 0
-        case .stat, .lstat: given.pointer(1)?.pointee = status(of: try find(given.text(0)))
-        case .fstatat: given.pointer(2)?.pointee = status(of: try find(given.text(1), at: given.int(0)))
+        case .stat, .lstat:
+            given.pointer(1)?.pointee = status(of: try find(given.text(0), followsLink: call == .stat))
+        case .fstatat:
+            let follows: Bool = given.int(3) & AT_SYMLINK_NOFOLLOW == 0
+            given.pointer(2)?.pointee = status(of: try find(given.text(1), at: given.int(0), followsLink: follows))
         case .access, .lchown: _ = try find(given.text(0))
+        case .fchownat: _ = try find(given.text(1), at: given.int(0), followsLink: false)
         case .readlink:
-            _ = try find(given.text(0))
-            throw Failure(EINVAL)
+            guard let target = try find(given.text(0), followsLink: false).inode.linkTarget else { throw Failure(EINVAL) }
+            given.buffer(1, count: given[2]).copyBytes(from: target.utf8)
+            return target.utf8.count
+        case .symlink:
+            try insert(world.makeInode(S_IFLNK | 0o777, content: Array(given.text(0).utf8)), as: try name(given.text(1)))
         case .realpath:
             _ = try find(given.text(0))
-            return Int(bitPattern: strdup(given.text(0)))
+            return Int(bitPattern: strdup(resolved(given.text(0))))
         case .statvfs:
             var room = statvfs()
             (room.f_frsize, room.f_blocks) = (4_096, 1 << 24)
             room.f_bavail = hasRoom(on: try find(given.text(0)).disk) ? 1 << 23 : 0
             given.pointer(1)?.pointee = room
         case .mkdir: _ = try create(try name(given.text(0)), mode: S_IFDIR | mode_t(given.int(1)))
+        case .mkdirat: _ = try create(try name(given.text(1), at: given.int(0)), mode: S_IFDIR | mode_t(given.int(2)))
         case .unlink: try remove(try name(given.text(0)), isDirectory: false)
         case .rmdir: try remove(try name(given.text(0)), isDirectory: true)
         case .unlinkat:
             try remove(
                 try name(given.text(1), at: given.int(0)), isDirectory: given.int(2) & AT_REMOVEDIR != 0)
         case .rename: try rename(given.text(0), to: given.text(1))
+        case .renameat:
+            let target: Name = try name(given.text(3), at: given.int(2))
+            try takeDurableStep()
+            world.checkReplacement(of: target.inode, by: self)
+            _ = try move(try name(given.text(1), at: given.int(0)), to: target)
+        case .linkat:
+            let (source, target) = (try find(given.text(1), at: given.int(0)), try name(given.text(3), at: given.int(2)))
+            guard source.disk === target.directory.disk else { throw Failure(EXDEV) }
+            try insert(source.inode, as: target)
         case .link:
             let (source, target): (DiskPlace, Name) = (try find(given.text(0)), try name(given.text(1)))
             try insert(source.inode, as: target)
@@ -62,9 +79,17 @@ extension SimulatedProcess {
         var inode: Inode? { directory.inode[text] }
     }
 
-    private func find(_ path: String, at descriptor: Int32 = AT_FDCWD) throws(Failure) -> DiskPlace {
+    func find(_ path: String, at descriptor: Int32 = AT_FDCWD, followsLink: Bool = true) throws(Failure) -> DiskPlace {
         try walk(
-            path.utf8.split(separator: UInt8(ascii: "/")), from: path.hasPrefix("/") ? AT_FDCWD : descriptor)
+            path.utf8.split(separator: UInt8(ascii: "/")), from: path.hasPrefix("/") ? AT_FDCWD : descriptor,
+            followsLink: followsLink)
+    }
+
+    private func resolved(_ path: String) -> String {
+        guard world.scenario.hasBind, path.hasPrefix("/"), path != "/" else { return path }
+        return path.split(separator: "/").reduce("") { parent, name in
+            (try? find("\(parent)/\(name)", followsLink: false))?.inode.linkTarget ?? "\(parent)/\(name)"
+        }
     }
 
     private func name(_ path: String, at descriptor: Int32 = AT_FDCWD) throws(Failure) -> Name {
@@ -75,16 +100,20 @@ extension SimulatedProcess {
         return Name(directory: directory, text: String(Substring(last)))
     }
 
-    private func walk(_ parts: [Substring.UTF8View], from descriptor: Int32) throws(Failure) -> DiskPlace {
+    private func walk(_ parts: [Substring.UTF8View], from descriptor: Int32, followsLink: Bool = true) throws(Failure) -> DiskPlace {
         guard var place = descriptor == AT_FDCWD ? host.root : try file(descriptor).place else {
             throw Failure(ENOTDIR)
         }
-        for part in parts {
+        if descriptor == AT_FDCWD, parts.first?.elementsEqual("proc".utf8) == true, origin.deliversEdits {
+            place = world.processFiles(of: host) ?? place
+        }
+        for (index, part) in parts.enumerated() {
             guard place.inode.isDirectory else { throw Failure(ENOTDIR) }
             let text = String(Substring(part))
             guard let next = text == "." ? place.inode : text == ".." ? place.inode.parent : place.inode[text]
             else { throw Failure(ENOENT) }
             place = host.mounted(on: next) ?? DiskPlace(disk: place.disk, inode: next)
+            if let target = next.linkTarget, followsLink || index < parts.count - 1 { place = try find(target) }
         }
         return place
     }
@@ -124,7 +153,10 @@ extension SimulatedProcess {
 
     private func rename(_ path: String, to other: String) throws(Failure) {
         try takeDurableStep()
-        let (source, target): (Name, Name) = (try name(path), try name(other))
+        world.noteRename(to: other, of: try move(try name(path), to: try name(other)), by: self)
+    }
+
+    private func move(_ source: Name, to target: Name) throws(Failure) -> Inode {
         guard let inode = source.inode else { throw Failure(ENOENT) }
         guard source.directory.disk === target.directory.disk else { throw Failure(EXDEV) }
         guard target.inode?.current.entries.isEmpty != false else { throw Failure(ENOTEMPTY) }
@@ -135,7 +167,7 @@ extension SimulatedProcess {
                 (target.directory.inode, target.text, isDropped ? nil : inode),
             ],
             at: world.readWallClock())
-        world.noteRename(to: other, of: inode, by: self)
+        return inode
     }
 
     func hasRoom(on disk: SimulatedDisk) -> Bool { !world.isFull(host) || !host.isLocal(disk) }

@@ -35,11 +35,27 @@ extension SimulatedProcess {
                 }
                 return SnapshotWorker.perform(["unpack", last])
             }
+        // This is the script of `OriginDirectory`.
+        case "sh":
+            let paths: [String] = words.suffix(3)
+            return { [self] in (try? returnData(paths[0], to: paths[1], renamingItTo: paths[2])) == nil ? 1 : 0 }
         case "env":
             return { [world] in (try? SimulatedRestic(world, Array(words)).run(on: operands)) == nil ? 1 : 0 }
         default:
             precondition(words.dropFirst().first == SnapshotWorker.subcommand, "\(given) is no known program")
             return { SnapshotWorker.perform(Array(words.dropFirst(2))) }
+        }
+    }
+
+    /// Moves a volume from the data disk to the user's directory on the system disk.
+    private func returnData(_ volume: String, to path: String, renamingItTo stale: String) throws {
+        guard !isKilled, !world.isFull(host) else { throw Failure(ENOSPC) }
+        let (source, parent): (DiskPlace, DiskPlace) = (try find(volume), try find(FilePath.directory(of: path)))
+        let name: String = String(stale.split(separator: "/").last ?? "") + ".new"
+        outside { world.copy(source.inode, to: name, in: parent) }
+        try removeTree(volume)
+        guard FileStatus(path) == nil || Durable.rename(path, to: stale), Durable.rename(stale + ".new", to: path) else {
+            throw Failure(EIO)
         }
     }
 }
@@ -92,7 +108,7 @@ private struct SimulatedRestic {
         try requireLife()
         world.backups.append(
             StoredBackup(
-                id: "backup-\(world.nextNumber())", seconds: world.wallSeconds,
+                id: "\(world.nextNumber())-backup", seconds: world.wallSeconds,
                 tags: value(of: "--tag").split(separator: ",").map(String.init), files: files))
         world.count(.backup)
     }

@@ -11,6 +11,7 @@
     X(open) X(openat) X(close) X(dup) X(read) X(write) X(pread) X(pwrite) X(lseek) X(ftruncate) X(fallocate) \
     X(stat) X(lstat) X(fstat) X(fstatat) X(access) X(statvfs) X(readlink) X(closedir) X(dirfd) \
     X(mkdir) X(rmdir) X(unlink) X(unlinkat) X(rename) X(link) X(symlink) X(chmod) X(lchown) X(utimes) X(utimensat) \
+    X(mkdirat) X(renameat) X(linkat) X(fchmod) X(fchownat) X(futimens) \
     X(fgetxattr) X(flistxattr) X(lsetxattr) X(fsync) X(syncfs) X(flock) X(fcntl) X(ioctl) X(memfd_create) \
     X(socket) X(socketpair) X(connect) X(bind) X(shutdown) X(send) X(recv) X(sendmsg) X(recvmsg) \
     X(setsockopt) X(getsockopt) X(poll) \

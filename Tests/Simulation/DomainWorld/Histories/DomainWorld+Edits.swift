@@ -1,0 +1,106 @@
+// A bind whose directory a person edits in any host's checkout, while its service holds a file open.
+
+import AgentLogic
+import Glibc
+import HostClient
+import Planning
+import Volumes
+import Workloads
+
+extension DomainWorld {
+    private static let database: [UInt8] = Array("SQLite format 3\0".utf8)
+    /// The program never changes these files, so an edit of them is no conflict.
+    private static let files: [(name: String, content: [UInt8])] = [
+        ("config", Array("config".utf8)), ("held", Array("held".utf8)), ("store", database),
+    ]
+
+    func installCheckout(in root: DiskPlace) {
+        for (name, content) in DomainWorld.files { put(content, at: "\(DomainScenario.bindPath)/\(name)", in: root) }
+        root.disk.syncAll()
+    }
+
+    /// Creates the files that a restore or a fresh start has left out.
+    func openFiles(in place: DiskPlace, on host: DomainMachine) -> (inode: Inode, since: Int)? {
+        for (name, content) in DomainWorld.files where place.inode[name] == nil { put(content, at: name, in: place) }
+        return place.inode["held"].map { ($0, nextNumber()) }
+    }
+
+    func copy(_ inode: Inode, to name: String, in parent: DiskPlace) {
+        let new: Inode = makeInode(inode.mode, content: inode.current.content)
+        parent.disk.apply([(parent.inode, name, new)], at: readWallClock())
+        for (key, value) in inode.current.attributes { parent.disk.setAttribute(key, of: new, to: value, at: readWallClock()) }
+        for (name, child) in inode.current.entries { copy(child, to: name, in: DiskPlace(disk: parent.disk, inode: new)) }
+        new.current.modified = inode.current.modified
+        parent.disk.syncAll()
+    }
+
+    /// A root with as much of `/proc` as `FilesInUse` reads. Only the commands that deliver edits see it, since snapshots would try
+    /// to pause its processes.
+    func processFiles(of host: DomainMachine) -> DiskPlace? {
+        guard scenario.hasBind else { return nil }
+        let disk: SimulatedDisk = makeDisk()
+        let root = DiskPlace(disk: disk, inode: disk.root)
+        let mounts: String = "1 0 0:1 / / rw - ext4 disk rw\n"
+        var texts: [(String, String)] = [
+            ("self/mountinfo", mounts), ("1/cmdline", "launch"), ("1/task/1/children", "2"), ("2/cmdline", "launch"),
+            ("2/status", "NSpid:\t2\t1\n"), ("2/task/2/children", "3"), ("3/cmdline", "app"), ("3/mountinfo", mounts),
+        ]
+        if let inode = host.memory.instances.values.compactMap(\.openFile).first?.inode.number {
+            texts.append(
+                scenario.seed % 16 < 8
+                    ? ("3/fdinfo/3", "pos:\t0\nflags:\t02\nmnt_id:\t1\nino:\t\(inode)\n")
+                    : ("3/maps", "1-2 rw-s 0 00:01 \(inode) /data/held\n"))
+        }
+        for (path, text) in texts { put(Array(text.utf8), at: "proc/" + path, in: root) }
+        return root
+    }
+
+    /// Is called before the worker of an edit renames a file over this one.
+    func checkReplacement(of inode: Inode?, by process: SimulatedProcess) {
+        count(.editDelivered)
+        guard let inode else { return }
+        if inode.current.content.starts(with: DomainWorld.database) {
+            fail(.sparesFiles, "an edit replaces a database on \(process.host.name)")
+        }
+        // A program that starts during a delivery writes to the version that is set aside.
+        if process.host.memory.instances.values.compactMap(\.openFile).contains(where: {
+            $0.inode === inode && $0.since < Int(process.id)
+        }) {
+            fail(.sparesFiles, "an edit replaces an open file on \(process.host.name)")
+        }
+    }
+
+    /// Changes a file in the checkout, and types a command that delivers it. A refused edit is then forced, discarded or left.
+    func edit(_ variant: Int, on host: DomainMachine) {
+        guard let directory = host.root.inode["shop"]?["data"],
+            let file = directory[DomainWorld.files[variant % 3].name]
+        else { return }
+        file.current.content += Array(" \(nextNumber())".utf8)
+        file.touch(at: readWallClock())
+        host.root.disk.sync(file)
+        count(.edit)
+        var options = LifecycleOptions()
+        options.checkout = "/shop"
+        let command: SimulatedProcess =
+            variant % 2 == 0
+            ? apply(on: host)
+            : plan("restart", .change(.restart, WorkloadSelection(scenario.names), options), as: .edit, on: host)
+        guard !finish(command, within: 3), variant < 9 else { return }
+        if variant < 6 { finish(decideEdits(overwrites: true, on: host), within: 3) }
+        finish(decideEdits(overwrites: false, on: host), within: 3)
+    }
+
+    /// `mesh volume edits` with `--deliver` or `--discard`.
+    @discardableResult
+    func decideEdits(overwrites: Bool, on host: DomainMachine) -> SimulatedProcess {
+        type("volume edits \(overwrites ? "--deliver" : "--discard")", as: .edit, on: host) { [unowned self] hosts in
+            let group: VolumeGroup = try hosts.group(withVolume: DomainScenario.bindVolume)
+            let bind = MovedBind(
+                volume: DomainScenario.bindVolume, directory: DomainScenario.bindPath, home: group.home,
+                workload: scenario.names[0])
+            let edits = BindEdits(bind, DomainWorld.paths)
+            if overwrites { return try edits.deliver(overwrites: true) }
+            if try !edits.discardBlocked().isEmpty { count(.editDiscarded) }
+        }
+    }
+}
