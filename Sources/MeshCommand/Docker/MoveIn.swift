@@ -285,7 +285,7 @@ struct MoveIn {
             imports.append(ImportedVolume(name: name, title: title, digest: digest))
             lines +=
                 ["\(title): is copied from docker's volume \(name)"]
-                + (try VolumeRecovery.afterRestore(of: title, paths))
+                + (try VolumeRecovery.afterRestore(of: title, paths).lines)
         }
         try engine.clean()
         try awaitStatus(with: Set(volumes.keys))

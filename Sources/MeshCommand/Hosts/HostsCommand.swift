@@ -1,3 +1,4 @@
+import AgentLogic
 import ArgumentParser
 import Deployments
 import HostClient
@@ -130,7 +131,9 @@ struct HostsRemove: Command {
                 }
             } catch {
                 let advice: String = "run mesh hosts drain \(host.name) --off"
-                failure = Table.visible("mesh: cannot release its services: \(CommandError(error).what); \(advice)") + "\n"
+                failure =
+                    Table.visible("mesh: cannot release its services: \(CommandError(error).what); \(advice)")
+                    + "\n"
             }
         }
         var answer = try IdentityRevoke.parse(words + place + (options.json ? ["--json"] : [])).answer()

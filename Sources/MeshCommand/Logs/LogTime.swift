@@ -25,7 +25,9 @@ enum LogTime {
         if let duration = (try? PolicyGrammar.duration(text)) ?? (try? ConfigurationGrammar.duration(text)) {
             return WallTime(milliseconds: now.milliseconds - Int64(duration.milliseconds))
         }
-        if let milliseconds = WallTime.milliseconds(rfc3339: text) { return WallTime(milliseconds: Int64(milliseconds)) }
+        if let milliseconds = WallTime.milliseconds(rfc3339: text) {
+            return WallTime(milliseconds: Int64(milliseconds))
+        }
         return date(text).map { WallTime(seconds: Int64($0.seconds - ($0.offset ?? 0))) }
     }
 

@@ -34,7 +34,8 @@ enum BareNames {
         for case (let position, let name?) in command.subjectNames.enumerated() {
             guard
                 let full = isBind(name, of: command)
-                    ? BindPaths(.current()).volume(at: name, namespace: project?.namespace) ?? project?.volume(ofBind: name)
+                    ? BindPaths(.current()).volume(at: name, namespace: project?.namespace)
+                        ?? project?.volume(ofBind: name)
                     : command is any VolumeNamingCommand
                         ? project?.volume(called: name) : project?.workload(called: name)
             else { continue }

@@ -16,7 +16,8 @@ struct VolumeBackups: Command {
             Exit codes: 0 success; 1 the backups cannot be read.
             """)
 
-    @Argument(help: "A project's name, NAMESPACE/NAME, or a bind mount path such as ./data.") var subject: String
+    @Argument(help: "A project's name, NAMESPACE/NAME, or a bind mount path such as ./data.") var subject:
+        String
     @Argument(help: "A location that overrides the one in the service's file.", completion: .file())
     var location: String?
     @OptionGroup var options: ReportOptions
@@ -33,11 +34,14 @@ struct VolumeBackups: Command {
             }
             return CommandOutput(text: "\(JSON.list(rows))\n")
         }
-        guard !backups.all.isEmpty else { return CommandOutput(text: Table.visible("\(subject) has no backups") + "\n") }
+        guard !backups.all.isEmpty else {
+            return CommandOutput(text: Table.visible("\(subject) has no backups") + "\n")
+        }
         var table = Table(["ID", "TIME", ">AGE", "VOLUMES"])
         for backup in backups.all {
             table.add([
-                backup.id.prefix(8) + (newest.contains(backup) ? " *" : ""), WallTime.rfc3339(seconds: backup.seconds),
+                backup.id.prefix(8) + (newest.contains(backup) ? " *" : ""),
+                WallTime.rfc3339(seconds: backup.seconds),
                 Amount.duration(seconds: max(0, WallTime.currentSeconds() - backup.seconds)),
                 backup.volumes.joined(separator: ", "),
             ])

@@ -8,7 +8,8 @@ struct VolumeCommand: ParsableCommand {
         commandName: "volume",
         abstract: "List, copy, move, back up and restore volumes.",
         subcommands: [
-            VolumeList.self, VolumeCopy.self, VolumeMove.self, VolumeBackup.self, VolumeBackups.self, VolumeRestore.self,
+            VolumeList.self, VolumeCopy.self, VolumeMove.self, VolumeBackup.self, VolumeBackups.self,
+            VolumeRestore.self,
             VolumeAccept.self, VolumeEdits.self,
             VolumeRemove.self,
         ])

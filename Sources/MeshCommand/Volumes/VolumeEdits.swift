@@ -33,7 +33,9 @@ struct VolumeEdits: Command {
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
-        guard !(deliver && discard) else { throw ValidationError("--deliver and --discard cannot be combined") }
+        guard !(deliver && discard) else {
+            throw ValidationError("--deliver and --discard cannot be combined")
+        }
     }
 
     func answer() throws -> CommandOutput {
@@ -61,7 +63,7 @@ struct VolumeEdits: Command {
         guard rest.openFiles.isEmpty else { throw advice.refusal(of: rest) }
         try edits.deliver(overwrites: true)
         rest.databases = found.databases
-        if !rest.databases.isEmpty, case let (what, fix) = advice.problem(with: rest) {
+        if !rest.databases.isEmpty, case (let what, let fix) = advice.problem(with: rest) {
             result.warning = Table.visible("mesh: \(CommandError(what, fix: fix))") + "\n"
             result.exitCode = 1
         }
@@ -71,7 +73,8 @@ struct VolumeEdits: Command {
     private func findBind(_ paths: MeshPaths) throws -> (MovedBind, Mount) {
         for member in try VolumeGroup.known(paths).flatMap(\.members) {
             let spec: WorkloadSpec = member.spec
-            for mount in spec.mounts where mount.role == .data && spec.title(ofVolume: mount.volume) == volume {
+            for mount in spec.mounts where mount.role == .data && spec.title(ofVolume: mount.volume) == volume
+            {
                 guard let origin = mount.origin, let path = mount.path else { continue }
                 let bind = MovedBind(
                     volume: volume,
@@ -84,7 +87,9 @@ struct VolumeEdits: Command {
         throw CommandError("no service has a writable bind \"\(volume)\"", fix: "see mesh volume list")
     }
 
-    private func usualDirectory(_ path: String, _ origin: Mount.Origin, _ spec: WorkloadSpec, _ paths: MeshPaths)
+    private func usualDirectory(
+        _ path: String, _ origin: Mount.Origin, _ spec: WorkloadSpec, _ paths: MeshPaths
+    )
         throws -> String
     {
         if let project = try ProjectNames(paths), project.namespace == spec.workload.namespace,
@@ -94,7 +99,8 @@ struct VolumeEdits: Command {
         }
         guard spec.placement.home.isEmpty || origin.host == ImageHost.ownName(paths) else {
             throw CommandError(
-                "this host has no directory for \(volume)", fix: "run this command in a checkout of the project")
+                "this host has no directory for \(volume)",
+                fix: "run this command in a checkout of the project")
         }
         return origin.path
     }

@@ -37,7 +37,8 @@ struct VolumeRestore: Command {
             (default: the newest backup).
             """, valueName: "id|time"))
     var at: String?
-    @Flag(name: .shortAndLong, help: "Restore a version that was set aside without asking.") var yes: Bool = false
+    @Flag(name: .shortAndLong, help: "Restore a version that was set aside without asking.") var yes: Bool =
+        false
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
@@ -53,7 +54,8 @@ struct VolumeRestore: Command {
         }
         let done = try VolumeRestoration(of: volume, from: source, options.directories.value)
         return CommandOutput(
-            text: done.restored.map { VolumeOutcome($0.volume, $0.outcome).answer(json: options.json).text }.joined(),
+            text: done.restored.map { VolumeOutcome($0.volume, $0.outcome).answer(json: options.json).text }
+                .joined(),
             exitCode: done.isInEffect ? 0 : 1,
             warning: done.remarks.map { Table.visible("mesh: \($0)") + "\n" }.joined())
     }

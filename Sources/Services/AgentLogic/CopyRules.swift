@@ -69,7 +69,9 @@ package enum CopyRules {
 
     /// The volumes of a copy that no service mounts any more, and that have no other copy on this host. They keep their copy for
     /// as long as their home has them, as they do after `mesh down`.
-    package static func departedVolumes(of copy: VolumeRecord, among copies: [VolumeRecord], _ view: VolumeView)
+    package static func departedVolumes(
+        of copy: VolumeRecord, among copies: [VolumeRecord], _ view: VolumeView
+    )
         -> [String]
     {
         copy.volumes.filter { volume in

@@ -62,7 +62,9 @@ package struct Succession {
             (home, data) = (copy.host, copy)
         }
         self.consent = consent
-        needsAcceptance = (data?.held == nil || data?.lacking.isEmpty == false) && view.status(of: home)?.details.lineages != nil
+        needsAcceptance =
+            (data?.held == nil || data?.lacking.isEmpty == false)
+            && view.status(of: home)?.details.lineages != nil
     }
 
     /// A host that hears few others is likely to be cut off itself, while the service still runs at its home.

@@ -18,7 +18,9 @@ def restore(hosts, reader):
     reader.values["bcfbe737…"] = re.search(r"RESTIC_PASSWORD=(\S+)", a.run("cd shop && mesh apply"))[1]
     a.run("mesh volume backup shop/data")
     a.run("echo a long passphrase >passphrase && mesh hosts backup a.backup --passphrase-file passphrase")
-    for heading in ("From the newest backup", "From an older backup, or a file"):
+    a.run("mesh volume backup shop/data data.tar")
+    reader.values["5d1f03aa"] = re.findall(r"^[0-9a-f]{8}", a.run("mesh volume backups shop"), re.MULTILINE)[0]
+    for heading in ("From a backup", "From a file"):
         a.run("mesh exec db -- sh -c 'echo garbage >/data/orders'")
         reader.section("Symptom")
         reader.section(heading)

@@ -38,7 +38,8 @@ func run(_ seeds: ClosedRange<UInt64>, isBrief: Bool) -> Bool {
     let tally: [String] = DomainOutcome.Event.allCases.map { "\($0) \(counts[$0] ?? 0)" }
     print("\(seeds.count - failures) of \(seeds.count) seeds passed: \(tally.joined(separator: ", "))")
     let usual: [DomainOutcome.Event] = [
-        .copy, .setAside, .deletion, .hold, .takeover, .move, .backup, .forecast, .editDelivered, .interruption,
+        .copy, .setAside, .deletion, .hold, .takeover, .move, .backup, .forecast, .editDelivered,
+        .interruption,
     ]
     let unseen: [DomainOutcome.Event] = seeds.count < 40 ? [] : usual.filter { counts[$0] == nil }
     if !unseen.isEmpty { print("no seed had these events: \(unseen)") }

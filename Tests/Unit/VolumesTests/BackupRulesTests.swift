@@ -24,6 +24,24 @@ struct BackupRulesTests {
         rules.expired(of: ["p/data"], lineages(id, epoch), keeping: 1).map(\.id)
     }
 
+    @Test("a time chooses the newest data that was backed up until then, and an id any backup")
+    func choices() {
+        let rules = repository((7, 1), (7, 2), (7, 1), (7, 2))
+        let choices: [BackupRules.Choice] = [
+            .time(-1), .time(0), .time(2), .time(9), .id("2"), .id("9"), .id(""),
+        ]
+        #expect(choices.map { rules.backup(of: "p/data", $0)?.id } == [nil, "0", "1", "3", "2", nil, nil])
+    }
+
+    @Test("a project's volumes come from as few and as late backups as possible, and none from two")
+    func wholeProject() {
+        let tags = [["p/db"], ["p/web"], ["p/db", "p/web", "p/gone"], ["p/db", "p/web"], ["p/own"]]
+        let rules = BackupRules(tags.enumerated().map { .init(id: "\($0)", seconds: $0, tags: $1) })
+        let volumes = ["p/db", "p/web", "p/gone", "p/own"]
+        #expect(rules.backups(of: volumes, .newest).map(\.backup.id) == ["4", "3"])
+        #expect(rules.backups(of: volumes, .time(1)).map(\.backup.id) == ["1", "0"])
+    }
+
     @Test("a former home's later backups neither count as the newest, nor push its successor's out")
     func formerHome() {
         let rules = repository((7, 1), (7, 2), (7, 1), (7, 1))

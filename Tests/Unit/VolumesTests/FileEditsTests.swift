@@ -19,7 +19,9 @@ final class FileEditsTests {
 
     /// Copies `user` to `home`, and then changes both.
     private func edits(user: String, home: String = ":", both: String = ":") throws -> FileEdits {
-        try shell("mkdir -p user/sub outside; echo 1 >user/a; echo 1 >user/sub/b; (cd user; \(both)); cp -a user home")
+        try shell(
+            "mkdir -p user/sub outside; echo 1 >user/a; echo 1 >user/sub/b; (cd user; \(both)); cp -a user home"
+        )
         let listing = FileListing(
             directory: "", usedAt: 0, entries: FileState.all(in: top + "/user", known: [:]))
         try shell("(cd user; \(user)); (cd home; \(home))")
@@ -83,7 +85,8 @@ final class FileEditsTests {
     @Test("a volume that is a single file keeps its inode, and its former content is set aside")
     func singleFile() throws {
         try shell("echo 1 >user; cp -a user home; ln home mounted")
-        let listing = FileListing(directory: "", usedAt: 0, entries: FileState.all(in: top + "/user", known: [:]))
+        let listing = FileListing(
+            directory: "", usedAt: 0, entries: FileState.all(in: top + "/user", known: [:]))
         try shell("echo 22 >user")
         var edits = FileEdits(from: listing, to: try #require(FileState.all(in: top + "/user", known: [:])))
         (edits.edits[0].content, edits.isTrial) = (Array("22\n".utf8), false)
@@ -98,12 +101,16 @@ final class FileEditsTests {
     @Test(
         "no file of a database is replaced, removed or added, and no other edit is written then",
         arguments: [
-            (sqlite, "echo 2 >>store", "store"), (sqlite, "rm store", "store"), (sqlite, "echo 2 >store-wal", "store-wal"),
+            (sqlite, "echo 2 >>store", "store"), (sqlite, "rm store", "store"),
+            (sqlite, "echo 2 >store-wal", "store-wal"),
             (sqlite + "; echo 1 >store-wal", "rm store-wal", "store-wal"),
             ("echo encrypted >vault; : >vault-wal", "echo 2 >vault", "vault"),
-            (#"printf '\0x' >app.db"#, "echo 2 >app.db", "app.db"), ("echo SET >app.aof", "echo 2 >app.aof", "app.aof"),
-            (postgres, "echo 2 >pg/base/1/77", "pg/base/1/77"), (postgres, "echo 2 >pg/base/1/78", "pg/base/1/78"),
-            (postgres, "rmdir pg/pg_tblspc", "pg/pg_tblspc"), (postgres, "echo 16 >pg/PG_VERSION", "pg/PG_VERSION"),
+            (#"printf '\0x' >app.db"#, "echo 2 >app.db", "app.db"),
+            ("echo SET >app.aof", "echo 2 >app.aof", "app.aof"),
+            (postgres, "echo 2 >pg/base/1/77", "pg/base/1/77"),
+            (postgres, "echo 2 >pg/base/1/78", "pg/base/1/78"),
+            (postgres, "rmdir pg/pg_tblspc", "pg/pg_tblspc"),
+            (postgres, "echo 16 >pg/PG_VERSION", "pg/PG_VERSION"),
             ("echo MANIFEST-000002 >CURRENT", "echo 2 >000003.log", "000003.log"),
         ])
     func database(_ files: String, _ change: String, _ refused: String) throws {
@@ -117,8 +124,10 @@ final class FileEditsTests {
     @Test(
         "config files are delivered beside a database",
         arguments: [
-            (sqlite, "echo 2 >a; echo 2 >app.yaml"), (postgres, "echo 2 >pg/pg_hba.conf; echo 2 >pg/server.crt"),
-            ("echo zone >example.com.db", "echo 2 >example.com.db"), ("echo MANIFEST-000002 >CURRENT", "echo 2 >a"),
+            (sqlite, "echo 2 >a; echo 2 >app.yaml"),
+            (postgres, "echo 2 >pg/pg_hba.conf; echo 2 >pg/server.crt"),
+            ("echo zone >example.com.db", "echo 2 >example.com.db"),
+            ("echo MANIFEST-000002 >CURRENT", "echo 2 >a"),
             (":", sqlite),
         ])
     func besideDatabase(_ files: String, _ change: String) throws {
@@ -126,7 +135,9 @@ final class FileEditsTests {
         try shell("diff -r user home")
     }
 
-    @Test("a file in use is neither replaced nor removed, also if the kernel doesn't tell", arguments: ["echo 2 >a", "rm a"])
+    @Test(
+        "a file in use is neither replaced nor removed, also if the kernel doesn't tell",
+        arguments: ["echo 2 >a", "rm a"])
     func inUse(_ change: String) throws {
         var edits = try edits(user: change)
         let inode = try #require(FilePlace(root: top + "/home")?.below("a")?.inode)
@@ -135,7 +146,8 @@ final class FileEditsTests {
             #expect(try review(try FileEdits(canonical: edits.encoded())).openFiles == ["a"])
         }
         try shell("grep -q 1 home/a")
-        let maps = "1-2 r--s 00000000 fe:10 7   /a b\n3-4 rw-p 00000000 00:00 0\n5-6 rw-s 00000000 00:01 8 /c\n"
+        let maps =
+            "1-2 r--s 00000000 fe:10 7   /a b\n3-4 rw-p 00000000 00:00 0\n5-6 rw-s 00000000 00:01 8 /c\n"
         #expect(FilesInUse.mapped(in: Array(maps.utf8), on: ["254:16"]) == [7])
     }
 

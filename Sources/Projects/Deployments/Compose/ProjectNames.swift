@@ -52,14 +52,7 @@ package struct ProjectNames {
         {
             services = Set(entries.map { ProgramName.label($0.key) })
             volumes = Set(project.namedVolumes.map(\.meshName))
-            let sources: [String] = entries.flatMap { $0.value["volumes"]?.items ?? [] }.compactMap { mount in
-                guard mount.text?.hasSuffix(":ro") != true, mount["read_only"]?.text != "true" else { return nil }
-                return mount["source"]?.text ?? mount.text.map { String($0.prefix { $0 != ":" }) }
-            }
-            binds = (
-                project.directory,
-                sources.filter { $0.hasPrefix(".") || $0.hasPrefix("/") }.map { MountRoles.whole($0, in: project.directory) }
-            )
+            binds = (project.directory, project.writableBinds)
             return
         }
         let keys: [String] = ProjectNames.lines(of: directory).flatMap(ProjectNames.keys)
@@ -89,14 +82,16 @@ package struct ProjectNames {
         guard !text.isEmpty, !text.contains("/") else { return nil }
         let isOwn: Bool =
             volumes?.contains(String(text.prefix { $0 != "@" })) != false
-            || text.hasPrefix("bind-") || text.contains("_") && services?.contains(String(text.prefix { $0 != "_" })) == true
+            || text.hasPrefix("bind-")
+            || text.contains("_") && services?.contains(String(text.prefix { $0 != "_" })) == true
         return isOwn ? "\(namespace)/\(text)" : nil
     }
 
     /// The volume that a writable bind will have once the project is applied; nil for other paths, and for nested binds.
     package func volume(ofBind text: String) -> String? {
         let path: String = MountRoles.whole(TypedPath.whole(text), in: "/")
-        guard binds.paths.contains(path), !binds.paths.contains(where: { $0 != path && path.isWithin(path: $0) })
+        guard binds.paths.contains(path),
+            !binds.paths.contains(where: { $0 != path && path.isWithin(path: $0) })
         else { return nil }
         return "\(namespace)/\(MountRoles.volumeName(ofBind: path, in: binds.directory))"
     }

@@ -94,8 +94,9 @@ package struct EjectedProject {
                 && ($0.source == compose.source || known.contains($0.workload.name))
         }
         var names: [WorkloadName] = []
-        for work in works where try work.isWanted || hosts.acceptedOrder(.order(work.workload))?.isPause == true {
-            names.append(work.workload)
+        for work in works {
+            let order: PlacementOrder? = try hosts.acceptedOrder(.order(work.workload))
+            if work.isWanted || order?.isPause == true { names.append(work.workload) }
         }
         isRunning = isRunning || works.contains(where: \.isWanted)
         if let name = names.first(where: { !hosts.mayOperate($0) }) {

@@ -19,7 +19,9 @@ package struct EditAdvice {
 
     /// The command that puts the data at the user's path again; nil if that path is in another checkout.
     private var moveBack: String? {
-        guard !bind.home.isEmpty, let origin = mount.origin, origin.host == here, !origin.isOptional else { return nil }
+        guard !bind.home.isEmpty, let origin = mount.origin, origin.host == here, !origin.isOptional else {
+            return nil
+        }
         return "mesh volume move \(bind.volume) \(here)"
     }
 

@@ -117,7 +117,8 @@ struct FactGatherer {
         case .path(let path): return .path(state(of: location(of: path)))
         case .marks(let path): return .marks(DirectoryMark.all(of: path, paths))
         case .edits(let bind): return .edits(BindEdits(bind, paths).preview())
-        case .holds(let name, let scope): return .holds(try hosts(of: scope).map { try holds(of: name, $0) } ?? [])
+        case .holds(let name, let scope):
+            return .holds(try hosts(of: scope).map { try holds(of: name, $0) } ?? [])
         case .pathOwners(let asked):
             return .pathOwners(try domain.map { try PathOwners(of: asked, $0) } ?? PathOwners())
         case .file(let path, let confinement):

@@ -25,7 +25,8 @@ struct EditDelivery {
             for mount in spec.mounts where mount.role == .data {
                 let volume: String = spec.title(ofVolume: mount.volume)
                 guard let directory = directory(of: mount, in: spec, checkout: checkout(spec)),
-                    seen.insert(volume).inserted, isElsewhere(volume, than: directory, home: spec.placement.home),
+                    seen.insert(volume).inserted,
+                    isElsewhere(volume, than: directory, home: spec.placement.home),
                     case let bind = MovedBind(
                         volume: volume, directory: directory, home: scope == .host ? "" : spec.placement.home,
                         workload: spec.workload),
@@ -38,9 +39,12 @@ struct EditDelivery {
 
     /// The user's directory of a bind on this host. A path outside the project is the bind's only on its origin.
     private func directory(of mount: Mount, in spec: WorkloadSpec, checkout: String?) -> String? {
-        guard let origin = mount.origin, let path = mount.path.map({ String($0.dropLast(mount.subpath.count)) })
+        guard let origin = mount.origin,
+            let path = mount.path.map({ String($0.dropLast(mount.subpath.count)) })
         else { return nil }
-        if scope == .host || origin.host == draft.facts.domain?.here && !origin.isOptional { return origin.path }
+        if scope == .host || origin.host == draft.facts.domain?.here && !origin.isOptional {
+            return origin.path
+        }
         guard let checkout, path.isWithin(path: spec.sourceDirectory) else { return nil }
         return MountRoles.whole(MountRoles.relative(path, to: spec.sourceDirectory), in: checkout)
     }
@@ -48,7 +52,9 @@ struct EditDelivery {
     /// Whether the volume may exist apart from this directory. `BindEdits` examines this host's own volumes itself.
     private func isElsewhere(_ volume: String, than directory: String, home: String) -> Bool {
         guard scope == .domain, let domain = draft.facts.domain, home != domain.here else { return true }
-        guard let record = domain.view.status(of: home)?.details.lineages?[volume], record.isMade else { return false }
+        guard let record = domain.view.status(of: home)?.details.lineages?[volume], record.isMade else {
+            return false
+        }
         guard !record.location.isEmpty else { return true }
         // On a network share this directory may be the very one that the service uses.
         guard case .marks(let marks)? = draft.ask(.marks(directory)) else { return false }
@@ -56,7 +62,8 @@ struct EditDelivery {
     }
 
     private func deliver(_ edits: MovedBind.Edits, of bind: MovedBind, _ mount: Mount) throws(PlanRefusal) {
-        draft.plan.notes += warnings(about: edits, of: bind, mount, isNew: draft.facts[scope]?.orders[bind.workload] == nil)
+        draft.plan.notes += warnings(
+            about: edits, of: bind, mount, isNew: draft.facts[scope]?.orders[bind.workload] == nil)
         // The wait for a service whose home is down fails by itself, and must not block the project's other services.
         if edits.isFirst, !edits.obstacle.isEmpty { return }
         guard edits.obstacle.isEmpty, (edits.conflicts + edits.databases + edits.openFiles).isEmpty else {
@@ -70,7 +77,9 @@ struct EditDelivery {
     }
 
     /// - Parameter isNew: whether the workload has no order yet.
-    private func warnings(about edits: MovedBind.Edits, of bind: MovedBind, _ mount: Mount, isNew: Bool) -> [String] {
+    private func warnings(about edits: MovedBind.Edits, of bind: MovedBind, _ mount: Mount, isNew: Bool)
+        -> [String]
+    {
         var lines: [String] = []
         if edits.isCleared, isNew {
             let place: String = bind.home.isEmpty ? "" : " on \(bind.home)"

@@ -33,7 +33,9 @@ enum ResetPlanner {
         draft.add(
             .acceptVolumes(
                 of: state.name, state.scope,
-                notice: "note: \(own.description); \(fate), and \(state.name) starts with the data that is there now"))
+                notice:
+                    "note: \(own.description); \(fate), and \(state.name) starts with the data that is there now"
+            ))
     }
 
     private static func isReset(_ hold: VolumeHold, _ state: AwaitedState) -> Bool {

@@ -28,7 +28,9 @@ package struct AsideLoss {
             let versions: [String] = group.dataVolumes.compactMap { name in
                 status.volumes.filter { $0.hasPrefix("\(name)@\(status.host)-") }.max()
             }
-            guard versions.contains(where: { $0.hasPrefix(volume + "@") }), !versions.contains(title) else { continue }
+            guard versions.contains(where: { $0.hasPrefix(volume + "@") }), !versions.contains(title) else {
+                continue
+            }
             text +=
                 "; prefer the matching versions on \(status.host), see docs/runbook/set-aside.md: "
                 + versions.joined(separator: ", ")

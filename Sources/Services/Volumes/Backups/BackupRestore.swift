@@ -27,7 +27,9 @@ package enum BackupRestore {
         if !stopsAll { try VolumeRecovery.refuseRunning(volume.title, paths) }
         let restic: Restic = try open(for: volume.title, at: repository, paths)
         let backups: BackupRules = try restic.backups()
-        guard let backup = backups.backup(of: volume.title, choice) else { throw choice.failure(of: volume.title) }
+        guard let backup = backups.backup(of: volume.title, choice) else {
+            throw choice.failure(of: volume.title)
+        }
         if choice == .newest, let last = backups.last(of: volume.title), last != backup {
             Notices.send(
                 Table.visible(
@@ -48,9 +50,11 @@ package enum BackupRestore {
             if !others.contains(volume.title) { try volume.refuseRunning(directories) }
             try volume.refuseMounted()
         }
-        if !stopsAll, let lacking = group?.dataVolumes.first(where: {
-            others.contains($0) && !backup.volumes.contains($0)
-        }) {
+        if !stopsAll,
+            let lacking = group?.dataVolumes.first(where: {
+                others.contains($0) && !backup.volumes.contains($0)
+            })
+        {
             Notices.send(
                 "warning: this backup lacks \(lacking), so the project's data will be from different times\n")
         }
@@ -165,7 +169,8 @@ package enum BackupRestore {
             settings.repository += "/\(key.id)"
         }
         // A repository belongs to a namespace, so any volume's name finds it.
-        let restic = try Restic(settings, key: key, for: subject.contains("/") ? subject : subject + "/data", paths)
+        let restic = try Restic(
+            settings, key: key, for: subject.contains("/") ? subject : subject + "/data", paths)
         try restic.chooseKeyFile()
         return restic
     }

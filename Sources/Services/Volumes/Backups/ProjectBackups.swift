@@ -30,8 +30,12 @@ package struct ProjectBackups {
 
     /// All backups, the oldest first.
     package var all: [BackupRules.Backup] {
-        Set(sources.flatMap { rules, volumes in rules.backups.filter { $0.volumes.contains(where: volumes.contains) } })
-            .sorted { ($0.seconds, $0.id) < ($1.seconds, $1.id) }
+        Set(
+            sources.flatMap { rules, volumes in
+                rules.backups.filter { $0.volumes.contains(where: volumes.contains) }
+            }
+        )
+        .sorted { ($0.seconds, $0.id) < ($1.seconds, $1.id) }
     }
 
     package var volumes: [String] { sources.flatMap(\.volumes) }
@@ -48,10 +52,12 @@ extension BackupRules.Choice {
         let fix: String = "see mesh volume backups \(subject)"
         return switch self {
         case .newest:
-            CommandError("the repository has no backup of \(subject)", fix: "check the repository and volume names")
+            CommandError(
+                "the repository has no backup of \(subject)", fix: "check the repository and volume names")
         case .id(let id): CommandError("no single backup of \(subject) has the id \(id)", fix: fix)
         case .time(let seconds):
-            CommandError("\(subject) has no backup from \(WallTime.rfc3339(seconds: seconds)) or earlier", fix: fix)
+            CommandError(
+                "\(subject) has no backup from \(WallTime.rfc3339(seconds: seconds)) or earlier", fix: fix)
         }
     }
 }

@@ -135,7 +135,8 @@ package struct HeldCopy {
     /// Deletes a copy that its home no longer renews, or sets it aside.
     ///
     /// - Parameter departed: the volumes that get a copy of their own first.
-    package func retire(after lineages: [String: Lineage], of home: String, keeping departed: [String]) throws {
+    package func retire(after lineages: [String: Lineage], of home: String, keeping departed: [String]) throws
+    {
         guard let record, departed != volumes else { return }
         let mayDelete: Bool? = try? CopyRules.mayDelete(
             record, after: lineages, among: VolumeRecords(paths: paths).copies(of: volumes)
@@ -159,7 +160,9 @@ package struct HeldCopy {
         try target.make()
         for (id, node) in index.nodes where node.isFile {
             let file: String = SnapshotStore.file(id, in: target.directory)
-            guard link(SnapshotStore.file(id, in: store.directory), file) == 0 else { throw DiskSpace.failure(file) }
+            guard link(SnapshotStore.file(id, in: store.directory), file) == 0 else {
+                throw DiskSpace.failure(file)
+            }
         }
         let pages = try PagedIndex(index, in: target.directory)
         try DiskSpace.sync(target.directory)

@@ -10,6 +10,7 @@ import AgentLogic
 import HostClient
 import HostSupport
 import Identity
+import Placement
 import Primitives
 import SystemIO
 import Workloads
@@ -126,7 +127,8 @@ package struct BindEdits {
     }
 
     private var earlierHome: CommandError {
-        CommandError("\(bind.home) runs an earlier release, which can't do this safely", fix: "see mesh upgrade")
+        CommandError(
+            "\(bind.home) runs an earlier release, which can't do this safely", fix: "see mesh upgrade")
     }
 
     private func refuseIfBlocked(_ review: EditReview) throws {

@@ -14,7 +14,8 @@ struct DatabaseFiles {
     /// The endings of the logs that lie beside a database in a single file.
     private static let logEndings: [String] = ["-wal", "-shm", "-journal", ".wal"]
     private static let endings: [String] = [
-        ".sqlite", ".sqlite3", ".duckdb", ".rdb", ".aof", ".aof.manifest", ".ibd", ".frm", ".myd", ".myi", ".wt",
+        ".sqlite", ".sqlite3", ".duckdb", ".rdb", ".aof", ".aof.manifest", ".ibd", ".frm", ".myd", ".myi",
+        ".wt",
         ".ldb", ".sst", ".mdb", ".bolt",
     ]
     /// Zone files and other text files have these endings too, so only binary files count.
@@ -25,10 +26,12 @@ struct DatabaseFiles {
     ]
     /// The text files that a database writes into its own directory.
     private static let textPrefixes: [String] = [
-        "PG_VERSION", "backup_label", "tablespace_map", "CURRENT", "MANIFEST-", "WiredTiger", "db.opt", "meta.json",
+        "PG_VERSION", "backup_label", "tablespace_map", "CURRENT", "MANIFEST-", "WiredTiger", "db.opt",
+        "meta.json",
     ]
     private static let configEndings: [String] = [
-        ".conf", ".cnf", ".cfg", ".ini", ".yaml", ".yml", ".toml", ".json", ".xml", ".env", ".pem", ".crt", ".key",
+        ".conf", ".cnf", ".cfg", ".ini", ".yaml", ".yml", ".toml", ".json", ".xml", ".env", ".pem", ".crt",
+        ".key",
         ".sh", ".sql", ".txt", ".md", ".signal",
     ]
 
@@ -48,7 +51,10 @@ struct DatabaseFiles {
             let main: String = String(path.dropLast(ending.count))
             if head != nil || self.head(of: main) != nil { return true }
         }
-        guard let depth = parts.indices.first(where: { isDatabase(directory: parts[..<$0].joined(separator: "/")) }),
+        guard
+            let depth = parts.indices.first(where: {
+                isDatabase(directory: parts[..<$0].joined(separator: "/"))
+            }),
             !name.hasPrefix(".")
         else { return false }
         if DatabaseFiles.textPrefixes.contains(where: name.hasPrefix) { return true }
@@ -62,7 +68,8 @@ struct DatabaseFiles {
         let name: String = path.lowercased()
         return DatabaseFiles.signatures.contains { head.dropFirst($0.offset).starts(with: $0.bytes) }
             || DatabaseFiles.endings.contains(where: name.hasSuffix)
-            || DatabaseFiles.ambiguousEndings.contains(where: name.hasSuffix) && (head.isEmpty || head.contains(0))
+            || DatabaseFiles.ambiguousEndings.contains(where: name.hasSuffix)
+                && (head.isEmpty || head.contains(0))
             || !path.isEmpty && DatabaseFiles.logEndings.contains { exists(path + $0) }
     }
 
@@ -84,7 +91,10 @@ struct DatabaseFiles {
 
     /// The first bytes of a regular file; nil for any other path.
     private func head(of path: String) -> [UInt8]? {
-        guard let state = state(of: path), state.kind == .file, let place = root.below(path) else { return nil }
-        return (try? place.parent.child(place.name)?.read(min(state.size, DatabaseFiles.headBytes), at: 0)) ?? []
+        guard let state = state(of: path), state.kind == .file, let place = root.below(path) else {
+            return nil
+        }
+        return (try? place.parent.child(place.name)?.read(min(state.size, DatabaseFiles.headBytes), at: 0))
+            ?? []
     }
 }

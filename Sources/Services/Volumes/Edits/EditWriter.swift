@@ -81,7 +81,9 @@ package struct EditWriter {
                 review.unchanged.append(edit.path)
             } else if databases.contains(edit.path) {
                 review.databases.append(edit.path)
-            } else if current?.kind == .file, place.inode.map({ edits.inodesInUse?.contains($0) ?? true }) == true {
+            } else if current?.kind == .file,
+                place.inode.map({ edits.inodesInUse?.contains($0) ?? true }) == true
+            {
                 review.openFiles.append(edit.path)
             } else if edits.isConflict(edit, with: current) {
                 review.conflicts.append(edit.path)
@@ -170,7 +172,8 @@ package struct EditWriter {
 
     private func copy(_ place: FilePlace, _ state: FileState, to target: String) throws {
         if state.kind == .link {
-            guard let content = state.content(place.name, in: place.parent), symlink(content.terminated, target) == 0
+            guard let content = state.content(place.name, in: place.parent),
+                symlink(content.terminated, target) == 0
             else { throw DiskSpace.failure(target) }
             return
         }

@@ -101,7 +101,9 @@ struct EditReview: Equatable {
 
     var isBlocked: Bool { !(conflicts.isEmpty && databases.isEmpty && openFiles.isEmpty) }
 
-    func encoded() -> [UInt8] { CBOR.array([conflicts, databases, openFiles, unchanged].map { .texts($0) }).encoded() }
+    func encoded() -> [UInt8] {
+        CBOR.array([conflicts, databases, openFiles, unchanged].map { .texts($0) }).encoded()
+    }
 }
 
 extension EditReview {
@@ -109,6 +111,8 @@ extension EditReview {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "edit review", atLeast: 1)
         conflicts = try fields.texts(0)
         isComplete = fields.count > 3
-        if isComplete { (databases, openFiles, unchanged) = try (fields.texts(1), fields.texts(2), fields.texts(3)) }
+        if isComplete {
+            (databases, openFiles, unchanged) = try (fields.texts(1), fields.texts(2), fields.texts(3))
+        }
     }
 }

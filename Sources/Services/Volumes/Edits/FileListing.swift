@@ -39,7 +39,9 @@ struct FileListing: Equatable {
         FileBytes.read(file, limit: fileBytesMaximum).flatMap { try? FileListing(canonical: $0) }
     }
 
-    static func stored(for volume: String, _ paths: MeshPaths) -> FileListing? { read(file(for: volume, paths)) }
+    static func stored(for volume: String, _ paths: MeshPaths) -> FileListing? {
+        read(file(for: volume, paths))
+    }
 
     static func stored(ofCheckout bind: MovedBind, _ paths: MeshPaths) -> FileListing? {
         read(file(for: bind.volume, checkout: bind.directory, paths))

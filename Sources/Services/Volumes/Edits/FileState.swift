@@ -120,7 +120,8 @@ struct FilePlace {
 
     var inode: UInt64? {
         var status = stat()
-        return fstatat(parent.descriptor, name, &status, AT_SYMLINK_NOFOLLOW) == 0 ? UInt64(status.st_ino) : nil
+        return fstatat(parent.descriptor, name, &status, AT_SYMLINK_NOFOLLOW) == 0
+            ? UInt64(status.st_ino) : nil
     }
 
     /// Nil if a directory on the way is missing, or the path could leave the root.

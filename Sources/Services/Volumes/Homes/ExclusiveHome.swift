@@ -16,7 +16,8 @@ package enum ExclusiveHome {
         let failures = try GroupMove.empty(host, hosts)
         for name in try HostDuty.claims(of: host, hosts) {
             try hosts.change([name]) { order in
-                guard case .run(var spec, let isStopped, let turn) = order.subject, spec.placement.home == host,
+                guard case .run(var spec, let isStopped, let turn) = order.subject,
+                    spec.placement.home == host,
                     spec.volumes.isEmpty, !spec.mounts.contains(where: \.isFixed),
                     let home = try? HomeChoice(hosts.volumeView()).choose(
                         for: HomeGroup([spec]), after: host, but: [host]),

@@ -85,7 +85,8 @@ package struct LostHome {
         }
         let kind: String =
             move.consent != nil ? "older data" : data.held == nil ? "the newest data" : "the newest copy"
-        let empty: String = data.lacking.isEmpty ? "" : "an empty \(data.lacking.joined(separator: ", ")), and with "
+        let empty: String =
+            data.lacking.isEmpty ? "" : "an empty \(data.lacking.joined(separator: ", ")), and with "
         return
             "starts with \(empty)\(kind), which "
             + "\(view.copies(of: move.group.volumes, home: move.group.home).wording(of: data)),"
@@ -183,7 +184,8 @@ package struct LostHome {
         let claimed = Set((try? HostDuty.claims(of: host, hosts)) ?? [])
         return try hosts.placed().works.filter { work in
             guard work.isWanted, work.home == host || claimed.contains(work.workload),
-                !IdentityPattern.meshOwn.matches(work.workload), let spec = try hosts.order(of: work.workload)?.spec
+                !IdentityPattern.meshOwn.matches(work.workload),
+                let spec = try hosts.order(of: work.workload)?.spec
             else { return false }
             return !spec.job.isDeclared && !spec.schedule.isSet && spec.placement.count != .eachHost
         }.map(\.workload)
@@ -192,17 +194,21 @@ package struct LostHome {
     /// Waits until these services have started, apart from those that still have the lost host as their home.
     ///
     /// - Returns: a line for each service that no host runs.
-    package static func awaitStart(of names: [WorkloadName], besides host: String, _ hosts: DomainHosts) throws
+    package static func awaitStart(of names: [WorkloadName], besides host: String, _ hosts: DomainHosts)
+        throws
         -> String
     {
         let deadline: Int = MonotonicTime.awakeMilliseconds() + startSeconds * 1_000
         var lines: String = ""
         for name in names where try hosts.order(of: name)?.spec.map({ $0.placement.home != host }) == true {
             guard
-                case .failed(let reason, _) = try hosts.waitUntilPlaced(name, awaitsOnlyLaunch: true, deadline: deadline),
+                case .failed(let reason, _) = try hosts.waitUntilPlaced(
+                    name, awaitsOnlyLaunch: true, deadline: deadline),
                 try !hosts.all().contains(where: { other in
                     other.isAlive
-                        && other.hostStatus.assignments.contains { $0.key.workload == name && $0.value.standing == .ready }
+                        && other.hostStatus.assignments.contains {
+                            $0.key.workload == name && $0.value.standing == .ready
+                        }
                 })
             else { continue }
             let isLate: Bool = MonotonicTime.awakeMilliseconds() >= deadline

@@ -57,7 +57,8 @@ package struct ServicePause {
                 try hosts.change([name], at: isUnchanged ? time + .milliseconds(1) : nil) { order in
                     // The runner of an earlier release doesn't store the mark of a host's own order.
                     let isOwn: Bool = hosts.scope == .host && running.contains(order.subject.stopped(false))
-                    return order.subject.isStopped && (order.isPause || isOwn) ? order.subject.stopped(false) : nil
+                    return order.subject.isStopped && (order.isPause || isOwn)
+                        ? order.subject.stopped(false) : nil
                 }
             } catch {
                 guard (try? hosts.acceptedOrder(.order(name)))?.subject.isStopped != false else { continue }

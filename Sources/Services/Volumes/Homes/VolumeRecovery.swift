@@ -112,13 +112,17 @@ package enum VolumeRecovery {
     /// Lets the volumes that this host has just restored take effect.
     ///
     /// - Returns: lines for the user, and false if a home that responds keeps using its own data.
-    package static func afterRestore(of volume: String, _ paths: MeshPaths) throws -> (lines: [String], isUsed: Bool) {
+    package static func afterRestore(of volume: String, _ paths: MeshPaths) throws -> (
+        lines: [String], isUsed: Bool
+    ) {
         let own: String? = ImageHost.ownName(paths)
         guard let group = try VolumeGroup.known(paths).first(where: { $0.volumes.contains(volume) }) else {
             return ([], true)
         }
         var lines: [String] = OriginDirectory.returnData(of: group, paths)
-        guard let own, group.home != own, let (_, hosts) = try living(volume, paths) else { return (lines, true) }
+        guard let own, group.home != own, let (_, hosts) = try living(volume, paths) else {
+            return (lines, true)
+        }
         let view: VolumeView = try hosts.volumeView()
         let isWhole: Bool = group.volumes.allSatisfy {
             FileStatus(ManagedVolume($0, in: paths).directory) != nil

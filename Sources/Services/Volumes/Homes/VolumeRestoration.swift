@@ -38,13 +38,17 @@ package struct VolumeRestoration {
     /// Pauses the services that share their snapshots with these volumes.
     ///
     /// - Parameter includesUsers: whether the services that mount the volumes are paused too. Otherwise the user has stopped them.
-    private mutating func pauseServices(of volumes: [String], includesUsers: Bool, _ paths: MeshPaths) throws {
+    private mutating func pauseServices(of volumes: [String], includesUsers: Bool, _ paths: MeshPaths) throws
+    {
         guard pauses.isEmpty, let runner = try RunnerClient(paths) else { return }
         for volume in volumes {
             let hosts: DomainHosts = try VolumeRecovery.living(volume, paths)?.1 ?? DomainHosts(own: runner)
-            guard let group = try hosts.groups().first(where: { $0.volumes.contains(volume) }) else { continue }
+            guard let group = try hosts.groups().first(where: { $0.volumes.contains(volume) }) else {
+                continue
+            }
             let skipped: [String] =
-                (includesUsers ? [] : group.part(with: volume).workloads) + pauses.flatMap(\.names).map(\.description)
+                (includesUsers ? [] : group.part(with: volume).workloads)
+                + pauses.flatMap(\.names).map(\.description)
             let pause = try ServicePause(
                 of: group.members.map(\.spec.workload).filter { !skipped.contains($0.description) }, hosts)
             pauses.append(pause)
@@ -58,7 +62,8 @@ package struct VolumeRestoration {
 
     /// Restores all volumes of a namespace. Its services resume only after the last of them.
     private mutating func restore(
-        project namespace: String, from place: String?, _ choice: BackupRules.Choice, _ directories: MeshDirectories
+        project namespace: String, from place: String?, _ choice: BackupRules.Choice,
+        _ directories: MeshDirectories
     ) throws {
         let paths: MeshPaths = directories.paths
         let backups = try ProjectBackups(of: namespace, from: place, paths)
@@ -73,7 +78,8 @@ package struct VolumeRestoration {
         }
         var finished: Set<String> = []
         for (volume, _) in chosen where !finished.contains(volume) {
-            finished.formUnion(try VolumeGroup.known(paths).first { $0.volumes.contains(volume) }?.volumes ?? [])
+            finished.formUnion(
+                try VolumeGroup.known(paths).first { $0.volumes.contains(volume) }?.volumes ?? [])
             try putInEffect(ManagedVolume(volume, in: paths), isBackup: true, paths)
         }
         try warnOfOtherVolumes(in: namespace, paths)
@@ -81,23 +87,29 @@ package struct VolumeRestoration {
 
     private mutating func putInEffect(_ volume: ManagedVolume, isBackup: Bool, _ paths: MeshPaths) throws {
         let (lines, isUsed) = try VolumeRecovery.afterRestore(of: volume.title, paths)
-        remarks += (lines + (isBackup ? [try BackupRestore.resume(volume, paths)] : [])).filter { !$0.isEmpty }
+        remarks += (lines + (isBackup ? [try BackupRestore.resume(volume, paths)] : [])).filter {
+            !$0.isEmpty
+        }
         isInEffect = isInEffect && isUsed
     }
 
     /// A database's records may refer to files in the project's other volumes.
     private mutating func warnOfOtherVolumes(in namespace: String, _ paths: MeshPaths) throws {
-        let others = Set(try VolumeGroup.known(paths).filter { $0.namespace == namespace }.flatMap(\.dataVolumes))
-            .subtracting(restored.map(\.volume.title))
+        let others = Set(
+            try VolumeGroup.known(paths).filter { $0.namespace == namespace }.flatMap(\.dataVolumes)
+        )
+        .subtracting(restored.map(\.volume.title))
         guard !others.isEmpty else { return }
         let binds: [String: String] = BindPaths(paths).all
-        let names: [String] = others.sorted().map { title in binds[title].map { "\(title) (\($0))" } ?? title }
+        let names: [String] = others.sorted().map { title in binds[title].map { "\(title) (\($0))" } ?? title
+        }
         remarks.append(
             "warning: these volumes were not restored and may be newer, so the project's data is from different times: "
                 + names.joined(separator: ", "))
     }
 
-    private mutating func restore(_ title: String, from source: Source, _ directories: MeshDirectories) throws {
+    private mutating func restore(_ title: String, from source: Source, _ directories: MeshDirectories) throws
+    {
         let paths: MeshPaths = directories.paths
         let parts: [String] = title.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         if title.hasSuffix(ManagedVolume.editedFilesSuffix) {
@@ -134,7 +146,9 @@ package struct VolumeRestoration {
             try putInEffect(volume, isBackup: false, paths)
         case .backup(let place, let choice):
             try VolumeRecovery.refuseChangingHome(volume.title, paths)
-            let (volumes, age) = try BackupRestore.restore(volume, from: place, choice, stopsAll: false, directories) {
+            let (volumes, age) = try BackupRestore.restore(
+                volume, from: place, choice, stopsAll: false, directories
+            ) {
                 try pauseServices(of: [volume.title], includesUsers: false, paths)
             }
             note(volumes, "is as it was backed up \(Amount.duration(seconds: age)) ago")
@@ -182,6 +196,8 @@ package struct VolumeRestoration {
         // A new id tells a person's choice from a takeover that broke off.
         record.lineages = record.lineages.mapValues { Lineage(id: .random(in: 0 ... .max), point: $0.point) }
         try HeldCopy(of: record.volumes, paths).adopt(record, only: record.volumes)
-        note(record.volumes.map { ManagedVolume($0, in: paths) }, "is as it was on \(record.source) \(record.age) ago")
+        note(
+            record.volumes.map { ManagedVolume($0, in: paths) },
+            "is as it was on \(record.source) \(record.age) ago")
     }
 }

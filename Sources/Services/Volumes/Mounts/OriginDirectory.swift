@@ -71,7 +71,8 @@ package enum OriginDirectory {
             case let edits = BindEdits(bind, paths), case let found = edits.preview(), !found.isFirst,
             (try? edits.deliver()) == nil
         {
-            undelivered = "; your edits of \(bind.paths(of: found.files)) were not applied, and are only in that directory"
+            undelivered =
+                "; your edits of \(bind.paths(of: found.files)) were not applied, and are only in that directory"
         }
         let records = LineageRecords(paths: paths)
         try records.locking(volume.title) {

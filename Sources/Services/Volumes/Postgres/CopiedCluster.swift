@@ -57,7 +57,7 @@ struct CopiedCluster {
 
     /// Makes a snapshot of the cluster's volume alone, which shares no file with this one.
     func duplicate(into target: String) throws -> CopiedCluster? {
-        let part: SnapshotIndex = index.only(volume: Array(volume.utf8))
+        let part: SnapshotIndex = index.only(volumes: [Array(volume.utf8)])
         let files: [String] = part.nodes.filter(\.value.isFile).keys.map {
             SnapshotStore.file($0, in: directory)
         }

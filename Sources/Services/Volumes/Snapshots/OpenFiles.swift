@@ -32,7 +32,8 @@ enum OpenFiles {
                 guard let flags = number(after: "\nflags:", radix: 8, in: buffer),
                     let inode = number(after: "\nino:", radix: 10, in: buffer)
                 else { return nil }
-                if let mounts, number(after: "\nmnt_id:", radix: 10, in: buffer).map(mounts.contains) == false {
+                if let mounts, number(after: "\nmnt_id:", radix: 10, in: buffer).map(mounts.contains) == false
+                {
                     continue
                 }
                 if flags & UInt64(O_WRONLY | O_RDWR) != 0 { inodes.insert(inode) }

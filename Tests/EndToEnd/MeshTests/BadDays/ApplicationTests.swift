@@ -26,6 +26,7 @@ struct ApplicationTests {
                 for _ in 0..<(Effort.isLong ? 3 : 1) { try await run.restore() }
                 if Effort.isLong { try await run.drainAndReboot() }
             }
+            try await run.restoreOnNewHost(image: image)
             print(
                 "APPLICATION: \(application): \(run.known.count) records; ages of the copies: \(run.ages) s")
             for host in hosts { await host.stopHard() }
@@ -62,7 +63,7 @@ private struct Uploads {
         let common = "image: app, user: www-data, stop_signal: SIGKILL"
         try await site.apply(
             """
-            x-mesh: {copies: 2, takeover: \(takesOver), backup: {to: \(out)/backups, trial: files}}
+            x-mesh: {copies: 2, takeover: \(takesOver), backup: {to: \(out)/backups, password: secret, trial: files}}
             volumes: {rows: {}, files: {}}
             services:
               db: {\(common), command: [sh, /database], volumes: ['rows:/data']}
@@ -89,17 +90,25 @@ private struct Uploads {
         }
     }
 
+    /// Requires that every record has its file.
+    ///
+    /// - Returns: the names of the uploads.
+    private func report(_ site: DataHosts, from host: Host) async throws -> Set<String> {
+        let report = try await site.inside("web", "sh /report", from: host).split(separator: "\n").map(
+            String.init)
+        // WordPress inserts a record before it notes the file's name, so a power cut leaves the same state.
+        let files = Set(report.dropFirst().filter { UUID(uuidString: $0) != nil })
+        try #require(Int(report[0]) == files.count + report.count { $0 == "unfinished" }, "\(report)")
+        return files
+    }
+
     /// - Parameter time: all uploads that were acknowledged before this second have to be there.
     private mutating func check(upTo time: Int, from host: Host) async throws {
         let expected = known.union(
             acknowledged.filter { (checkedAt..<max(checkedAt, time)).contains($0.time) }.map(\.name))
         try await awaitUploads()
         checkedAt = acknowledged.suffix(5).first?.time ?? time
-        let report = try await site.inside("web", "sh /report", from: host).split(separator: "\n").map(
-            String.init)
-        // WordPress inserts a record before it notes the file's name, so a power cut leaves the same state.
-        let files = Set(report.dropFirst().filter { UUID(uuidString: $0) != nil })
-        try #require(Int(report[0]) == files.count + report.count { $0 == "unfinished" }, "\(report)")
+        let files = try await report(site, from: host)
         try #require(files.isSuperset(of: expected), "missing: \(expected.subtracting(files))")
         // The next copy may be older than this check, so later uploads don't count yet.
         known = expected
@@ -141,6 +150,44 @@ private struct Uploads {
         try await site.type(home, "volume", "restore", "--backup", "p/rows")
         try await site.type(home, "restart", "p/db")
         try await check(upTo: time, from: home)
+    }
+
+    /// Follows the runbook after the loss of all hosts, with the older of two backups.
+    func restoreOnNewHost(image: String) async throws {
+        let home = try await site.home(of: "db", site.hosts[0])
+        let time = now
+        try await site.type(home, "volume", "backup", "p/rows")
+        let id = try #require(
+            try JSON(parsing: try await site.type(home, "volume", "backups", "--json", "p")).list.last?["id"]
+                .text)
+        let after = now
+        try await eventually("later uploads", within: DataHosts.slow) {
+            acknowledged.count { $0.time > after + 1 } > 2
+        }
+        try await site.type(home, "volume", "backup", "p/rows")
+        let file = try await site.shell(site.hosts[0], "grep -v 'visitor\\|/out' compose.yaml")
+        for host in site.hosts { await host.stopHard() }
+
+        try await LocalNetwork.with("d", as: .ordinary) { hosts in
+            let (d, new) = (hosts[0], try await DataHosts(hosts))
+            try await d.provideImages(["app": image])
+            try d.mesh.write(file + "\n", to: "compose.yaml")
+            let listed = try await new.shell(d, "RESTIC_PASSWORD=secret mesh volume backups p \(out)/backups")
+            #expect(listed.contains(id.prefix(8) + "  "), "\(listed)")
+            try await new.shell(
+                d, "RESTIC_PASSWORD=secret mesh volume restore --backup p \(out)/backups --at \(id.prefix(8))"
+            )
+            try await new.type(d, "apply")
+            let files = try await report(new, from: d)
+            #expect(
+                files.isSuperset(
+                    of: known.union(
+                        acknowledged.filter { (checkedAt..<max(checkedAt, time)).contains($0.time) }.map(
+                            \.name))))
+            #expect(
+                files.isDisjoint(with: acknowledged.filter { $0.time > after + 1 }.dropFirst().map(\.name)))
+            await d.stopHard()
+        }
     }
 
     mutating func drainAndReboot() async throws {

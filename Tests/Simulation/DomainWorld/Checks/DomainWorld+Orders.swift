@@ -9,20 +9,27 @@ extension DomainWorld {
     /// Is called before a runner takes an order.
     func checkHostOrder(_ order: PlacementOrder, on host: DomainMachine, by origin: DomainLedger.Origin) {
         guard case .host(let name, let duty, let labels) = order.subject,
-            case .host(_, let formerDuty, let formerLabels)? = host.memory.store.orders[order.key]?.order.subject,
+            case .host(_, let formerDuty, let formerLabels)? = host.memory.store.orders[order.key]?.order
+                .subject,
             formerDuty != PlacementOrder.removedDuty
         else { return }
-        if origin.kind == .label && duty != formerDuty || formerLabels.contains(where: { labels[$0.key] == nil }) {
+        if origin.kind == .label && duty != formerDuty
+            || formerLabels.contains(where: { labels[$0.key] == nil })
+        {
             fail(.keepsOrders, "\(host.name) undoes the last change of \(name)")
         }
     }
 
     /// The paused services that share their snapshots with a volume, but don't mount it.
     func pauses(on host: DomainMachine, besides volume: String) -> [WorkloadName: PlacementOrder] {
-        guard let group = host.memory.groups.flatMap(view(of: host).units).first(where: { $0.volumes.contains(volume) })
+        guard
+            let group = host.memory.groups.flatMap(view(of: host).units).first(where: {
+                $0.volumes.contains(volume)
+            })
         else { return [:] }
         var found: [WorkloadName: PlacementOrder] = [:]
-        for name in group.members.map(\.spec.workload) where !group.part(with: volume).workloads.contains("\(name)") {
+        for name in group.members.map(\.spec.workload)
+        where !group.part(with: volume).workloads.contains("\(name)") {
             if let order = host.order(of: name), order.isPause { found[name] = order }
         }
         return found
@@ -39,7 +46,9 @@ extension DomainWorld {
     func checkRestored(_ backup: StoredBackup, on host: DomainMachine) {
         for (name, file) in backup.files {
             let found: [UInt8] = host.directory(of: "shop/" + name)?[WriteLog.fileName]?.current.content ?? []
-            if !found.starts(with: file ?? []) { fail(.restoresAll, "\(host.name) lacks \(name) of \(backup.id)") }
+            if !found.starts(with: file ?? []) {
+                fail(.restoresAll, "\(host.name) lacks \(name) of \(backup.id)")
+            }
         }
     }
 }

@@ -92,14 +92,16 @@ struct DomainScenario: CustomStringConvertible {
         // The second service may not run on the host that the first one would choose.
         let isBarred: Bool = count > 3 && [3, 5, 7].contains(seed % 10)
         workloads = zip(["db", "web"], services).map {
-            DomainScenario.workload($0, $1, data, hasBind: hasBind, barredFrom: $0 == "web" && isBarred ? ["h0"] : [])
+            DomainScenario.workload(
+                $0, $1, data, hasBind: hasBind, barredFrom: $0 == "web" && isBarred ? ["h0"] : [])
         }
         names = workloads.map(\.spec.workload)
         volumes = Set(workloads.flatMap(\.spec.volumes)).sorted()
         // Each seed leaves half of the kinds out, so that the others meet more often.
         let kinds: [DomainStep.Kind] =
             DomainStep.Kind.allCases.filter {
-                !(DomainStep.Kind.returns + DomainStep.Kind.backups + [.crash, .edit, .label, .cordon]).contains($0)
+                !(DomainStep.Kind.returns + DomainStep.Kind.backups + [.crash, .edit, .label, .cordon])
+                    .contains($0)
             }
             .filter { $0 == .idle || pick([true, false]) }.flatMap { Array(repeating: $0, count: $0.weight) }
             + (seed % 4 == 0 ? DomainStep.Kind.returns + [.kill, .cut] : [])
@@ -116,8 +118,11 @@ struct DomainScenario: CustomStringConvertible {
         // These come last, so that the other steps of a seed stay the same.
         let added: [DomainStep.Kind] =
             (hasBind ? [.move, .edit, .edit, .edit, .edit] : [])
-            + (seed % 5 == 3 ? [.cordon, .label, .label, .restore] + (data.backup == nil ? [] : [.restoreBackup]) : [])
-        for kind in added { steps.insert(step(kind, on: targets), at: kind == .move ? 0 : pick(Array(0..<12))) }
+            + (seed % 5 == 3
+                ? [.cordon, .label, .label, .restore] + (data.backup == nil ? [] : [.restoreBackup]) : [])
+        for kind in added {
+            steps.insert(step(kind, on: targets), at: kind == .move ? 0 : pick(Array(0..<12)))
+        }
         for index in steps.indices where seed % 5 == 3 && steps[index].kind.isCommand {
             steps[index].interruption = pick([nil, 1, 2, 3, 4, 5, 7])
         }

@@ -84,7 +84,8 @@ extension DomainWorld {
                 guard let last = try hosts.order(of: name), case .run(var spec, _, let turn) = last.subject
                 else { continue }
                 (spec.placement.data.homeMachine, spec.placement.data.group) = (0, "")
-                let next = PlacementOrder.Subject.run(spec, isStopped: isStopped, turn: isStopped ? turn : turn + 1)
+                let next = PlacementOrder.Subject.run(
+                    spec, isStopped: isStopped, turn: isStopped ? turn : turn + 1)
                 _ = try hosts.place([DomainHosts.BatchEntry(next, expecting: last.subject)])
             }
         }
@@ -167,7 +168,8 @@ extension DomainWorld {
     func restore(_ volume: String, on host: DomainMachine) -> SimulatedProcess {
         let home: String? = host.memory.groups.first { $0.volumes.contains(volume) }?.home
         let isLiving: Bool = home.map(view(of: host).isAlive) == true
-        return type("volume restore \(volume)", as: isLiving ? .restoration : .ownCopy, on: host) { [unowned self] _ in
+        return type("volume restore \(volume)", as: isLiving ? .restoration : .ownCopy, on: host) {
+            [unowned self] _ in
             let paused: [WorkloadName: PlacementOrder] = pauses(on: host, besides: volume)
             _ = try VolumeRestoration(of: volume, from: .copy, MeshDirectories())
             if isLiving { checkResumed(paused, on: host) }
@@ -191,9 +193,12 @@ extension DomainWorld {
     func restoreProject(on host: DomainMachine) {
         guard mayRestore(on: host), !backups.isEmpty else { return }
         let backup: StoredBackup = backups[number(below: backups.count)]
-        let command: SimulatedProcess = type("volume restore --backup shop --at \(backup.id)", as: .backup, on: host) {
+        let command: SimulatedProcess = type(
+            "volume restore --backup shop --at \(backup.id)", as: .backup, on: host
+        ) {
             [unowned self] _ in
-            _ = try VolumeRestoration(of: "shop", from: .backup(place: nil, .id(backup.id)), MeshDirectories())
+            _ = try VolumeRestoration(
+                of: "shop", from: .backup(place: nil, .id(backup.id)), MeshDirectories())
             checkRestored(backup, on: host)
         }
         if finish(command, within: 8), backup.id != backups.last?.id { count(.olderBackupRestored) }

@@ -15,21 +15,29 @@ extension DomainWorld {
     ]
 
     func installCheckout(in root: DiskPlace) {
-        for (name, content) in DomainWorld.files { put(content, at: "\(DomainScenario.bindPath)/\(name)", in: root) }
+        for (name, content) in DomainWorld.files {
+            put(content, at: "\(DomainScenario.bindPath)/\(name)", in: root)
+        }
         root.disk.syncAll()
     }
 
     /// Creates the files that a restore or a fresh start has left out.
     func openFiles(in place: DiskPlace, on host: DomainMachine) -> (inode: Inode, since: Int)? {
-        for (name, content) in DomainWorld.files where place.inode[name] == nil { put(content, at: name, in: place) }
+        for (name, content) in DomainWorld.files where place.inode[name] == nil {
+            put(content, at: name, in: place)
+        }
         return place.inode["held"].map { ($0, nextNumber()) }
     }
 
     func copy(_ inode: Inode, to name: String, in parent: DiskPlace) {
         let new: Inode = makeInode(inode.mode, content: inode.current.content)
         parent.disk.apply([(parent.inode, name, new)], at: readWallClock())
-        for (key, value) in inode.current.attributes { parent.disk.setAttribute(key, of: new, to: value, at: readWallClock()) }
-        for (name, child) in inode.current.entries { copy(child, to: name, in: DiskPlace(disk: parent.disk, inode: new)) }
+        for (key, value) in inode.current.attributes {
+            parent.disk.setAttribute(key, of: new, to: value, at: readWallClock())
+        }
+        for (name, child) in inode.current.entries {
+            copy(child, to: name, in: DiskPlace(disk: parent.disk, inode: new))
+        }
         new.current.modified = inode.current.modified
         parent.disk.syncAll()
     }
@@ -42,8 +50,10 @@ extension DomainWorld {
         let root = DiskPlace(disk: disk, inode: disk.root)
         let mounts: String = "1 0 0:1 / / rw - ext4 disk rw\n"
         var texts: [(String, String)] = [
-            ("self/mountinfo", mounts), ("1/cmdline", "launch"), ("1/task/1/children", "2"), ("2/cmdline", "launch"),
-            ("2/status", "NSpid:\t2\t1\n"), ("2/task/2/children", "3"), ("3/cmdline", "app"), ("3/mountinfo", mounts),
+            ("self/mountinfo", mounts), ("1/cmdline", "launch"), ("1/task/1/children", "2"),
+            ("2/cmdline", "launch"),
+            ("2/status", "NSpid:\t2\t1\n"), ("2/task/2/children", "3"), ("3/cmdline", "app"),
+            ("3/mountinfo", mounts),
         ]
         if let inode = host.memory.instances.values.compactMap(\.openFile).first?.inode.number {
             texts.append(
@@ -84,7 +94,8 @@ extension DomainWorld {
         let command: SimulatedProcess =
             variant % 2 == 0
             ? apply(on: host)
-            : plan("restart", .change(.restart, WorkloadSelection(scenario.names), options), as: .edit, on: host)
+            : plan(
+                "restart", .change(.restart, WorkloadSelection(scenario.names), options), as: .edit, on: host)
         guard !finish(command, within: 3), variant < 9 else { return }
         if variant < 6 { finish(decideEdits(overwrites: true, on: host), within: 3) }
         finish(decideEdits(overwrites: false, on: host), within: 3)
@@ -93,7 +104,8 @@ extension DomainWorld {
     /// `mesh volume edits` with `--deliver` or `--discard`.
     @discardableResult
     func decideEdits(overwrites: Bool, on host: DomainMachine) -> SimulatedProcess {
-        type("volume edits \(overwrites ? "--deliver" : "--discard")", as: .edit, on: host) { [unowned self] hosts in
+        type("volume edits \(overwrites ? "--deliver" : "--discard")", as: .edit, on: host) {
+            [unowned self] hosts in
             let group: VolumeGroup = try hosts.group(withVolume: DomainScenario.bindVolume)
             let bind = MovedBind(
                 volume: DomainScenario.bindVolume, directory: DomainScenario.bindPath, home: group.home,

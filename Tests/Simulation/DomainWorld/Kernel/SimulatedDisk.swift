@@ -35,7 +35,9 @@ final class Inode {
     var isDirectory: Bool { mode & S_IFMT == S_IFDIR }
 
     /// The absolute path that a symbolic link names; nil for other inodes.
-    var linkTarget: String? { mode & S_IFMT == S_IFLNK ? String(decoding: current.content, as: UTF8.self) : nil }
+    var linkTarget: String? {
+        mode & S_IFMT == S_IFLNK ? String(decoding: current.content, as: UTF8.self) : nil
+    }
 
     subscript(name: String) -> Inode? { current.entries[name] }
 

@@ -17,15 +17,20 @@ extension SimulatedProcess {
             given.pointer(1)?.pointee = status(of: try find(given.text(0), followsLink: call == .stat))
         case .fstatat:
             let follows: Bool = given.int(3) & AT_SYMLINK_NOFOLLOW == 0
-            given.pointer(2)?.pointee = status(of: try find(given.text(1), at: given.int(0), followsLink: follows))
+            given.pointer(2)?.pointee = status(
+                of: try find(given.text(1), at: given.int(0), followsLink: follows))
         case .access, .lchown: _ = try find(given.text(0))
         case .fchownat: _ = try find(given.text(1), at: given.int(0), followsLink: false)
         case .readlink:
-            guard let target = try find(given.text(0), followsLink: false).inode.linkTarget else { throw Failure(EINVAL) }
+            guard let target = try find(given.text(0), followsLink: false).inode.linkTarget else {
+                throw Failure(EINVAL)
+            }
             given.buffer(1, count: given[2]).copyBytes(from: target.utf8)
             return target.utf8.count
         case .symlink:
-            try insert(world.makeInode(S_IFLNK | 0o777, content: Array(given.text(0).utf8)), as: try name(given.text(1)))
+            try insert(
+                world.makeInode(S_IFLNK | 0o777, content: Array(given.text(0).utf8)),
+                as: try name(given.text(1)))
         case .realpath:
             _ = try find(given.text(0))
             return Int(bitPattern: strdup(resolved(given.text(0))))
@@ -35,7 +40,8 @@ extension SimulatedProcess {
             room.f_bavail = hasRoom(on: try find(given.text(0)).disk) ? 1 << 23 : 0
             given.pointer(1)?.pointee = room
         case .mkdir: _ = try create(try name(given.text(0)), mode: S_IFDIR | mode_t(given.int(1)))
-        case .mkdirat: _ = try create(try name(given.text(1), at: given.int(0)), mode: S_IFDIR | mode_t(given.int(2)))
+        case .mkdirat:
+            _ = try create(try name(given.text(1), at: given.int(0)), mode: S_IFDIR | mode_t(given.int(2)))
         case .unlink: try remove(try name(given.text(0)), isDirectory: false)
         case .rmdir: try remove(try name(given.text(0)), isDirectory: true)
         case .unlinkat:
@@ -48,7 +54,9 @@ extension SimulatedProcess {
             world.checkReplacement(of: target.inode, by: self)
             _ = try move(try name(given.text(1), at: given.int(0)), to: target)
         case .linkat:
-            let (source, target) = (try find(given.text(1), at: given.int(0)), try name(given.text(3), at: given.int(2)))
+            let (source, target) = (
+                try find(given.text(1), at: given.int(0)), try name(given.text(3), at: given.int(2))
+            )
             guard source.disk === target.directory.disk else { throw Failure(EXDEV) }
             try insert(source.inode, as: target)
         case .link:
@@ -79,7 +87,9 @@ extension SimulatedProcess {
         var inode: Inode? { directory.inode[text] }
     }
 
-    func find(_ path: String, at descriptor: Int32 = AT_FDCWD, followsLink: Bool = true) throws(Failure) -> DiskPlace {
+    func find(_ path: String, at descriptor: Int32 = AT_FDCWD, followsLink: Bool = true) throws(Failure)
+        -> DiskPlace
+    {
         try walk(
             path.utf8.split(separator: UInt8(ascii: "/")), from: path.hasPrefix("/") ? AT_FDCWD : descriptor,
             followsLink: followsLink)
@@ -100,7 +110,9 @@ extension SimulatedProcess {
         return Name(directory: directory, text: String(Substring(last)))
     }
 
-    private func walk(_ parts: [Substring.UTF8View], from descriptor: Int32, followsLink: Bool = true) throws(Failure) -> DiskPlace {
+    private func walk(_ parts: [Substring.UTF8View], from descriptor: Int32, followsLink: Bool = true)
+        throws(Failure) -> DiskPlace
+    {
         guard var place = descriptor == AT_FDCWD ? host.root : try file(descriptor).place else {
             throw Failure(ENOTDIR)
         }
@@ -113,7 +125,9 @@ extension SimulatedProcess {
             guard let next = text == "." ? place.inode : text == ".." ? place.inode.parent : place.inode[text]
             else { throw Failure(ENOENT) }
             place = host.mounted(on: next) ?? DiskPlace(disk: place.disk, inode: next)
-            if let target = next.linkTarget, followsLink || index < parts.count - 1 { place = try find(target) }
+            if let target = next.linkTarget, followsLink || index < parts.count - 1 {
+                place = try find(target)
+            }
         }
         return place
     }

@@ -38,7 +38,9 @@ extension SimulatedProcess {
         // This is the script of `OriginDirectory`.
         case "sh":
             let paths: [String] = words.suffix(3)
-            return { [self] in (try? returnData(paths[0], to: paths[1], renamingItTo: paths[2])) == nil ? 1 : 0 }
+            return { [self] in
+                (try? returnData(paths[0], to: paths[1], renamingItTo: paths[2])) == nil ? 1 : 0
+            }
         case "env":
             return { [world] in (try? SimulatedRestic(world, Array(words)).run(on: operands)) == nil ? 1 : 0 }
         default:
@@ -50,11 +52,15 @@ extension SimulatedProcess {
     /// Moves a volume from the data disk to the user's directory on the system disk.
     private func returnData(_ volume: String, to path: String, renamingItTo stale: String) throws {
         guard !isKilled, !world.isFull(host) else { throw Failure(ENOSPC) }
-        let (source, parent): (DiskPlace, DiskPlace) = (try find(volume), try find(FilePath.directory(of: path)))
+        let (source, parent): (DiskPlace, DiskPlace) = (
+            try find(volume), try find(FilePath.directory(of: path))
+        )
         let name: String = String(stale.split(separator: "/").last ?? "") + ".new"
         outside { world.copy(source.inode, to: name, in: parent) }
         try removeTree(volume)
-        guard FileStatus(path) == nil || Durable.rename(path, to: stale), Durable.rename(stale + ".new", to: path) else {
+        guard FileStatus(path) == nil || Durable.rename(path, to: stale),
+            Durable.rename(stale + ".new", to: path)
+        else {
             throw Failure(EIO)
         }
     }

@@ -57,10 +57,13 @@ struct IgnoredSettingTests {
         for line in ["x-mesh: {\(setting)}", "volumes: {data: {x-mesh: {pause: 2s, \(setting)}}}"] {
             let plan = try ComposeFiles.plan(
                 ["compose.yaml": "services: {db: {image: a}}\n\(line)\n"], ["compose.yaml"])
-            let fixes = plan.findings.compactMap { if case .refused(_, let fix) = $0.fate { fix } else { nil } }
+            let fixes = plan.findings.compactMap {
+                if case .refused(_, let fix) = $0.fate { fix } else { nil }
+            }
             #expect(fixes == ["did you mean \(meant)?"], "\(line)")
         }
-        #expect(try ignored(["compose.yaml": "services: {db: {image: a}}\nx-mesh: {owner: ops}\n"]) == ["x-mesh"])
+        #expect(
+            try ignored(["compose.yaml": "services: {db: {image: a}}\nx-mesh: {owner: ops}\n"]) == ["x-mesh"])
     }
 
     @Test("the protection at the top, or on a volume, holds for each service that states none")

@@ -1,0 +1,12 @@
+extension ComposeProject {
+    /// The whole paths of the services' writable binds, under any profile.
+    package var writableBinds: [String] {
+        (root["services"]?.entries ?? []).flatMap { $0.value["volumes"]?.items ?? [] }.compactMap { mount in
+            guard mount.text?.hasSuffix(":ro") != true, mount["read_only"]?.text != "true",
+                let source = mount["source"]?.text ?? mount.text.map({ String($0.prefix { $0 != ":" }) }),
+                source.hasPrefix(".") || source.hasPrefix("/")
+            else { return nil }
+            return MountRoles.whole(source, in: directory)
+        }
+    }
+}
