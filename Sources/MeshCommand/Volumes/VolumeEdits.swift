@@ -75,11 +75,11 @@ struct VolumeEdits: Command {
             let spec: WorkloadSpec = member.spec
             for mount in spec.mounts where mount.role == .data && spec.title(ofVolume: mount.volume) == volume
             {
-                guard let origin = mount.origin, let path = mount.path else { continue }
+                guard let origin = mount.origin, mount.path != nil else { continue }
                 let bind = MovedBind(
                     volume: volume,
                     directory: try directory.map { MountRoles.whole($0, in: FilePath.resolved(".")) }
-                        ?? usualDirectory(String(path.dropLast(mount.subpath.count)), origin, spec, paths),
+                        ?? usualDirectory(of: mount, origin, spec, paths),
                     home: spec.placement.home, workload: spec.workload)
                 return (bind, mount)
             }
@@ -88,14 +88,14 @@ struct VolumeEdits: Command {
     }
 
     private func usualDirectory(
-        _ path: String, _ origin: Mount.Origin, _ spec: WorkloadSpec, _ paths: MeshPaths
+        of mount: Mount, _ origin: Mount.Origin, _ spec: WorkloadSpec, _ paths: MeshPaths
     )
         throws -> String
     {
         if let project = try ProjectNames(paths), project.namespace == spec.workload.namespace,
-            let checkout = project.checkout, path.isWithin(path: spec.sourceDirectory)
+            let directory = project.checkout.flatMap({ MountRoles.directory(ofBind: mount, in: $0) })
         {
-            return MountRoles.whole(MountRoles.relative(path, to: spec.sourceDirectory), in: checkout)
+            return directory
         }
         guard spec.placement.home.isEmpty || origin.host == ImageHost.ownName(paths) else {
             throw CommandError(

@@ -32,6 +32,12 @@ struct BindNames {
         name(ofKey: key(of: path, in: directory))
     }
 
+    /// Nil if the bind's path is outside the project.
+    static func directory(of mount: Mount, in checkout: String) -> String? {
+        mount.path.flatMap { key(of: Root(volume: mount.volume, path: String($0.dropLast(mount.subpath.count)))) }
+            .map { MountRoles.whole($0, in: checkout) }
+    }
+
     /// - Parameter taken: the volumes that the project already uses for other directories.
     static func newRoot(at path: String, of spec: WorkloadSpec, taken: Set<String>) -> Root {
         let usual: String = usualName(of: path, in: spec.directory)

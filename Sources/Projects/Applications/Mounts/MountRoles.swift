@@ -300,6 +300,11 @@ package struct MountRoles {
         BindNames.usualName(of: path, in: directory)
     }
 
+    /// The directory of a bind with data in any checkout of its project; nil if the bind is outside the project.
+    package static func directory(ofBind mount: Mount, in checkout: String) -> String? {
+        BindNames.directory(of: mount, in: checkout)
+    }
+
     private func standingRoot(of path: String, in service: Service) -> Root? {
         standingRoots[service.spec.directory]?.enclosing(path).min { $0.path.count < $1.path.count }
     }

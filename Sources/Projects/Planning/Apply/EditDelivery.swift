@@ -24,7 +24,7 @@ struct EditDelivery {
         for spec in specs {
             for mount in spec.mounts where mount.role == .data {
                 let volume: String = spec.title(ofVolume: mount.volume)
-                guard let directory = directory(of: mount, in: spec, checkout: checkout(spec)),
+                guard let directory = directory(of: mount, checkout: checkout(spec)),
                     seen.insert(volume).inserted,
                     isElsewhere(volume, than: directory, home: spec.placement.home),
                     case let bind = MovedBind(
@@ -38,15 +38,12 @@ struct EditDelivery {
     }
 
     /// The user's directory of a bind on this host. A path outside the project is the bind's only on its origin.
-    private func directory(of mount: Mount, in spec: WorkloadSpec, checkout: String?) -> String? {
-        guard let origin = mount.origin,
-            let path = mount.path.map({ String($0.dropLast(mount.subpath.count)) })
-        else { return nil }
+    private func directory(of mount: Mount, checkout: String?) -> String? {
+        guard let origin = mount.origin, mount.path != nil else { return nil }
         if scope == .host || origin.host == draft.facts.domain?.here && !origin.isOptional {
             return origin.path
         }
-        guard let checkout, path.isWithin(path: spec.sourceDirectory) else { return nil }
-        return MountRoles.whole(MountRoles.relative(path, to: spec.sourceDirectory), in: checkout)
+        return checkout.flatMap { MountRoles.directory(ofBind: mount, in: $0) }
     }
 
     /// Whether the volume may exist apart from this directory. `BindEdits` examines this host's own volumes itself.

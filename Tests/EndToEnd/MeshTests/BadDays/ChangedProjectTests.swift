@@ -83,7 +83,6 @@ struct ChangedProjectTests {
             await home.stopHard()
             try await site.follow(
                 "mesh hosts drain", on: try await site.screen(holder, with: "--off"), at: holder)
-            try await site.type(holder, "volume", "restore", "p/files")
             try await site.apply(Self.project(Self.db, Self.web), on: holder)
             #expect(try await site.inside("web", "busybox cat /data/rows", from: holder) == "upload")
             #expect(try await site.inside("db", "busybox cat /data/rows", from: holder) == "2")
