@@ -34,8 +34,10 @@ struct BindNames {
 
     /// Nil if the bind's path is outside the project.
     static func directory(of mount: Mount, in checkout: String) -> String? {
-        mount.path.flatMap { key(of: Root(volume: mount.volume, path: String($0.dropLast(mount.subpath.count)))) }
-            .map { MountRoles.whole($0, in: checkout) }
+        mount.path.flatMap {
+            key(of: Root(volume: mount.volume, path: String($0.dropLast(mount.subpath.count))))
+        }
+        .map { MountRoles.whole($0, in: checkout) }
     }
 
     /// - Parameter taken: the volumes that the project already uses for other directories.
