@@ -170,12 +170,14 @@ extension ForecastReport.Row {
             text = "depends on \(other), which would be down"
         }
         if age != nil { describeRestorePoint(view) }
-        if line.needsRegistry {
-            state = .note
-            text += ", if a registry has its image"
-            fix = "no eligible host has the image yet; run mesh image pull or mesh image import on one"
-        }
+        if line.needsRegistry { describeMissingImage() }
         if line.unmet != nil { describeShortfall(view) }
+    }
+
+    private mutating func describeMissingImage() {
+        state = .note
+        text += ", if a registry has its image"
+        fix = "no eligible host has the image yet; run mesh image pull or mesh image import on one"
     }
 
     private mutating func describeRestorePoint(_ view: VolumeView) {

@@ -164,12 +164,7 @@ package struct PlanExecutor {
                 outcomes.add(name, report)
             }
         case .endRuns(let runs, let timeout): try OneOffRuns.end(runs, timeout: timeout, paths)
-        case .awaitNeed(let need, let scope):
-            if let reason = try hosts(of: scope).wait(for: need) {
-                outcomes.fail(
-                    need.workload, "is a dependency, and waiting \(reason) cannot succeed",
-                    fix: "see mesh logs \(need.workload)")
-            }
+        case .awaitNeed(let need, let scope): try wait(for: need, in: scope)
         case .discardData(let data, nil): remarks += try data.perform(directories)
         case .discardData(let data, let host?): remarks += try hosts(of: .domain).discard(data, on: host)
         case .awaitDiscard(let volumes): try hosts(of: .domain).waitUntilUnlisted(volumes)
@@ -193,6 +188,13 @@ package struct PlanExecutor {
             }
         }
         return .done
+    }
+
+    private mutating func wait(for need: Need, in scope: OrderScope) throws {
+        guard let reason = try hosts(of: scope).wait(for: need) else { return }
+        outcomes.fail(
+            need.workload, "is a dependency, and waiting \(reason) cannot succeed",
+            fix: "see mesh logs \(need.workload)")
     }
 
     /// Starts the runner if none runs.

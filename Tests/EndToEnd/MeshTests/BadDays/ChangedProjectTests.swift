@@ -83,7 +83,10 @@ struct ChangedProjectTests {
             await home.stopHard()
             try await site.follow(
                 "mesh hosts drain", on: try await site.screen(holder, with: "--off"), at: holder)
-            try await site.apply(Self.project(Self.db, Self.web), on: holder)
+            try holder.mesh.write("name: p\n" + Self.project(Self.db, Self.web), to: "compose.yaml")
+            let held = try await site.outcome(holder, ["apply"])
+            #expect(!held.isSuccess && held.error.contains("mesh hosts drain \(home.name) --off"), "\(held)")
+            try await site.type(holder, "hosts", "drain", home.name, "--off")
             #expect(try await site.inside("web", "busybox cat /data/rows", from: holder) == "upload")
             #expect(try await site.inside("db", "busybox cat /data/rows", from: holder) == "2")
         }

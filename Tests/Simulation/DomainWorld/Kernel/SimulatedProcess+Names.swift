@@ -62,6 +62,15 @@ extension SimulatedProcess {
         case .link:
             let (source, target): (DiskPlace, Name) = (try find(given.text(0)), try name(given.text(1)))
             try insert(source.inode, as: target)
+        default: return try answerAboutAttributes(call, given)
+        }
+        return 0
+    }
+
+    private func answerAboutAttributes(_ call: InterceptedCall, _ given: CallArguments) throws(Failure)
+        -> Int?
+    {
+        switch call {
         case .chmod:
             let inode: Inode = try find(given.text(0)).inode
             inode.mode = inode.mode & S_IFMT | mode_t(given.int(1))

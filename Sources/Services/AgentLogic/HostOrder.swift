@@ -3,7 +3,7 @@
 import Orders
 import Placement
 
-package struct HostSettings: Equatable {
+package struct HostOrder: Equatable {
     /// A `HostStatus.Duty`, or `PlacementOrder.removedDuty`.
     package var duty: String = HostStatus.Duty.open.rawValue
     package var labels: [String: String] = [:]
