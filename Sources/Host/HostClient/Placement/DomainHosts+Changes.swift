@@ -36,14 +36,14 @@ extension DomainHosts {
     /// - Returns: the new settings.
     @discardableResult
     package func changeHost(
-        _ name: String, keyID: [UInt8]? = nil, _ derive: (inout HostOrder) throws -> Void
-    ) throws -> HostOrder {
+        _ name: String, keyID: [UInt8]? = nil, _ derive: (inout OrderedHostSettings) throws -> Void
+    ) throws -> OrderedHostSettings {
         // A host's own order has no name, so that it survives a change of that name.
         let subjectName: String = scope == .host ? "" : name
         let last: PlacementOrder? = StoredOrders.order(
             PlacementOrder.key(ofHost: subjectName), scope, in: runner.paths)
         let view: VolumeView = try volumeView()
-        var settings = HostOrder(of: name, after: last, view)
+        var settings = OrderedHostSettings(of: name, after: last, view)
         try derive(&settings)
         var entry = BatchEntry(
             .host(subjectName, duty: settings.duty, labels: settings.labels), expecting: last?.subject)

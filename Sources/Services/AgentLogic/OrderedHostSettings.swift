@@ -3,7 +3,7 @@
 import Orders
 import Placement
 
-package struct HostOrder: Equatable {
+package struct OrderedHostSettings: Equatable {
     /// A `HostStatus.Duty`, or `PlacementOrder.removedDuty`.
     package var duty: String = HostStatus.Duty.open.rawValue
     package var labels: [String: String] = [:]
