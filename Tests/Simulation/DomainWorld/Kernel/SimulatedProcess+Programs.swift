@@ -18,6 +18,8 @@ struct StoredBackup {
 extension SimulatedProcess {
     /// - Returns: the program's main function.
     func program(_ given: [String]) -> () -> Int32 {
+        // The simulated project isn't in a repository.
+        if given.first == "git" { return { 128 } }
         var words: ArraySlice<String> = given.dropFirst()
         // These are the options of mesh-launch.
         while let option = words.first, option.hasPrefix("--") {
