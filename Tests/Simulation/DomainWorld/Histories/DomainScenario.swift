@@ -12,12 +12,15 @@ struct DomainStep: CustomStringConvertible {
         case unmount, emptyDisk, emptyDirectory, setDataBack, setHostBack, replaceMachine
         case bootAhead, crash
         case move, drain, drainOff, uncordon, stop, restart, remove, apply, accept, restore
-        case removeHost, backUp, restoreBackup, edit, label, cordon
+        case removeHost, backUp, restoreBackup, restoreProject, edit, label, cordon
 
         /// A quarter of the seeds have these.
         fileprivate static let returns: [Kind] = [.bootAhead, .removeHost, .removeHost]
         /// Only projects with `backup` have these.
         fileprivate static let backups: [Kind] = [.backUp, .restoreBackup, .restoreBackup]
+
+        /// Some seeds get these in addition to their random steps.
+        fileprivate static let additions: [Kind] = [.crash, .restoreProject, .edit, .label, .cordon]
 
         var isCommand: Bool { Kind.allCases.drop { $0 != .move }.contains(self) }
 
@@ -100,8 +103,7 @@ struct DomainScenario: CustomStringConvertible {
         // Each seed leaves half of the kinds out, so that the others meet more often.
         let kinds: [DomainStep.Kind] =
             DomainStep.Kind.allCases.filter {
-                !(DomainStep.Kind.returns + DomainStep.Kind.backups + [.crash, .edit, .label, .cordon])
-                    .contains($0)
+                !(DomainStep.Kind.returns + DomainStep.Kind.backups + DomainStep.Kind.additions).contains($0)
             }
             .filter { $0 == .idle || pick([true, false]) }.flatMap { Array(repeating: $0, count: $0.weight) }
             + (seed % 4 == 0 ? DomainStep.Kind.returns + [.kill, .cut] : [])
@@ -120,6 +122,7 @@ struct DomainScenario: CustomStringConvertible {
             (hasBind ? [.move, .edit, .edit, .edit, .edit] : [])
             + (seed % 5 == 3
                 ? [.cordon, .label, .label, .restore] + (data.backup == nil ? [] : [.restoreBackup]) : [])
+            + (data.backup != nil && (seed % 2 == 1 || seed % 5 == 3) ? [.restoreProject] : [])
         for kind in added {
             steps.insert(step(kind, on: targets), at: kind == .move ? 0 : pick(Array(0..<12)))
         }

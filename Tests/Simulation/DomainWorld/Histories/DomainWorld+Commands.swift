@@ -176,7 +176,8 @@ extension DomainWorld {
         }
     }
 
-    func backUp(on host: DomainMachine) {
+    @discardableResult
+    func backUp(on host: DomainMachine) -> SimulatedProcess {
         type("volume backup", on: host) { hosts in
             for group in try hosts.groups() where group.home == host.name {
                 try ScheduledBackup(group, DomainWorld.paths)?.run(isForced: true)
@@ -189,10 +190,21 @@ extension DomainWorld {
         !scenario.workloads.flatMap(\.spec.placement.conditions).contains { $0.value == host.name }
     }
 
-    /// Restores any one backup of the running project on this host.
+    /// Restores an older backup of the running project on this host.
     func restoreProject(on host: DomainMachine) {
-        guard mayRestore(on: host), !backups.isEmpty else { return }
-        let backup: StoredBackup = backups[number(below: backups.count)]
+        guard mayRestore(on: host) else { return }
+        // The planned interruption is meant for the restore.
+        let planned: Int? = interruption.take()
+        let homes: [String] = host.memory.groups.map(\.home)
+        for _ in 0..<2 where backups.count < 2 {
+            for home in hosts where homes.contains(home.name) && isHeard(home) && !home.isEarlier {
+                finish(backUp(on: home), within: 3)
+            }
+            run(seconds: 2)
+        }
+        interruption = planned
+        guard backups.count > 1, isHeard(host) else { return }
+        let backup: StoredBackup = backups[number(below: backups.count - 1)]
         let command: SimulatedProcess = type(
             "volume restore --backup shop --at \(backup.id)", as: .backup, on: host
         ) {

@@ -56,7 +56,7 @@ extension DomainWorld {
         case .apply: apply(on: host)
         case .accept: accept(volumes[0], on: host)
         case .backUp: backUp(on: host)
-        case .restoreBackup where step.variant % 3 == 2: restoreProject(on: host)
+        case .restoreProject: restoreProject(on: host)
         case .restoreBackup: restoreBackup(of: volumes[step.variant % volumes.count], on: host)
         case .edit: edit(step.variant, on: host)
         case .label: label(other, on: host)
