@@ -67,8 +67,8 @@ struct Drain: Command {
     }
 
     func answer() throws -> CommandOutput {
-        if off { return try giveUp() }
         let hosts = try DomainHosts.needed(options.directories.value)
+        if try off || HostDuty.isGivenUp(host, hosts) { return try giveUp(hosts) }
         let before = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
         let (found, unchecked) = OwnFiles.all(on: host, options.directories.paths)
         for name in unchecked {
@@ -178,11 +178,10 @@ struct Drain: Command {
             + aside.sorted().map { "warning: a volume that an image declares stays on \(host), as \($0)" }
     }
 
-    private func giveUp() throws -> CommandOutput {
-        let hosts = try DomainHosts.needed(options.directories.value)
+    private func giveUp(_ hosts: DomainHosts) throws -> CommandOutput {
         // A host that was given up earlier may still have workloads that wait for it.
         if try !hosts.placed().works.contains(where: { $0.home == host }) {
-            _ = try HostDuty.hostStatus(of: host, hosts)
+            try HostDuty.requireKnown(host, hosts)
         }
         try LostHome.refuseAlive(host, hosts)
         let pairs = stride(from: 0, to: accepted.count, by: 2).map {

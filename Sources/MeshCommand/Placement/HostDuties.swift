@@ -51,7 +51,7 @@ struct Label: Command {
 
     func answer() throws -> CommandOutput {
         let hosts = try DomainHosts.needed(options.directories.value)
-        _ = try HostDuty.hostStatus(of: host, hosts)
+        try HostDuty.requireKnown(host, hosts)
         var changes: [(name: String, value: String?)] = []
         for label in labels {
             let parts = label.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(
@@ -86,9 +86,7 @@ extension HostDuty {
     {
         let hosts = try DomainHosts.needed(options.directories.value)
         // A host that was given up while it was only cut off takes part again by this order.
-        if try !hosts.placed().formerStatuses.contains(where: { $0.host == name }) {
-            _ = try HostDuty.hostStatus(of: name, hosts)
-        }
+        try HostDuty.requireKnown(name, hosts)
         try hosts.changeHost(name) { $0.duty = duty.rawValue }
         let isDone = try hosts.runner.wait(deadline: MonotonicTime.awakeMilliseconds() + 5_000) {
             try hosts.all().contains { $0.hostStatus.host == name && $0.hostStatus.duty == duty }

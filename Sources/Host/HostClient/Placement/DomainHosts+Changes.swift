@@ -43,6 +43,9 @@ extension DomainHosts {
         let last: PlacementOrder? = StoredOrders.order(
             PlacementOrder.key(ofHost: subjectName), scope, in: runner.paths)
         let view: VolumeView = try volumeView()
+        guard keyID != nil || last?.hostKeyID == nil || view.status(of: name) != nil else {
+            throw CommandError("\(name) was removed from the domain", fix: "see mesh hosts")
+        }
         var settings = OrderedHostSettings(of: name, after: last, view)
         try derive(&settings)
         var entry = BatchEntry(

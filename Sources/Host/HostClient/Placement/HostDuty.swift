@@ -17,6 +17,17 @@ package enum HostDuty {
         return host.hostStatus
     }
 
+    /// Whether `mesh hosts drain --off` has given the host up.
+    package static func isGivenUp(_ name: String, _ hosts: DomainHosts) throws -> Bool {
+        try hosts.placed().formerStatuses.contains { $0.host == name }
+            && !hosts.all().contains { $0.hostStatus.host == name }
+    }
+
+    /// Throws unless the host participates in the domain, or was given up.
+    package static func requireKnown(_ name: String, _ hosts: DomainHosts) throws {
+        if try !isGivenUp(name, hosts) { _ = try hostStatus(of: name, hosts) }
+    }
+
     package static func isAlive(_ name: String, _ hosts: DomainHosts) throws -> Bool {
         try hosts.all().contains { $0.hostStatus.host == name && $0.isAlive }
     }

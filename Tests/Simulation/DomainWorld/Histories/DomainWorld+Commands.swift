@@ -106,7 +106,7 @@ extension DomainWorld {
     func label(_ name: String, on host: DomainMachine) {
         let label: String = "label-\(nextNumber())"
         type("hosts label \(name) \(label)=1", as: .label, on: host) { hosts in
-            _ = try HostDuty.hostStatus(of: name, hosts)
+            try HostDuty.requireKnown(name, hosts)
             try hosts.changeHost(name) { $0.labels[label] = "1" }
         }
     }
