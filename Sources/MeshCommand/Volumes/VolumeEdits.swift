@@ -30,12 +30,19 @@ struct VolumeEdits: Command {
     @Flag(help: "Replace the service's files with those of the directory.") var deliver: Bool = false
     @Flag(help: "Keep the service's version of each refused file. The directory is left unchanged.")
     var discard: Bool = false
+    @Option(
+        name: .customLong("file"),
+        help: ArgumentHelp(
+            "With --deliver: also replace a file that is listed as \"differs\". Can be repeated.",
+            valueName: "path"), completion: .file())
+    var files: [String] = []
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
         guard !(deliver && discard) else {
             throw ValidationError("--deliver and --discard cannot be combined")
         }
+        guard deliver || files.isEmpty else { throw ValidationError("--file requires --deliver") }
     }
 
     func answer() throws -> CommandOutput {
@@ -43,7 +50,8 @@ struct VolumeEdits: Command {
         let (bind, mount) = try findBind(paths)
         let edits = BindEdits(bind, paths)
         if discard { return output(try edits.discardBlocked().map { ($0, "discarded") }, bind) }
-        let found: MovedBind.Edits = edits.preview()
+        let chosen: [String] = try files.map { try relativePath($0, in: bind) }
+        let found: MovedBind.Edits = edits.preview(with: chosen)
         let advice = EditAdvice(bind, mount, here: ImageHost.ownName(paths) ?? "")
         guard found.obstacle.isEmpty else { throw advice.refusal(of: found) }
         guard !found.isTooLarge else {
@@ -56,12 +64,13 @@ struct VolumeEdits: Command {
         for file in found.openFiles { states[file] = "in use" }
         for file in found.databases { states[file] = "database" }
         var result: CommandOutput = output(
-            found.files.map { ($0, states[$0] ?? (deliver ? "delivered" : "pending")) }, bind)
+            found.files.map { ($0, states[$0] ?? (deliver ? "delivered" : "pending")) }
+                + found.differing.map { ($0, "differs") }, bind)
         guard deliver else { return result }
         var rest: MovedBind.Edits = found
-        (rest.conflicts, rest.databases) = ([], [])
+        (rest.conflicts, rest.reverted, rest.databases) = ([], [], [])
         guard rest.openFiles.isEmpty else { throw advice.refusal(of: rest) }
-        try edits.deliver(overwrites: true)
+        try edits.overwrite(with: chosen)
         rest.databases = found.databases
         if !rest.databases.isEmpty, case (let what, let fix) = advice.problem(with: rest) {
             result.warning = Table.visible("mesh: \(CommandError(what, fix: fix))") + "\n"
@@ -70,7 +79,20 @@ struct VolumeEdits: Command {
         return result
     }
 
-    private func findBind(_ paths: MeshPaths) throws -> (MovedBind, Mount) {
+    private func relativePath(_ file: String, in bind: MovedBind) throws(CommandError) -> String {
+        let typed: String = MountRoles.whole(file, in: FilePath.resolved("."))
+        // The file itself may be a link, which is delivered as a link.
+        let path: String =
+            FilePath.resolved(FilePath.directory(of: typed)) + "/" + (typed.split(separator: "/").last ?? "")
+        let root: String = FilePath.resolved(bind.directory)
+        guard path.isWithin(path: root), FileStatus(path, followsLink: false)?.isDirectory == false else {
+            throw CommandError(
+                "\(file) is not a file in \(bind.directory)", fix: "use a path that mesh volume edits lists")
+        }
+        return String(path.dropFirst(root.count + 1))
+    }
+
+    private func findBind(_ paths: MeshPaths) throws -> (MovedBind, Mount?) {
         for member in try VolumeGroup.known(paths).flatMap(\.members) {
             let spec: WorkloadSpec = member.spec
             for mount in spec.mounts where mount.role == .data && spec.title(ofVolume: mount.volume) == volume
@@ -78,13 +100,35 @@ struct VolumeEdits: Command {
                 guard let origin = mount.origin, mount.path != nil else { continue }
                 let bind = MovedBind(
                     volume: volume,
-                    directory: try directory.map { MountRoles.whole($0, in: FilePath.resolved(".")) }
-                        ?? usualDirectory(of: mount, origin, spec, paths),
+                    directory: try chosenDirectory ?? usualDirectory(of: mount, origin, spec, paths),
                     home: spec.placement.home, workload: spec.workload)
                 return (bind, mount)
             }
         }
-        throw CommandError("no service has a writable bind \"\(volume)\"", fix: "see mesh volume list")
+        return (try unusedBind(paths), nil)
+    }
+
+    /// A bind that no service has yet: after `mesh down`, or a restore before the first apply.
+    private func unusedBind(_ paths: MeshPaths) throws -> MovedBind {
+        let parts: [String] = volume.split(separator: "/").map(String.init)
+        let copies: VolumeCopies? = try DomainHosts.ofVolumes(paths)?.volumeView().copies(
+            of: [volume], home: "")
+        let owner: String? = copies?.all.first { $0.held == nil }?.host
+        guard parts.count == 2, parts[1].hasPrefix("bind-"),
+            let workload = try? WorkloadName(namespace: parts[0], name: "service"),
+            owner != nil || FileStatus(ManagedVolume(volume, in: paths).directory) != nil
+        else {
+            throw CommandError("no service has a writable bind \"\(volume)\"", fix: "see mesh volume list")
+        }
+        guard let path = try chosenDirectory ?? ProjectNames(paths)?.directory(ofBind: volume) else {
+            throw CommandError(
+                "no service has mounted \(volume) yet", fix: "add the directory with the edits")
+        }
+        return MovedBind(volume: volume, directory: path, home: owner ?? "", workload: workload)
+    }
+
+    private var chosenDirectory: String? {
+        directory.map { MountRoles.whole($0, in: FilePath.resolved(".")) }
     }
 
     private func usualDirectory(

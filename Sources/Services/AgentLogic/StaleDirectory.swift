@@ -70,6 +70,10 @@ package struct MovedBind: Hashable, Sendable {
         package var files: [String] = []
         /// The files that the service has changed too.
         package var conflicts: [String] = []
+        /// The blocked files that were delivered, and of which the home has an earlier version again.
+        package var reverted: [String] = []
+        /// The files without an edit of which the home has another version, or none. They aren't among the `files`.
+        package var differing: [String] = []
         /// The files that belong to a database on the home.
         package var databases: [String] = []
         /// The files that a running service has open for writing, or has mapped.

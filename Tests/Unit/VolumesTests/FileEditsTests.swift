@@ -111,6 +111,7 @@ final class FileEditsTests {
             (postgres, "echo 2 >pg/base/1/78", "pg/base/1/78"),
             (postgres, "rmdir pg/pg_tblspc", "pg/pg_tblspc"),
             (postgres, "echo 16 >pg/PG_VERSION", "pg/PG_VERSION"),
+            (postgres, "echo 7 >pg/postmaster.pid", "pg/postmaster.pid"),
             ("echo MANIFEST-000002 >CURRENT", "echo 2 >000003.log", "000003.log"),
         ])
     func database(_ files: String, _ change: String, _ refused: String) throws {
@@ -142,13 +143,39 @@ final class FileEditsTests {
         var edits = try edits(user: change)
         let inode = try #require(FilePlace(root: top + "/home")?.below("a")?.inode)
         for inodes in [[inode], nil] as [Set<UInt64>?] {
-            edits.inodesInUse = inodes
+            edits.filesInUse.inodes = inodes
             #expect(try review(try FileEdits(canonical: edits.encoded())).openFiles == ["a"])
         }
         try shell("grep -q 1 home/a")
         let maps =
             "1-2 r--s 00000000 fe:10 7   /a b\n3-4 rw-p 00000000 00:00 0\n5-6 rw-s 00000000 00:01 8 /c\n"
         #expect(FilesInUse.mapped(in: Array(maps.utf8), on: ["254:16"]) == [7])
+    }
+
+    @Test("a mounted file keeps its inode, and no mounted path is removed")
+    func mounted() throws {
+        var edits = try edits(user: "echo 2 >a; rm -r sub", home: "ln a ../mounted")
+        edits.filesInUse.mounts = ["a", "sub"]
+        #expect(try review(try FileEdits(canonical: edits.encoded())).openFiles == ["sub"])
+        edits.filesInUse.mounts = ["a"]
+        #expect(try !review(edits).isBlocked)
+        try shell("grep -qx 2 mounted; grep -qx 1 aside/now/a")
+    }
+
+    @Test("a file doesn't replace a directory in which the service has files")
+    func occupiedDirectory() throws {
+        #expect(try conflicts(edits(user: "rm -r sub; echo 2 >sub", home: "echo 3 >sub/own")) == ["sub"])
+        try shell("grep -qx 1 home/sub/b")
+    }
+
+    @Test("an edit that keeps a file's size and time is found")
+    func fixedTime() throws {
+        try shell("mkdir user; echo 1 >user/a; touch -d @1 user/a")
+        let known = try #require(FileState.all(in: top + "/user", known: [:]))
+        try shell("echo 2 >user/a; touch -d @1 user/a")
+        let current = try #require(FileState.all(in: top + "/user", known: known))
+        let edits = FileEdits(from: FileListing(directory: "", usedAt: 0, entries: known), to: current)
+        #expect(edits.edits.map(\.path) == ["a"])
     }
 
     @Test("an emptied directory removes nothing")

@@ -96,6 +96,11 @@ package struct ProjectNames {
         return "\(namespace)/\(MountRoles.volumeName(ofBind: path, in: binds.directory))"
     }
 
+    /// The directory of the writable bind that will have this volume.
+    package func directory(ofBind name: String) -> String? {
+        binds.paths.first { volume(ofBind: $0) == name }
+    }
+
     // MARK: Reading
 
     private static func isEncrypted(_ value: String) -> Bool { value.hasPrefix("ENC[") }

@@ -1,17 +1,19 @@
 // Explains why the edits of a bind can't be delivered, and what the user can do.
 
 import AgentLogic
+import Glibc
 import HostSupport
 import Identity
 import Workloads
 
 package struct EditAdvice {
     private let bind: MovedBind
-    private let mount: Mount
+    /// Nil if no service has the bind yet.
+    private let mount: Mount?
     private let here: String
 
     /// - Parameter here: this host's name; empty on a standalone host.
-    package init(_ bind: MovedBind, _ mount: Mount, here: String) {
+    package init(_ bind: MovedBind, _ mount: Mount?, here: String) {
         (self.bind, self.mount, self.here) = (bind, mount, here)
     }
 
@@ -19,7 +21,7 @@ package struct EditAdvice {
 
     /// The command that puts the data at the user's path again; nil if that path is in another checkout.
     private var moveBack: String? {
-        guard !bind.home.isEmpty, let origin = mount.origin, origin.host == here, !origin.isOptional else {
+        guard !bind.home.isEmpty, let origin = mount?.origin, origin.host == here, !origin.isOptional else {
             return nil
         }
         return "mesh volume move \(bind.volume) \(here)"
@@ -27,8 +29,21 @@ package struct EditAdvice {
 
     /// A file's path inside the container.
     private func inside(_ file: String) -> String {
+        guard let mount else { return file }
         let inner: String = file.isEmpty ? "" : "/" + file
         return mount.target + (inner.hasPrefix(mount.subpath) ? inner.dropFirst(mount.subpath.count) : "")
+    }
+
+    private func sqliteFile(among files: [String]) -> String? {
+        let signature: [UInt8] = Array("SQLite format 3".utf8)
+        return files.lazy.map { $0.hasSuffix("-wal") || $0.hasSuffix("-shm") ? String($0.dropLast(4)) : $0 }
+            .first {
+                let descriptor: Int32 = open(bind.paths(of: [$0]), O_RDONLY | O_NONBLOCK | O_CLOEXEC)
+                guard descriptor >= 0 else { return false }
+                defer { close(descriptor) }
+                var head = [UInt8](repeating: 0, count: signature.count)
+                return read(descriptor, &head, head.count) == head.count && head == signature
+            }
     }
 
     package func refusal(of edits: MovedBind.Edits) -> CommandError {
@@ -40,7 +55,7 @@ package struct EditAdvice {
     package func problem(with edits: MovedBind.Edits) -> (what: String, fix: String) {
         guard edits.obstacle.isEmpty else {
             return (
-                "the edits of \(bind.paths(of: edits.files)) can't reach \(bind.workload): \(edits.obstacle)",
+                "the edits of \(bind.paths(of: edits.files.isEmpty ? [""] : edits.files)) can't reach \(bind.workload): \(edits.obstacle)",
                 "fix the cause" + (moveBack.map { ", or move the data back: \($0)" } ?? "")
             )
         }
@@ -51,20 +66,31 @@ package struct EditAdvice {
                 "list the files with \(command), then add --deliver to replace the service's, or --discard to keep them"
             )
         }
-        if let file = edits.databases.first {
-            let database: String = inside(edits.databases.min { $0.count < $1.count } ?? file)
+        if !edits.reverted.isEmpty, edits.openFiles.isEmpty {
+            return (
+                "\(bind.paths(of: edits.reverted)) was delivered, but \(bind.service) has an earlier version again, as "
+                    + "after a restore or a failover",
+                "deliver your version again with \(command) --deliver, or keep the service's with --discard"
+            )
+        }
+        if !edits.databases.isEmpty {
+            let client: String =
+                sqliteFile(among: edits.databases).map {
+                    "sqlite3 \(ShellWord.quoted(inside($0))) 'STATEMENT'"
+                }
+                ?? "and the database's client"
             return (
                 "\(bind.paths(of: edits.databases)) is an outdated copy of a database, and delivering it would lose "
                     + "the writes of \(bind.service)",
                 "drop the edit with \(command) --discard; then run your statement against the live data, for example "
-                    + "with mesh exec \(bind.workload) sqlite3 \(ShellWord.quoted(database)) 'STATEMENT'"
+                    + "with mesh exec \(bind.workload) \(client)"
                     + (moveBack.map { ", or on this host after \($0)" } ?? "")
             )
         }
         if !edits.openFiles.isEmpty {
             return (
                 "\(bind.paths(of: edits.openFiles)) changed here, but \(bind.service) has its own version open for "
-                    + "writing or mapped",
+                    + "writing, mapped or mounted",
                 "run mesh stop \(bind.workload), and repeat this command; or make the change with mesh exec, and drop "
                     + "the edit with \(command) --discard"
             )
@@ -72,7 +98,8 @@ package struct EditAdvice {
         let file: String = edits.conflicts.first ?? ""
         let place: String = bind.home.isEmpty ? "" : " on \(bind.home)"
         return (
-            "\(bind.paths(of: edits.conflicts)) changed here, and \(bind.workload):\(inside(file)) changed\(place) too",
+            "\(bind.paths(of: edits.conflicts)) changed here, and \(bind.workload):\(inside(file)) changed\(place) too, "
+                + "by the service or from another checkout",
             "keep your version with \(command) --deliver, or the service's with --discard; mesh cp copies either one"
         )
     }

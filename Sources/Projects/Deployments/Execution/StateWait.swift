@@ -80,7 +80,7 @@ struct StateWait {
             let prefix: String =
                 switch change {
                 case .new: ""
-                case .none where isSame: "nothing changed, and "
+                case .none where isSame: state.hasOtherFiles ? "" : "nothing changed, and "
                 case .live(let keys): "took over \(keys.joined(separator: ", ")), and "
                 case .none, .kept, .restart: "was changed, and "
                 }
@@ -93,7 +93,9 @@ struct StateWait {
             try !formerProcesses.isEmpty
             && !formerProcesses.isDisjoint(with: hosts.runner.runningProcesses()[name] ?? [])
         switch change {
-        case .none where keepsRunning: outcomes.add(name, "runs, and nothing changed", on: instances.hosts)
+        case .none where keepsRunning:
+            outcomes.add(
+                name, state.hasOtherFiles ? "runs" : "runs, and nothing changed", on: instances.hosts)
         case .live(let keys) where keepsRunning, .kept(let keys) where keepsRunning:
             outcomes.add(name, "took over \(keys.joined(separator: ", "))", on: instances.hosts)
         default:

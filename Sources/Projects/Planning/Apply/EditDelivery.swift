@@ -61,8 +61,9 @@ struct EditDelivery {
     private func deliver(_ edits: MovedBind.Edits, of bind: MovedBind, _ mount: Mount) throws(PlanRefusal) {
         draft.plan.notes += warnings(
             about: edits, of: bind, mount, isNew: draft.facts[scope]?.orders[bind.workload] == nil)
+        if !(edits.files + edits.differing).isEmpty { draft.volumesWithOtherFiles.insert(bind.volume) }
         // The wait for a service whose home is down fails by itself, and must not block the project's other services.
-        if edits.isFirst, !edits.obstacle.isEmpty { return }
+        if edits.isUncompared { return }
         guard edits.obstacle.isEmpty, (edits.conflicts + edits.databases + edits.openFiles).isEmpty else {
             throw .blockedEdits(edits, of: bind, mount)
         }
@@ -90,11 +91,21 @@ struct EditDelivery {
                     + " \(MovedBind.Edits.filesMaximum) files; copy them with mesh cp FILE \(bind.workload):\(mount.target)"
             )
         }
-        if edits.isFirst, !edits.obstacle.isEmpty {
+        if !edits.differing.isEmpty {
+            lines.append(
+                "note: \(bind.paths(of: edits.differing)) differs from the files of \(bind.service), which the service,"
+                    + " a restore or another checkout has changed; see mesh volume edits \(bind.volume)")
+        }
+        if edits.isUncompared {
             lines.append(
                 "warning: the files in \(bind.directory) may differ from those of \(bind.service), and were not delivered: "
                     + edits.obstacle)
         }
         return lines
     }
+}
+
+extension MovedBind.Edits {
+    /// Whether the home couldn't compare its files, while no file is known to be edited.
+    fileprivate var isUncompared: Bool { !obstacle.isEmpty && (isFirst || files.isEmpty) }
 }

@@ -311,6 +311,7 @@ struct Rollout {
             step.fallback != nil || step.change.needsStart && step.change != .new && step.scope == .domain
         state.awaitsHealth = step.scope == .domain
         state.endsFallback = step.fallback != nil
+        state.hasOtherFiles = !draft.volumesWithOtherFiles.isDisjoint(with: step.spec.volumes)
         if draft.defect != .skipsHealthWait {
             state.follow(
                 options.lifecycle, for: step.spec,

@@ -271,7 +271,7 @@ struct LifecyclePlanner {
         let specs: [WorkloadSpec] = Need.sorted(
             names.compactMap { draft.spec(of: $0, in: scope).map(withAllNeeds) }
         ) { $0 }
-        try EditDelivery(draft, scope).add(for: specs) { _ in options.checkout }
+        try EditDelivery(draft, scope).add(for: specs, checkout: checkout)
         for spec in specs { try refuseMovedProject(of: spec, in: scope) }
         let starting: Set<WorkloadName> = awaited.union(names)
         var orders: [PlannedOrder] = []
@@ -288,7 +288,7 @@ struct LifecyclePlanner {
                     spec.needs = draft.reachable(withAllNeeds(spec).needs, starting: starting)
                 }
                 if part == name {
-                    spec = try EditedFiles(draft, scope, checkout: options.checkout).refreshed(spec)
+                    spec = try EditedFiles(draft, scope, checkout: checkout(of: spec)).refreshed(spec)
                 }
                 let next: UInt64 = part == name && startsNewTurn(spec, isStopped) ? turn + 1 : turn
                 var order = PlannedOrder(part, .run(spec, isStopped: false, turn: next), because: "start")
@@ -300,6 +300,13 @@ struct LifecyclePlanner {
         draft.place(orders, in: scope)
         let all: [WorkloadSpec] = facts.specs
         for spec in specs { draft.addWaits(for: spec, in: scope, .restarted, options, among: all) }
+    }
+
+    /// The directory of a service's edited files. As with docker, a namesake can't replace the directory that was applied.
+    private func checkout(of spec: WorkloadSpec) -> String? {
+        options.checkout.map {
+            $0 != spec.sourceDirectory && draft.exists(spec.source) ? spec.sourceDirectory : $0
+        }
     }
 
     /// After a rename of the project's directory, a restart would stop the service, and then miss its binds.

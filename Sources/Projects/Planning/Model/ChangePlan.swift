@@ -151,6 +151,8 @@ package struct AwaitedState {
     package internal(set) var isFirstStart: Bool = false
     /// The directories of a new workload's binds that the user has removed, or that never existed.
     package internal(set) var newDirectories: [String] = []
+    /// Whether a bind gets edits or differs from the user's directory, so that "nothing changed" would mislead.
+    package internal(set) var hasOtherFiles: Bool = false
     /// The workloads that may get another home if theirs refuses them; empty if this one may not.
     package internal(set) var movable: Set<WorkloadName> = []
 

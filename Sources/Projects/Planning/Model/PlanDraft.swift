@@ -15,6 +15,8 @@ final class PlanDraft {
     let facts: DomainFacts
     let defect: PlannerDefect
     var plan = ChangePlan()
+    /// The binds whose directory on this host differs from the service's files.
+    var volumesWithOtherFiles: Set<String> = []
     private(set) var openQuestions: [PlanQuestion] = []
     private var asked: Set<PlanQuestion> = []
     private var planned: [OrderScope: [WorkloadName: PlacementOrder.Subject]] = [:]

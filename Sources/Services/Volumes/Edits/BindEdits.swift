@@ -5,6 +5,10 @@
 //   A `FileListing` records the directory as it was when the data left it, or at the last delivery. Each difference from that
 //   record is an edit. A directory without a record is compared with the home's files instead: nothing is removed, and each file
 //   that differs is a conflict, which only the user can decide.
+//
+//   The other files are compared with the home's too, because a restore, a failover or another checkout may have changed them
+//   there. A file that has gone back to a version from before its delivery is a conflict. Other differences are only reported,
+//   since they are usually the service's own writes.
 
 import AgentLogic
 import HostClient
@@ -37,7 +41,9 @@ package struct BindEdits {
         let found: FileListing? = own ?? FileListing.stored(ofCheckout: bind, paths)
         (isCheckout, isFirst) = (own == nil, found == nil)
         let record: FileListing = found ?? FileListing(directory: bind.directory, usedAt: 0, entries: [:])
-        guard let known = record.entries, let entries = FileState.all(in: bind.directory, known: known) else {
+        guard let known = record.entries,
+            let entries = FileState.all(in: bind.directory, known: known, isCheckout: isCheckout)
+        else {
             isTooLarge = true
             return
         }
@@ -47,13 +53,16 @@ package struct BindEdits {
     private var isHome: Bool { bind.home.isEmpty || bind.home == ImageHost.ownName(paths) }
 
     /// Changes nothing, here or on the home.
-    package func preview() -> MovedBind.Edits {
+    ///
+    /// - Parameter chosen: files that count as edits even if the user hasn't changed them.
+    package func preview(with chosen: [String] = []) -> MovedBind.Edits {
         var result = MovedBind.Edits()
         result.isTooLarge = isTooLarge
         guard let listing else { return result }
         var edits = FileEdits(from: listing, to: current)
         (result.isFirst, result.isCleared) = (isFirst, edits.isCleared)
         do {
+            (result.reverted, result.differing) = try compare(addingTo: &edits, chosen: chosen)
             let review: EditReview = try review(&edits)
             (result.conflicts, result.databases) = (review.conflicts, review.databases)
             result.openFiles = review.openFiles
@@ -63,33 +72,33 @@ package struct BindEdits {
         return result
     }
 
-    /// - Parameter overwrites: whether conflicts are decided for the user's files. Edits of databases then stay pending, and
-    ///   don't block the others.
-    package func deliver(overwrites: Bool = false) throws {
+    /// Delivers all edits, or none if any is blocked.
+    package func deliver() throws {
         guard let listing, case var edits = FileEdits(from: listing, to: current), !edits.edits.isEmpty else {
             return
         }
-        var settled: [FileEdits.Edit] = edits.edits
-        let first: EditReview = try review(&edits)
-        if overwrites, first.openFiles.isEmpty {
-            guard first.isComplete else { throw earlierHome }
-            let (conflicts, databases) = (Set(first.conflicts), Set(first.databases))
-            settled.removeAll { databases.contains($0.path) }
-            edits.edits = edits.edits.filter { !databases.contains($0.path) }.map {
-                conflicts.contains($0.path)
-                    ? FileEdits.Edit(path: $0.path, before: nil, after: $0.after, isKnown: false) : $0
-            }
-            edits.usedAt = .max
-        } else {
-            try refuseIfBlocked(first)
+        let all: [FileEdits.Edit] = edits.edits
+        try refuseIfBlocked(try review(&edits))
+        try write(edits)
+        try record(all, areDelivered: true)
+    }
+
+    /// Delivers the edits, and decides each conflict for the user's file. Edits of databases stay pending.
+    package func overwrite(with chosen: [String] = []) throws {
+        guard let listing, case var edits = FileEdits(from: listing, to: current) else { return }
+        _ = try compare(addingTo: &edits, chosen: chosen)
+        let all: [FileEdits.Edit] = edits.edits
+        let found: EditReview = try review(&edits)
+        guard found.isComplete else { throw earlierHome }
+        if !found.openFiles.isEmpty { try refuseIfBlocked(found) }
+        let (conflicts, databases) = (Set(found.conflicts), Set(found.databases))
+        edits.edits = edits.edits.filter { !databases.contains($0.path) }.map {
+            conflicts.contains($0.path)
+                ? FileEdits.Edit(path: $0.path, before: nil, after: $0.after, isKnown: false) : $0
         }
-        if !edits.edits.isEmpty {
-            try refuseLarge(edits)
-            try addContent(to: &edits)
-            edits.isTrial = false
-            try refuseIfBlocked(try send(edits))
-        }
-        try record(settled)
+        edits.usedAt = .max
+        try write(edits)
+        try record(all.filter { !databases.contains($0.path) }, areDelivered: true)
     }
 
     /// Keeps the service's version of each blocked file. Without a record of the directory, all of its files count as blocked.
@@ -97,14 +106,43 @@ package struct BindEdits {
     /// - Returns: the paths of the discarded edits.
     package func discardBlocked() throws -> [String] {
         guard let listing, case var edits = FileEdits(from: listing, to: current) else { return [] }
+        _ = try compare(addingTo: &edits, chosen: [])
         let all: [FileEdits.Edit] = edits.edits
         let review: EditReview = try review(&edits)
         let blocked = Set(review.conflicts + review.databases + review.openFiles)
-        try record(all.filter { isFirst || blocked.contains($0.path) })
+        try record(all.filter { isFirst || blocked.contains($0.path) }, areDelivered: false)
         return edits.edits.map(\.path).filter { isFirst || blocked.contains($0) }
     }
 
     // MARK: Steps
+
+    /// Compares the files without an edit with the home's, and adds the reverted and the chosen files to the edits.
+    ///
+    /// - Returns: the reverted files, and the other files that differ. The outdated files of databases are in neither list.
+    private func compare(addingTo edits: inout FileEdits, chosen: [String]) throws -> (
+        reverted: [String], differing: [String]
+    ) {
+        guard let listing, !edits.isCleared else { return ([], []) }
+        let paths: Set<String> = Set(current.keys).union(listing.deliveries.keys)
+            .subtracting(edits.edits.map(\.path)).filter { current[$0]?.kind != .directory }
+        guard !paths.isEmpty else { return ([], []) }
+        let review: EditReview = try send(FileEdits(comparing: Array(paths), in: current))
+        let differing: [String] = (review.conflicts + review.openFiles).sorted()
+        let reverted: [String] = differing.filter { path in
+            review.times[path].map { $0 < listing.deliveries[path] ?? .min } == true
+        }
+        let added: Set<String> = Set(differing + review.databases).intersection(chosen).union(reverted)
+        edits.edits += FileEdits(comparing: Array(added), in: current).edits
+        return (reverted, differing.filter { !added.contains($0) })
+    }
+
+    private func write(_ reviewed: FileEdits) throws {
+        guard case var edits = reviewed, !edits.edits.isEmpty else { return }
+        try refuseLarge(edits)
+        try addContent(to: &edits)
+        edits.isTrial = false
+        try refuseIfBlocked(try send(edits))
+    }
 
     /// Asks the home about the edits. Without a record of the directory, the files that the home already has are dropped.
     private func review(_ edits: inout FileEdits) throws -> EditReview {
@@ -165,11 +203,16 @@ package struct BindEdits {
     }
 
     /// Updates the listing, so that these edits are no longer pending.
-    private func record(_ edits: [FileEdits.Edit]) throws {
+    private func record(_ edits: [FileEdits.Edit], areDelivered: Bool) throws {
         guard var listing else { return }
+        let now: Int? = areDelivered ? Int(WallTime.current().milliseconds) * 1_000_000 : nil
         for edit in edits {
             listing.entries?[edit.path] = edit.after
             listing.edited.remove(edit.path)
+            listing.deliveries[edit.path] = (edit.after ?? edit.before)?.kind == .directory ? nil : now
+        }
+        if listing.deliveries.count > MovedBind.Edits.filesMaximum {
+            listing.deliveries = listing.deliveries.filter { current[$0.key] != nil }
         }
         try listing.write(for: bind.volume, isCheckout: isCheckout, paths)
     }

@@ -27,7 +27,7 @@ struct DatabaseFiles {
     /// The text files that a database writes into its own directory.
     private static let textPrefixes: [String] = [
         "PG_VERSION", "backup_label", "tablespace_map", "CURRENT", "MANIFEST-", "WiredTiger", "db.opt",
-        "meta.json",
+        "meta.json", "postmaster.",
     ]
     private static let configEndings: [String] = [
         ".conf", ".cnf", ".cfg", ".ini", ".yaml", ".yml", ".toml", ".json", ".xml", ".env", ".pem", ".crt",

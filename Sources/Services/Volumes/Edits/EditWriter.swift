@@ -3,6 +3,7 @@
 import Glibc
 import HostClient
 import HostSupport
+import Identity
 import Placement
 import Primitives
 import SystemIO
@@ -12,6 +13,8 @@ package struct EditWriter {
     private let root: FilePlace
     /// The directory that keeps the former versions of replaced and removed files.
     private let aside: String
+    /// The paths whose programs wouldn't see another file of that name.
+    private let mounts: Set<String>
 
     /// - Returns: an encoded `EditReview`.
     package static func run(_ bytes: [UInt8], on volume: ManagedVolume, _ paths: MeshPaths) throws -> [UInt8]
@@ -26,7 +29,7 @@ package struct EditWriter {
                     fix: "see mesh ps")
             }
             var edits = try FileEdits(canonical: bytes)
-            edits.inodesInUse = FilesInUse.inodes(of: volume, paths)
+            edits.filesInUse = FilesInUse(of: volume, paths)
             let worker = try SnapshotWorker(["edit", volume.directory, volume.placeForEditedFiles])
             try worker.stream.send(edits.encoded())
             switch try HostMessage(canonical: worker.stream.receive(atMost: HostMessage.bytesMaximum)) {
@@ -56,7 +59,7 @@ package struct EditWriter {
                 "replacing \(path) would lose the service's writes", fix: "upgrade this host for details")
         }
         guard !review.isBlocked, !edits.isTrial else { return review }
-        let writer = EditWriter(root: root, aside: aside)
+        let writer = EditWriter(root: root, aside: aside, mounts: edits.filesInUse.mounts.union([""]))
         for edit in edits.edits { try writer.write(edit) }
         return review
     }
@@ -64,6 +67,7 @@ package struct EditWriter {
     private static func review(_ edits: FileEdits, in root: FilePlace) -> EditReview {
         var (review, databases) = (EditReview(), DatabaseFiles(in: root))
         let new = Set(edits.edits.filter { $0.after?.kind == .directory }.map(\.path))
+        let removed = Set(edits.edits.filter { $0.after == nil }.map(\.path))
         for edit in edits.edits {
             guard let place = root.below(edit.path) else {
                 // The service has removed or replaced a directory above the file.
@@ -76,20 +80,47 @@ package struct EditWriter {
                 }
                 continue
             }
-            let current: FileState? = FileState(place.name, in: place.parent)
+            let current: FileState? = edit.currentState(at: place)
             if current.map({ edit.after?.hasContent(of: $0) == true }) ?? (edit.after == nil) {
                 review.unchanged.append(edit.path)
             } else if databases.contains(edit.path) {
                 review.databases.append(edit.path)
-            } else if current?.kind == .file,
-                place.inode.map({ edits.inodesInUse?.contains($0) ?? true }) == true
-            {
+            } else if isInUse(edit, current, at: place, edits.filesInUse) {
                 review.openFiles.append(edit.path)
-            } else if edits.isConflict(edit, with: current) {
+                review.times[edit.path] = current?.modified
+            } else if edits.isConflict(edit, with: current)
+                || edit.after != nil && current?.kind == .directory
+                    && hasEntries(place, at: edit.path, besides: removed)
+            {
                 review.conflicts.append(edit.path)
+                review.times[edit.path] = current?.modified
             }
         }
         return review
+    }
+
+    /// A mounted file can be overwritten in place, but no mounted path can be removed or replaced.
+    private static func isInUse(
+        _ edit: FileEdits.Edit, _ current: FileState?, at place: FilePlace, _ files: FilesInUse
+    ) -> Bool {
+        if !edit.path.isEmpty, files.mounts.contains(edit.path), current?.kind != edit.after?.kind {
+            return true
+        }
+        return current?.kind == .file && place.inode.map { files.inodes?.contains($0) ?? true } == true
+    }
+
+    /// Whether a directory keeps an entry after these removals, so that no file can take its place.
+    private static func hasEntries(_ place: FilePlace, at path: String, besides removed: Set<String>) -> Bool
+    {
+        guard let directory = place.parent.child(place.name),
+            let names = try? SnapshotScan.names(in: directory.descriptor)
+        else { return true }
+        return names.map { String(decoding: $0, as: UTF8.self) }.contains { name in
+            let inner: String = "\(path)/\(name)"
+            return !removed.contains(inner)
+                || FileState(name, in: directory, hashes: false)?.kind == .directory
+                    && place.below(name).map { hasEntries($0, at: inner, besides: removed) } != false
+        }
     }
 
     private func write(_ edit: FileEdits.Edit) throws {
@@ -100,7 +131,7 @@ package struct EditWriter {
         }
         guard let place = root.below(edit.path) else { return try check(edit.after == nil ? 0 : -1) }
         let (parent, name): (Int32, String) = (place.parent.descriptor, place.name)
-        let current: FileState? = FileState(name, in: place.parent)
+        let current: FileState? = edit.currentState(at: place)
         if let current, current.kind != edit.after?.kind {
             guard !edit.path.isEmpty else { return }
             // A directory in which the service has files of its own stays.
@@ -116,7 +147,7 @@ package struct EditWriter {
                 if current?.kind != .directory { try check(mkdirat(parent, name, 0o700)) }
             } else if current?.hasContent(of: after) != true {
                 if let current, current.kind == after.kind { try setAside(edit.path, place, current) }
-                try replace(place, with: edit.content, after, isMounted: edit.path.isEmpty, check)
+                try replace(place, with: edit.content, after, isMounted: mounts.contains(edit.path), check)
             }
             if after.kind != .link, let file = place.parent.child(name) {
                 try check(fchmod(file.descriptor, after.permissions))
@@ -126,7 +157,7 @@ package struct EditWriter {
         try check(fsync(parent))
     }
 
-    /// - Parameter isMounted: whether the volume is this one file, whose programs wouldn't see another file of its name.
+    /// - Parameter isMounted: whether the file is overwritten in place.
     private func replace(
         _ place: FilePlace, with content: [UInt8], _ state: FileState, isMounted: Bool,
         _ check: (Int32) throws -> Void
@@ -134,6 +165,8 @@ package struct EditWriter {
         let parent: Int32 = place.parent.descriptor
         let draft: String = isMounted ? place.name : ".mesh-edit"
         if !isMounted { unlinkat(parent, draft, 0) }
+        // A failed write must not leave its draft among the service's files.
+        defer { if !isMounted { unlinkat(parent, draft, 0) } }
         if state.kind == .link {
             try check(symlinkat(content.terminated, parent, draft))
         } else {
@@ -163,8 +196,8 @@ package struct EditWriter {
             else { throw DiskSpace.failure(target) }
             target += "/" + name
         }
-        // A volume that is a single file is overwritten in place, and a user's directory may lie on another disk.
-        if path.isEmpty || linkat(place.parent.descriptor, place.name, AT_FDCWD, target, 0) != 0 {
+        // A mounted file is overwritten in place, and a user's directory may lie on another disk.
+        if mounts.contains(path) || linkat(place.parent.descriptor, place.name, AT_FDCWD, target, 0) != 0 {
             try copy(place, state, to: target)
         }
         guard Durable.syncName(target) else { throw DiskSpace.failure(target) }
@@ -184,5 +217,15 @@ package struct EditWriter {
             try copy.write(try source.read(min(step, state.size - offset), at: offset), at: offset)
         }
         guard fsync(copy.descriptor) == 0 else { throw DiskSpace.failure(target) }
+    }
+}
+
+extension FileEdits.Edit {
+    /// The state of the home's file. The file is hashed if the user's versions are, so that they can be compared.
+    fileprivate func currentState(at place: FilePlace) -> FileState? {
+        let hashed: [Int] = [before, after].compactMap { $0 }.filter { !$0.hash.isEmpty }.map(\.size)
+        let limit: Int = max(FileState.hashedBytesMaximum, min(hashed.max() ?? 0, Limits.editedBytesMaximum))
+        // A comparison of a whole directory reads only the files whose size or time differs.
+        return FileState(place.name, in: place.parent, known: before == after ? after : nil, upTo: limit)
     }
 }

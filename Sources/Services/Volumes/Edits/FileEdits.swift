@@ -25,8 +25,8 @@ struct FileEdits: Equatable {
     var isTrial: Bool = true
     /// Whether the sender reads all fields of an `EditReview`. Earlier releases read only the conflicts.
     var readsReview: Bool = true
-    /// The inodes of `FilesInUse`, which the home adds for its worker; nil if they are unknown.
-    var inodesInUse: Set<UInt64>? = []
+    /// The home adds these for its worker.
+    var filesInUse = FilesInUse()
     private(set) var isCleared: Bool = false
 
     init(from listing: FileListing, to current: [String: FileState]) {
@@ -49,6 +49,11 @@ struct FileEdits: Equatable {
         }
     }
 
+    /// A trial that reports each of these files as blocked if the home has another version.
+    init(comparing paths: [String], in current: [String: FileState]) {
+        edits = paths.sorted().map { Edit(path: $0, before: current[$0], after: current[$0]) }
+    }
+
     /// Whether the service has changed the file too, and in another way.
     func isConflict(_ edit: Edit, with current: FileState?) -> Bool {
         guard let current else { return edit.before != nil && edit.after != nil }
@@ -65,9 +70,10 @@ struct FileEdits: Equatable {
                 .bytes($0.content),
             ])
         }
-        let inodes: CBOR = inodesInUse.map { .array($0.sorted().map { .unsigned($0) }) } ?? .null
+        let inodes: CBOR = filesInUse.inodes.map { .array($0.sorted().map { .unsigned($0) }) } ?? .null
         return CBOR.array([
             .array(items), .unsigned(UInt64(clamping: usedAt)), .bool(isTrial), .bool(readsReview), inodes,
+            .texts(filesInUse.mounts.sorted()),
         ]).encoded()
     }
 
@@ -83,8 +89,9 @@ struct FileEdits: Equatable {
         }
         (usedAt, isTrial) = try (Int(clamping: fields.unsigned(1)), fields.bool(2))
         readsReview = fields.isTrue(3)
-        guard fields.count > 4 else { return }
-        inodesInUse = (try? fields.array(4)).map { Set($0.compactMap(\.asUnsigned)) }
+        guard fields.count > 5 else { return }
+        filesInUse.inodes = (try? fields.array(4)).map { Set($0.compactMap(\.asUnsigned)) }
+        filesInUse.mounts = Set(try fields.texts(5))
     }
 }
 
@@ -96,13 +103,16 @@ struct EditReview: Equatable {
     var openFiles: [String] = []
     /// The files that already have the edited content.
     var unchanged: [String] = []
+    /// The modification times of the home's files among the conflicts and the open files.
+    var times: [String: Int] = [:]
     /// False for the answer of an earlier release, which has only the conflicts.
     private(set) var isComplete: Bool = true
 
     var isBlocked: Bool { !(conflicts.isEmpty && databases.isEmpty && openFiles.isEmpty) }
 
     func encoded() -> [UInt8] {
-        CBOR.array([conflicts, databases, openFiles, unchanged].map { .texts($0) }).encoded()
+        let lists: [CBOR] = [conflicts, databases, openFiles, unchanged].map { .texts($0) }
+        return CBOR.array(lists + [.members(times) { .unsigned(UInt64(clamping: $0)) }]).encoded()
     }
 }
 
@@ -110,9 +120,10 @@ extension EditReview {
     init(canonical bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "edit review", atLeast: 1)
         conflicts = try fields.texts(0)
-        isComplete = fields.count > 3
+        isComplete = fields.count > 4
         if isComplete {
             (databases, openFiles, unchanged) = try (fields.texts(1), fields.texts(2), fields.texts(3))
+            times = try fields.members(4, "times") { $0.asUnsigned.map(Int.init(clamping:)) }
         }
     }
 }

@@ -24,6 +24,8 @@ struct FileListing: Equatable {
     var entries: [String: FileState]?
     /// Files that were edited before the listing was made, and whose earlier state is unknown.
     var edited: Set<String> = []
+    /// The time of each file's last delivery from this directory, in nanoseconds since 1970.
+    var deliveries: [String: Int] = [:]
 
     private static func file(for volume: String, _ paths: MeshPaths) -> String {
         "\(paths.originsDirectory)/\(volume)"
@@ -84,6 +86,7 @@ struct FileListing: Equatable {
         CBOR.array([
             .text(directory), markerID.map { .unsigned($0) } ?? .null, .unsigned(UInt64(clamping: usedAt)),
             .texts(edited.sorted()), entries.map { .members($0) { $0.item } } ?? .null,
+            .members(deliveries) { .unsigned(UInt64(clamping: $0)) },
         ]).encoded()
     }
 }
@@ -96,6 +99,7 @@ extension FileListing {
             usedAt: Int(clamping: fields.unsigned(2)))
         edited = Set(try fields.texts(3))
         entries = try? fields.members(4, "files") { try? FileState($0) }
+        deliveries = (try? fields.members(5, "deliveries") { $0.asUnsigned.map(Int.init(clamping:)) }) ?? [:]
     }
 
     /// The stored listing, or one that is made now. Nil if the directory isn't known to have held the volume.

@@ -10,8 +10,8 @@ import SystemIO
 struct FileState: Equatable {
     enum Kind: UInt64 { case file, link, directory }
 
-    /// Larger files are compared by their sizes and times.
-    private static let hashedBytesMaximum: Int = 1 << 20
+    /// Larger files are usually compared by their sizes and times.
+    static let hashedBytesMaximum: Int = 1 << 20
 
     let kind: Kind
     let permissions: UInt32
@@ -47,8 +47,13 @@ extension FileState {
 
     /// Nil for a missing entry, and for sockets, pipes and devices.
     ///
-    /// - Parameter known: an earlier state, whose hash holds if the size and the time are the same.
-    init?(_ name: String, in parent: CopiedFile, known: FileState? = nil, hashes: Bool = true) {
+    /// - Parameters:
+    ///   - known: an earlier state, whose hash holds if the size and the time are the same.
+    ///   - limit: the size of the largest file that is hashed.
+    init?(
+        _ name: String, in parent: CopiedFile, known: FileState? = nil, hashes: Bool = true,
+        upTo limit: Int = hashedBytesMaximum
+    ) {
         var status = stat()
         let kinds: [mode_t: Kind] = [S_IFREG: .file, S_IFLNK: .link, S_IFDIR: .directory]
         guard fstatat(parent.descriptor, name, &status, AT_SYMLINK_NOFOLLOW) == 0,
@@ -59,7 +64,7 @@ extension FileState {
             modified: status.st_mtim.tv_sec &* 1_000_000_000 &+ status.st_mtim.tv_nsec)
         if let known, hasContent(of: known) {
             hash = known.hash
-        } else if hashes, kind != .directory, size <= FileState.hashedBytesMaximum {
+        } else if hashes, kind != .directory, size <= limit {
             hash = content(name, in: parent).map { BLAKE2b.hash($0, count: 16) } ?? []
         }
     }
@@ -75,9 +80,15 @@ extension FileState {
     }
 
     /// All entries by their relative paths; a single file has the empty path. Nil if there are too many.
-    static func all(in path: String, known: [String: FileState]) -> [String: FileState]? {
+    ///
+    /// - Parameter isCheckout: whether large files are hashed too, since their times differ from those of the home's files.
+    static func all(in path: String, known: [String: FileState], isCheckout: Bool = false) -> [String:
+        FileState]?
+    {
+        var largeBytesLeft: Int = isCheckout ? Limits.editedBytesMaximum : 0
+        var limit: Int { max(hashedBytesMaximum, largeBytesLeft) }
         guard let place = FilePlace(root: path),
-            let top = FileState(place.name, in: place.parent, known: known[""])
+            let top = FileState(place.name, in: place.parent, upTo: limit)
         else {
             return [:]
         }
@@ -91,10 +102,15 @@ extension FileState {
             for case let name? in names.lazy.map({ String(validating: $0, as: UTF8.self) })
             where entries.count <= MovedBind.Edits.filesMaximum {
                 let hashes: Bool = hashed < Limits.editedBytesMaximum
-                guard let state = FileState(name, in: directory, known: known[prefix + name], hashes: hashes)
+                // Archives with fixed times can change a small file without changing its size or time.
+                let former: FileState? = known[prefix + name].flatMap {
+                    hashes && $0.size <= hashedBytesMaximum ? nil : $0
+                }
+                guard let state = FileState(name, in: directory, known: former, hashes: hashes, upTo: limit)
                 else { continue }
                 entries[prefix + name] = state
-                hashed += state.hash.isEmpty ? 0 : state.size
+                let bytes: Int = state.hash.isEmpty ? 0 : state.size
+                if bytes > hashedBytesMaximum { largeBytesLeft -= bytes } else { hashed += bytes }
                 if state.kind == .directory { visit(directory.child(name), prefix + name + "/") }
             }
         }

@@ -1,32 +1,44 @@
-// The files of a volume that its running services have open for writing, or have mapped.
+// The files of a volume that its running services have open for writing, have mapped, or have mounted by themselves.
 
 import Glibc
 import HostSupport
 import SystemIO
 import Workloads
 
-enum FilesInUse {
-    /// Their inode numbers; nil if the kernel doesn't report them.
-    static func inodes(of volume: ManagedVolume, _ paths: MeshPaths) -> Set<UInt64>? {
+struct FilesInUse: Equatable {
+    /// The files that are open for writing or mapped; nil if the kernel doesn't report them.
+    var inodes: Set<UInt64>? = []
+    /// The relative paths of the files and directories that are mounted. A mount keeps its inode if the path gets another.
+    var mounts: Set<String> = []
+}
+
+extension FilesInUse {
+    init(of volume: ManagedVolume, _ paths: MeshPaths) {
         let processes: [pid_t] = VolumeWriters(of: [volume.title], in: paths, withReaders: true).processes()
-        guard !processes.isEmpty else { return [] }
+        guard !processes.isEmpty else { return }
         // An inode number identifies a file only together with its device.
         let directory: String = FilePath.resolved(volume.directory)
         let table: [MountTable.Entry] = MountTable.current()
         let above: [MountTable.Entry] = table.filter { $0.point == "/" || directory.isWithin(path: $0.point) }
         let depth: Int = above.map(\.point.count).max() ?? 0
+        let holder: MountTable.Entry? = above.last { $0.point.count == depth }
         let devices = Set(
             (above.filter { $0.point.count == depth } + table.filter { $0.point.isWithin(path: directory) })
                 .map(\.device))
-        var inodes: Set<UInt64> = []
+        // The source of a mount is a path from the top of its file system.
+        let top: [Substring] =
+            (holder?.root ?? "").split(separator: "/") + directory.dropFirst(depth).split(separator: "/")
         for process in processes {
-            let own: [MountTable.Entry] = MountTable.parse(read("mountinfo", of: process))
-            let mounts = Set(own.filter { devices.contains($0.device) }.compactMap { UInt64($0.id) })
-            guard let written = OpenFiles.written(by: [process], onMounts: mounts) else { return nil }
-            inodes.formUnion(written)
-            inodes.formUnion(mapped(in: read("maps", of: process), on: devices))
+            let own: [MountTable.Entry] = MountTable.parse(FilesInUse.read("mountinfo", of: process)).filter {
+                devices.contains($0.device)
+            }
+            for source in own.map({ $0.root.split(separator: "/") }) where source.starts(with: top) {
+                mounts.insert(source.dropFirst(top.count).joined(separator: "/"))
+            }
+            let written = OpenFiles.written(by: [process], onMounts: Set(own.compactMap { UInt64($0.id) }))
+            let mapped: [UInt64] = FilesInUse.mapped(in: FilesInUse.read("maps", of: process), on: devices)
+            inodes = written.flatMap { inodes?.union($0).union(mapped) }
         }
-        return inodes
     }
 
     /// Reads lines of the form `7f…-7f… rw-s 00000000 fe:00 1234 /path`.

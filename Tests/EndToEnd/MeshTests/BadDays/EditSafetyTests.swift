@@ -47,13 +47,84 @@ struct EditSafetyTests {
             try await site.shell(a, "echo 2 >data/rows; echo >>data/busybox")
             let refused = try await refusal(site, a, "up", "-d")
             #expect(
-                refused.contains("data/busybox, ") && refused.contains("open for writing or mapped"),
+                refused.contains("data/busybox, ") && refused.contains("open for writing, mapped"),
                 "\(refused)")
             _ = try await refusal(site, a, "volume", "edits", "./data", "--deliver")
             try await site.type(a, "stop", "db")
             try await site.type(a, "up", "-d")
             #expect(try await site.inside("db", "echo $(busybox cat /db/rows /db/read)", from: a) == "2 2")
             #expect(try await site.shell(b, "cat \(b.mesh.state)/volumes/p/*@edits/*/rows") == "1")
+        }
+    }
+
+    @Test(
+        "up names the files that a restore has reverted or the service has changed, and keeps a file's mount")
+    func differences() async throws {
+        try Skip.unlessInstalled("restic")
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, b, site) = (hosts[0], hosts[1], try await DataHosts(hosts))
+            func text(_ path: String) async throws -> String {
+                try await site.inside("db", "echo $(busybox cat \(path))", from: a)
+            }
+            let repository = try NetworkShare.directory() + "/all"
+            try await site.shell(a, "mkdir config; echo bob >config/users; echo 1 >config/state")
+            try await site.apply(
+                """
+                x-mesh: {backup: {to: \(repository), password: secret, trial: files}}
+                services:
+                  db: {\(DataHosts.idle), volumes: ['./config:/etc/app', './config/users:/users']}
+                """, on: a)
+            try await site.type(a, "volume", "move", "./config", "b")
+            #expect(try await site.type(a, "up", "-d").contains("nothing changed"))
+            let volume = try await site.shell(
+                b, "mesh volume list | grep -o 'p/bind-config-[0-9a-f]*' | head -1")
+            try await site.type(b, "volume", "backup", volume)
+            try await site.shell(a, "echo alice >config/users")
+            #expect(try await !site.type(a, "up", "-d").contains("nothing changed"))
+            try await site.inside("db", "echo carol >>/users; echo 2 >/etc/app/state", from: a)
+            #expect(try await text("/etc/app/users") == "alice carol")
+
+            let noted = try await site.type(a, "up", "-d")
+            #expect(noted.contains("config/users differs") && !noted.contains("nothing changed"), "\(noted)")
+            try await site.type(a, "volume", "edits", "./config", "--deliver", "--file", "config/state")
+            #expect(try await text("/etc/app/state /users") == "1 alice carol")
+
+            try await site.type(b, "volume", "restore", "--backup", "p")
+            #expect(try await refusal(site, a, "up", "-d").contains("has an earlier version again"))
+            #expect(try await text("/users") == "bob")
+            try await site.type(a, "volume", "edits", "./config", "--deliver")
+            #expect(try await site.type(a, "up", "-d").contains("nothing changed"))
+            #expect(try await text("/users") == "alice")
+        }
+    }
+
+    @Test("edits are decided before the first apply on a new host, and after down")
+    func withoutService() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, site) = (hosts[0], try await DataHosts(hosts))
+            try a.mesh.write(
+                "name: p\nservices:\n  db: {\(DataHosts.idle), volumes: ['./config:/etc/app']}\n",
+                to: "compose.yaml")
+            try await site.shell(
+                a,
+                """
+                mkdir config; echo old >config/users; head -c 2000000 /dev/urandom >config/large; tar -cf saved.tar -C config .
+                echo new >config/users; touch config/large; mesh volume restore ./config saved.tar
+                """)
+            let refused = try await refusal(site, a, "up", "-d")
+            #expect(refused.contains("config/users differs") && !refused.contains("large"), "\(refused)")
+            try await site.type(a, "volume", "edits", "./config", "--deliver")
+            try await site.type(a, "up", "-d")
+            #expect(try await site.inside("db", "busybox cat /etc/app/users", from: a) == "new")
+
+            try await site.type(a, "volume", "move", "./config", "b")
+            try await site.inside("db", "echo service >/etc/app/users", from: a)
+            try await site.type(a, "down")
+            try await site.shell(a, "echo user >config/users")
+            _ = try await refusal(site, a, "up", "-d")
+            try await site.type(a, "volume", "edits", "./config", "--discard")
+            try await site.type(a, "up", "-d")
+            #expect(try await site.inside("db", "busybox cat /etc/app/users", from: a) == "service")
         }
     }
 
@@ -85,6 +156,14 @@ struct EditSafetyTests {
 
             try await site.shell(b, "echo newer >config/users; rm config/added")
             try await site.type(b, "restart", "db")
+            #expect(try await config() == "./other:x ./users:newer")
+
+            // Another directory with the project's name delivers nothing while the applied directory exists.
+            try await site.type(b, "up", "-d")
+            try await site.shell(
+                b,
+                "mkdir -p other/config; cp compose.yaml other; cd other; echo 1 >config/foreign; mesh restart db"
+            )
             #expect(try await config() == "./other:x ./users:newer")
         }
     }

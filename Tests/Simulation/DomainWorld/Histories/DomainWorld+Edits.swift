@@ -111,7 +111,7 @@ extension DomainWorld {
                 volume: DomainScenario.bindVolume, directory: DomainScenario.bindPath, home: group.home,
                 workload: scenario.names[0])
             let edits = BindEdits(bind, DomainWorld.paths)
-            if overwrites { return try edits.deliver(overwrites: true) }
+            if overwrites { return try edits.overwrite() }
             if try !edits.discardBlocked().isEmpty { count(.editDiscarded) }
         }
     }
