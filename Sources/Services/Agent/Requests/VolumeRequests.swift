@@ -218,7 +218,9 @@ final class VolumeRequests {
         // The adoption ends the copy, which may be the only one of services that were in this group until a moment ago.
         let wanted: [String] =
             isLoss ? try hosts.groups().filter { $0.home == group.home }.flatMap(\.volumes) : group.volumes
-        try HeldCopy(of: record.volumes, paths).adopt(record, only: wanted.filter(record.volumes.contains))
+        try HeldCopy(of: record.volumes, paths).adopt(
+            record, only: wanted.filter(record.volumes.contains),
+            keeping: isLoss ? try departedVolumes(of: record) : [])
         let note = record.takeover(at: VolumeRecords.clock)
         for volume in record.volumes where isLoss && wanted.contains(volume) {
             try? records.update(volume) { $0.takeover = note }

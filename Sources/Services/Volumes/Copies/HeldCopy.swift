@@ -109,8 +109,11 @@ package struct HeldCopy {
 
     /// Turns the copy into volumes. A volume that lies here under the same name is kept aside.
     ///
-    /// - Parameter wanted: those of its volumes that are needed. The others are set aside.
-    package func adopt(_ record: VolumeRecord, only wanted: [String]) throws {
+    /// - Parameters:
+    ///   - wanted: those of its volumes that are needed.
+    ///   - departed: those that get a copy of their own. All others are set aside.
+    package func adopt(_ record: VolumeRecord, only wanted: [String], keeping departed: [String] = []) throws
+    {
         let kept = wanted.filter(volumes.contains).map { ManagedVolume($0, in: paths) }
         guard VolumeWriters(of: wanted, in: paths).launches.isEmpty else {
             throw CommandError(
@@ -118,8 +121,11 @@ package struct HeldCopy {
                 fix: "stop the program first")
         }
         for volume in kept { try volume.refuseMounted() }
+        // The services must start even if the disk has no room for that copy's index.
+        let isSplit: Bool = !departed.isEmpty && (try? split(departed, from: record)) != nil
+        let needed: [String] = wanted + (isSplit ? departed : [])
         try unpack(record, keepsOnePoint: true) { tree in
-            try setAside(volumes.filter { !wanted.contains($0) }, in: tree, of: record.source)
+            try setAside(volumes.filter { !needed.contains($0) }, in: tree, of: record.source)
             for volume in kept {
                 try volume.replace(
                     by: "\(tree)/\(volume.name)", lineage: record.lineages[volume.title], paths)
