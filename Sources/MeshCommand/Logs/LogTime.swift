@@ -56,7 +56,9 @@ enum LogTime {
             [10, 13, 16, 19].contains(written.count)
                 || fraction.first == "." && fraction.dropFirst().allSatisfy(\.isNumber),
             let seconds = WallTime.seconds(
-                rfc3339: written + String("T00:00:00".dropFirst(written.count - 10)) + "Z")
+                rfc3339: written + String("T00:00:00".dropFirst(written.count - 10)) + "Z"),
+            // A day such as February 30 would otherwise mean a day in March.
+            WallTime.rfc3339(seconds: seconds).hasPrefix(written.prefix(10))
         else { return nil }
         guard !zone.isEmpty, zone != "Z" else { return (seconds, zone.isEmpty ? nil : 0) }
         let digits: Substring = zone.dropFirst().filter { $0 != ":" }[...]

@@ -44,6 +44,12 @@ struct VolumeBackup: Command {
 
     func answer() throws -> CommandOutput {
         let paths = options.directories.paths
+        if !ManagedVolume.all(in: paths).contains(where: { $0.title == self.volume }),
+            let home = try VolumeGroup.known(paths).first(where: { $0.volumes.contains(self.volume) })?.home,
+            !home.isEmpty, home != ImageHost.ownName(paths)
+        {
+            throw CommandError("the data of \(self.volume) is on \(home)", fix: "run this command on \(home)")
+        }
         let volume = try ManagedVolume.named(self.volume, in: paths)
         guard let file else { return try backUp(volume, paths) }
         try volume.refuseBrokenLink()

@@ -63,12 +63,17 @@ struct VolumeRestore: Command {
     private func choice() throws -> BackupRules.Choice {
         guard let at else { return .newest }
         let isUnixTime: Bool = at.count == 10 && at.allSatisfy(\.isNumber)
-        if at.count >= 8, at.allSatisfy(\.isHexDigit), !isUnixTime { return .id(at.lowercased()) }
+        if at.count >= 6, at.allSatisfy(\.isHexDigit), !isUnixTime { return .id(at.lowercased()) }
         let text: String = LogTime.fromLocalZone(at.split(separator: " ").joined(separator: "T"))
-        guard let time = LogTime.parse(text, now: WallTime.current()) else {
+        let now: WallTime = WallTime.current()
+        // A number without a unit may mean a row of the list, or a time of day.
+        guard isUnixTime || Double(at) == nil, let time = LogTime.parse(text, now: now) else {
             throw ValidationError(
                 "--at \(at) is neither an ID nor a time; use an ID from mesh volume backups, "
                     + "'2026-12-30 04:00', 2026-12-30T04:00:00Z or 2h")
+        }
+        guard time <= now + .seconds(60) else {
+            throw ValidationError("--at \(at) is in the future; omit --at to restore the newest backup")
         }
         return .time(Int(time.seconds))
     }

@@ -34,6 +34,8 @@ package struct BackupRules {
         case id(String)
         /// The newest data that was backed up until then, in seconds since 1970.
         case time(Int)
+        /// The backup from the same round as another group's backup of that time, or else the last one before it.
+        case round(Int)
     }
 
     private struct Rank: Comparable {
@@ -46,6 +48,9 @@ package struct BackupRules {
             (left.generation, left.epoch, left.number) < (right.generation, right.epoch, right.number)
         }
     }
+
+    /// The groups of a project start their backups at the same time, but may have to wait for each other.
+    private static let roundSeconds: Int = 600
 
     package let backups: [Backup]
 
@@ -78,6 +83,13 @@ package struct BackupRules {
         switch choice {
         case .newest: return newest(of: volume)
         case .time(let seconds): return ranked(volume).last { $0.backup.seconds <= seconds }?.backup
+        case .round(let seconds):
+            let next: Backup? = backups.first {
+                $0.tags.contains(volume) && (0...BackupRules.roundSeconds).contains($0.seconds - seconds)
+            }
+            return [backup(of: volume, .time(seconds)), next].compactMap { $0 }.min {
+                abs($0.seconds - seconds) < abs($1.seconds - seconds)
+            }
         case .id(let prefix):
             let found: [Backup] = backups.filter { $0.id.hasPrefix(prefix) && $0.tags.contains(volume) }
             return found.count == 1 ? found[0] : nil

@@ -12,7 +12,7 @@ import Workloads
 package enum VolumeChecks {
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         let hostStatuses = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.hostStatus)
-        return volumesAside(hostStatuses, paths) + held(paths) + homes(paths)
+        return volumesAside(hostStatuses, paths) + held(paths) + paused(paths) + homes(paths)
             + MovedBinds.lines(of: nil, paths).map { .note("volumes", $0, fix: "") } + protections(paths)
     }
 
@@ -49,6 +49,23 @@ package enum VolumeChecks {
                         + "copied nor backed up",
                     fix: "apply its file again")
             }
+    }
+
+    /// Services that an interrupted restore or eject may have left stopped. A move pauses them only for seconds.
+    private static func paused(_ paths: MeshPaths) -> [Finding] {
+        guard let runner = try? RunnerClient(paths) else { return [] }
+        return [DomainHosts(own: runner), DomainHosts.ofVolumes(paths)].compactMap { $0 }.flatMap { hosts in
+            ((try? hosts.placed().works) ?? []).filter { !$0.isWanted }.compactMap { work -> Finding? in
+                guard let order = try? hosts.acceptedOrder(.order(work.workload)), order.isPause else {
+                    return nil
+                }
+                let seconds: Int = max(0, WallTime.currentSeconds() - Int(order.issuedAt.seconds))
+                let text: String =
+                    "\(work.workload) was stopped \(Amount.duration(seconds: seconds)) ago for a restore, move or eject"
+                let fix: String = "if that command was interrupted, run it again"
+                return seconds < 60 ? .note("volumes", text, fix: fix) : .bad("volumes", text, fix: fix)
+            }
+        }
     }
 
     private static func held(_ paths: MeshPaths) -> [Finding] {

@@ -33,6 +33,13 @@ struct BackupRulesTests {
         #expect(choices.map { rules.backup(of: "p/data", $0)?.id } == [nil, "0", "1", "3", "2", nil, nil])
     }
 
+    @Test("another group's backup is that of the same round, or else an earlier one")
+    func round() {
+        let rules = BackupRules([5, 86_405].map { .init(id: "\($0)", seconds: $0, tags: ["p/own"]) })
+        let found = [-9_000, 0, 80_000, 86_400].map { rules.backup(of: "p/own", .round($0))?.id }
+        #expect(found == [nil, "5", "5", "86405"])
+    }
+
     @Test("a project's volumes come from as few and as late backups as possible, and none from two")
     func wholeProject() {
         let tags = [["p/db"], ["p/web"], ["p/db", "p/web", "p/gone"], ["p/db", "p/web"], ["p/own"]]

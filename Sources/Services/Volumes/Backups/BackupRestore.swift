@@ -37,6 +37,7 @@ package enum BackupRestore {
                         + "restore it with --at \(last.id.prefix(8))"
                 ) + "\n")
         }
+        if !stopsAll { try VolumeRecovery.refuseOtherHome(volume.title, restoring: backup.volumes, paths) }
         let groups: [VolumeGroup] = try VolumeGroup.known(paths)
         let group: VolumeGroup? = groups.first { $0.volumes.contains(volume.title) }
         let foreign: [String] = group.map { self.volumes(apartFrom: $0, among: groups) } ?? []
@@ -58,6 +59,10 @@ package enum BackupRestore {
             Notices.send(
                 "warning: this backup lacks \(lacking), so the project's data will be from different times\n")
         }
+        Notices.send(
+            Table.visible(
+                "mesh: restoring the backup \(backup.id.prefix(8)) of \(WallTime.rfc3339(seconds: backup.seconds))"
+            ) + "\n")
         let store = try SnapshotStore(.backup, of: volumes.map(\.title), in: paths)
         defer { store.remove() }
         let tree = try restic.restore(backup, into: store)

@@ -10,6 +10,8 @@ import Workloads
 package struct ProjectBackups {
     /// The backups of each destination, with the volumes that are looked for there.
     private var sources: [(rules: BackupRules, volumes: [String])] = []
+    /// The volumes that deployed services back up; empty before the first apply.
+    package private(set) var volumesInUse: [String] = []
 
     /// - Parameters:
     ///   - subject: a namespace, or a volume as `NAMESPACE/NAME`.
@@ -23,6 +25,7 @@ package struct ProjectBackups {
             let rules: BackupRules = try BackupRestore.open(for: group.volumes[0], at: place, paths).backups()
             sources.append((rules, group.dataVolumes.filter(isMeant)))
         }
+        volumesInUse = sources.flatMap(\.volumes)
         guard groups.isEmpty else { return }
         let rules: BackupRules = try BackupRestore.open(for: subject, at: place, paths).backups()
         sources = [(rules, Set(rules.backups.flatMap(\.volumes)).filter(isMeant).sorted())]
@@ -38,11 +41,19 @@ package struct ProjectBackups {
         .sorted { ($0.seconds, $0.id) < ($1.seconds, $1.id) }
     }
 
-    package var volumes: [String] { sources.flatMap(\.volumes) }
-
     /// The backups that a restore would use, each with one of its volumes.
+    ///
+    /// An id names the backup of one group, and the project's other groups get their backups of the same round.
     package func chosen(by choice: BackupRules.Choice) -> [(volume: String, backup: BackupRules.Backup)] {
-        sources.flatMap { $0.rules.backups(of: $0.volumes, choice) }
+        let found: [(volume: String, backup: BackupRules.Backup)] = sources.flatMap {
+            $0.rules.backups(of: $0.volumes, choice)
+        }
+        guard case .id = choice, let named = found.first?.backup else { return found }
+        guard found.count == 1 else { return [] }
+        let others: [(volume: String, backup: BackupRules.Backup)] = sources.flatMap {
+            $0.rules.backups(of: $0.volumes.filter { !named.volumes.contains($0) }, .round(named.seconds))
+        }
+        return found + others.filter { Set($0.backup.volumes).isDisjoint(with: named.volumes) }
     }
 }
 
@@ -55,7 +66,7 @@ extension BackupRules.Choice {
             CommandError(
                 "the repository has no backup of \(subject)", fix: "check the repository and volume names")
         case .id(let id): CommandError("no single backup of \(subject) has the id \(id)", fix: fix)
-        case .time(let seconds):
+        case .time(let seconds), .round(let seconds):
             CommandError(
                 "\(subject) has no backup from \(WallTime.rfc3339(seconds: seconds)) or earlier", fix: fix)
         }

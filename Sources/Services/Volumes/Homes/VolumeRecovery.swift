@@ -55,6 +55,33 @@ package enum VolumeRecovery {
             fix: "mesh stop \(part.workloads.joined(separator: " ")) first")
     }
 
+    /// Restored data that its service doesn't use would still count as the newest, and a later failover would start with it.
+    ///
+    /// - Parameter restored: all volumes that the command restores; nil if the user may restore the others next.
+    static func refuseOtherHome(_ volume: String, restoring restored: [String]?, _ paths: MeshPaths) throws {
+        guard let own = ImageHost.ownName(paths), let (group, hosts) = try living(volume, paths),
+            group.home != own
+        else { return }
+        let lacking: [String] = group.volumes.filter {
+            restored?.contains($0) == false && FileStatus(ManagedVolume($0, in: paths).directory) == nil
+        }
+        let reason: String? =
+            try obstacle(toMoving: group, to: own, hosts) ?? lacking.first.map { "the backup lacks \($0)" }
+        guard let reason else { return }
+        throw CommandError(
+            "\(group.title) can't continue on \(own), because \(reason); nothing was changed",
+            fix: "run this command on its home host \(group.home)")
+    }
+
+    private static func obstacle(toMoving group: VolumeGroup, to host: String, _ hosts: DomainHosts) throws
+        -> String?
+    {
+        guard hosts.mayOperate(group) else { return "this host has no operator key for it" }
+        guard group.fixedMount == nil else { return "it has a local mount" }
+        return group.candidates(among: try hosts.all()).contains(host)
+            ? nil : "this host is cordoned or drained, or may not run it"
+    }
+
     /// A backup has the data of the whole project, but only the services with the same home would continue with it.
     static func refuseChangingHome(_ volume: String, _ paths: MeshPaths) throws {
         guard let (group, hosts) = try living(volume, paths), hosts.mayOperate(group) else { return }
@@ -111,10 +138,13 @@ package enum VolumeRecovery {
 
     /// Lets the volumes that this host has just restored take effect.
     ///
+    /// - Parameter awaitsOthers: whether the user restores the group's other volumes next, as from files.
     /// - Returns: lines for the user, and false if a home that responds keeps using its own data.
-    package static func afterRestore(of volume: String, _ paths: MeshPaths) throws -> (
-        lines: [String], isUsed: Bool
-    ) {
+    package static func afterRestore(of volume: String, awaitsOthers: Bool = true, _ paths: MeshPaths) throws
+        -> (
+            lines: [String], isUsed: Bool
+        )
+    {
         let own: String? = ImageHost.ownName(paths)
         guard let group = try VolumeGroup.known(paths).first(where: { $0.volumes.contains(volume) }) else {
             return ([], true)
@@ -127,8 +157,8 @@ package enum VolumeRecovery {
         let isWhole: Bool = group.volumes.allSatisfy {
             FileStatus(ManagedVolume($0, in: paths).directory) != nil
         }
-        if isWhole, hosts.mayOperate(group), group.fixedMount == nil,
-            group.candidates(among: view.hosts).contains(own), (try? reachHome(of: group, view, paths)) != nil
+        if isWhole, try obstacle(toMoving: group, to: own, hosts) == nil,
+            (try? reachHome(of: group, view, paths)) != nil
         {
             try group.rehome(on: own, hosts)
             lines.append(
@@ -140,8 +170,7 @@ package enum VolumeRecovery {
         let line: String =
             "\(group.title) still uses the data on its home host \(group.home); "
             + "restore on \(group.home) to replace that data"
-        // A project's volumes may be restored from files one after the other, and the last one moves its services.
-        return (lines + ["warning: " + line], !isWhole)
+        return (lines + ["warning: " + line], awaitsOthers && !isWhole)
     }
 
     /// A home that was cut off a moment ago still counts as alive, and may have started the service again.

@@ -22,9 +22,16 @@ package struct VolumeRestoration {
     package private(set) var isInEffect: Bool = true
     package private(set) var remarks: [String] = []
     private var pauses: [ServicePause] = []
+    private var isPartlyRestored: Bool = false
 
     package init(of title: String, from source: Source, _ directories: MeshDirectories) throws {
         do { try restore(title, from: source, directories) } catch {
+            guard !isPartlyRestored else {
+                let failure = CommandError(error)
+                throw CommandError(
+                    "\(failure.what); the project is partly restored, so its services stay stopped",
+                    fix: "\(failure.fix), and repeat this command")
+            }
             for pause in pauses { pause.resumeAfterFailure() }
             throw error
         }
@@ -55,6 +62,9 @@ package struct VolumeRestoration {
             for name in pause.names {
                 Notices.send("mesh: \(name) is stopped during the restore, and its data is restored too\n")
             }
+            if !pause.names.isEmpty, pauses.count(where: { !$0.names.isEmpty }) == 1 {
+                Notices.send("mesh: if this command is interrupted, run it again\n")
+            }
             try pause.begin()
             try hosts.waitUntilEnded(pause.names)
         }
@@ -69,13 +79,31 @@ package struct VolumeRestoration {
         let backups = try ProjectBackups(of: namespace, from: place, paths)
         let chosen: [(volume: String, backup: BackupRules.Backup)] = backups.chosen(by: choice)
         guard !chosen.isEmpty else { throw choice.failure(of: namespace) }
-        for (volume, _) in chosen { try VolumeRecovery.refuseChangingHome(volume, paths) }
+        let lacking: [String] = backups.volumesInUse.filter { volume in
+            !chosen.contains { $0.backup.volumes.contains(volume) }
+        }
+        guard lacking.isEmpty else {
+            throw CommandError(
+                "\(lacking.joined(separator: ", ")) has no backup of that time, so the project can't be restored as a "
+                    + "whole; nothing was changed",
+                fix:
+                    "apply the project's files of that time first; or, to keep that volume as it is, stop the services "
+                    + "and run on their host: mesh volume restore --backup \(chosen[0].volume) --at "
+                    + chosen[0].backup.id.prefix(8)
+            )
+        }
+        for (volume, _) in chosen {
+            try VolumeRecovery.refuseChangingHome(volume, paths)
+            try VolumeRecovery.refuseOtherHome(volume, restoring: chosen.flatMap(\.backup.volumes), paths)
+        }
         for (volume, backup) in chosen {
             let (volumes, age) = try BackupRestore.restore(
                 ManagedVolume(volume, in: paths), from: place, .id(backup.id), stopsAll: true, directories
             ) { try pauseServices(of: chosen.map(\.volume), includesUsers: true, paths) }
             note(volumes, "is as it was backed up \(Amount.duration(seconds: age)) ago")
+            isPartlyRestored = true
         }
+        isPartlyRestored = false
         var finished: Set<String> = []
         for (volume, _) in chosen where !finished.contains(volume) {
             finished.formUnion(
@@ -86,7 +114,8 @@ package struct VolumeRestoration {
     }
 
     private mutating func putInEffect(_ volume: ManagedVolume, isBackup: Bool, _ paths: MeshPaths) throws {
-        let (lines, isUsed) = try VolumeRecovery.afterRestore(of: volume.title, paths)
+        let (lines, isUsed) = try VolumeRecovery.afterRestore(
+            of: volume.title, awaitsOthers: !isBackup, paths)
         remarks += (lines + (isBackup ? [try BackupRestore.resume(volume, paths)] : [])).filter {
             !$0.isEmpty
         }
@@ -154,6 +183,7 @@ package struct VolumeRestoration {
             note(volumes, "is as it was backed up \(Amount.duration(seconds: age)) ago")
             try putInEffect(volume, isBackup: true, paths)
         case .file(let file):
+            try VolumeRecovery.refuseOtherHome(volume.title, restoring: nil, paths)
             try ArchiveRestore.restore(volume, from: file, paths)
             note([volume], "is as \(file) has it")
             try putInEffect(volume, isBackup: false, paths)

@@ -45,15 +45,16 @@ struct ChangedProjectTests {
 
             #expect(try await site.outcome(holder, ["hosts", "remove", home.name]).ending == .exited(1))
             try await site.follow("mesh hosts drain", on: screen, at: holder)
+            #expect(try await !site.outcome(holder, ["hosts", "label", home.name, "rack=8"]).isSuccess)
             #expect(
                 try await site.inside("db", "busybox cat /data/rows; busybox ls /files", from: holder) == "1")
         }
     }
 
     @Test(
-        "a repeated restore resumes the services that an interrupted one has stopped; a removed service keeps its copy"
-    )
-    func interruptedAndRemoved() async throws {
+        "a repeated restore resumes the services that an interrupted one has stopped; a removed service keeps its copy",
+        arguments: [true, false])
+    func interruptedAndRemoved(isCopiedAgain: Bool) async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let site = try await DataHosts(hosts)
             let slow = Self.web.replacing("SIGKILL", with: "SIGCONT, stop_grace_period: 2s")
@@ -69,6 +70,7 @@ struct ChangedProjectTests {
                 until mesh history p/web | grep -q paused; do sleep 0.05; done
                 kill -KILL $!
                 """)
+            #expect(try await site.outcome(first, ["check"]).output.contains("p/web was stopped"))
             try await site.type(first, "volume", "restore", "p/rows")
             #expect(try await site.inside("web", "busybox cat /data/rows", from: first) == "upload")
 
@@ -79,7 +81,7 @@ struct ChangedProjectTests {
             try hosts[0].mesh.write("name: p\n" + Self.project(Self.db), to: "compose.yaml")
             try await site.type(hosts[0], "up", "-d", "--remove-orphans")
             try await site.inside("db", "echo 2 >/data/rows", from: home)
-            try await site.copy("db", from: home)
+            if isCopiedAgain { try await site.copy("db", from: home) }
             await home.stopHard()
             try await site.follow(
                 "mesh hosts drain", on: try await site.screen(holder, with: "--off"), at: holder)
@@ -88,6 +90,7 @@ struct ChangedProjectTests {
             #expect(!held.isSuccess && held.error.contains("mesh hosts drain \(home.name) --off"), "\(held)")
             try await site.type(holder, "hosts", "drain", home.name, "--off")
             #expect(try await site.inside("web", "busybox cat /data/rows", from: holder) == "upload")
+            guard isCopiedAgain else { return }
             #expect(try await site.inside("db", "busybox cat /data/rows", from: holder) == "2")
         }
     }
@@ -113,6 +116,8 @@ struct ChangedProjectTests {
             try await site.follow(
                 "mesh hosts drain", on: try await site.screen(other, with: "--off"), at: other)
             #expect(try await site.inside("db", "busybox cat /db/rows", from: other) == "last")
+            try await site.type(other, "hosts", "label", "a", "rack=7")
+            try await site.type(other, "hosts", "drain", "a", "--off")
         }
     }
 }

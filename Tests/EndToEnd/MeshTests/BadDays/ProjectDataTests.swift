@@ -38,6 +38,67 @@ struct ProjectDataTests {
         }
     }
 
+    /// The project's name and a time restore all of it, while it runs.
+    private func restoreToTime(_ site: DataHosts, on home: Host) async throws {
+        let a = site.hosts[0]
+        let older = try JSON(parsing: try await site.type(home, "volume", "backups", "--json", "p")).list
+        let time = try #require(older.last?["time"].text)
+        try await Task.sleep(for: .seconds(1))
+        try await write("3", site, from: a)
+        try await site.type(home, "volume", "backup", "p/rows")
+        #expect(
+            try await site.outcome(
+                home, ["volume", "restore", "--backup", "p", "--at", "2001-01-01 04:00"]
+            ).error.contains("has no backup from"))
+        for doubtful in ["2", "0400", "2026-02-30", "2999-01-01"] {
+            let outcome = try await site.outcome(
+                home, ["volume", "restore", "--backup", "p", "--at", doubtful])
+            #expect(outcome.ending == .exited(64), "\(outcome)")
+        }
+        try await site.type(home, "volume", "restore", "--backup", "p", "--at", time)
+        #expect(try await rows(site, from: a) == ["1", "1"])
+        try await site.type(home, "volume", "backup", "p/files", "files.tar")
+        try await site.type(a, "stop", "p/web")
+        #expect(
+            try await site.type(home, "volume", "restore", "p/files", "files.tar").contains(
+                "different times: p/rows"))
+        try await site.type(a, "restart", "p/web")
+    }
+
+    @Test("a backup from before a new volume is restored once the project's file is that of its time")
+    func beforeVolume() async throws {
+        try Skip.unlessInstalled("restic")
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, site) = (hosts[0], try await DataHosts(hosts))
+            let first =
+                "x-mesh: {backup: {to: \(try NetworkShare.directory())/all, trial: files}}\nvolumes: {rows: {}, files: {}}\n"
+                + "services:\n  db: {\(DataHosts.idle), volumes: ['rows:/data']}"
+            try await site.apply(first, on: a)
+            let home = try await site.home(of: "db", a)
+            let other = try #require(hosts.first { $0.name != home.name })
+            try await site.inside("db", "echo 1 >/data/rows", from: a)
+            try await site.type(home, "volume", "backup", "p/rows")
+            let listed = try JSON(parsing: try await site.type(home, "volume", "backups", "--json", "p")).list
+            let restore = [
+                "volume", "restore", "--backup", "p", "--at", try #require(listed.last?["id"].text),
+            ]
+            try await site.apply(first.replacing("']", with: "', 'files:/files']"), on: a)
+            try await site.inside("db", "echo 2 >/data/rows", from: a)
+            let refused = try await site.outcome(other, restore)
+            #expect(
+                refused.ending == .exited(1) && refused.error.contains("p/files has no backup"), "\(refused)")
+            #expect(try await site.inside("db", "busybox cat /data/rows", from: a) == "2")
+            try await site.apply(first, on: a)
+            try await site.type(a, "hosts", "drain", other.name)
+            #expect(
+                try await site.outcome(other, restore).error.contains(
+                    "drained, or may not run it; nothing was changed"))
+            try await site.type(a, "hosts", "uncordon", other.name)
+            #expect(try await site.outcome(other, restore).isSuccess)
+            #expect(try await site.inside("db", "busybox cat /data/rows", from: a) == "1")
+        }
+    }
+
     @Test("services are placed, backed up, restored and moved together, until one is made independent")
     func together() async throws {
         try Skip.unlessInstalled("restic")
@@ -62,24 +123,7 @@ struct ProjectDataTests {
             try await site.type(a, "restart", "p/db")
             #expect(try await rows(site, from: a) == ["1", "1"])
 
-            // The project's name and a time restore all of it, while it runs.
-            let older = try JSON(parsing: try await site.type(home, "volume", "backups", "--json", "p")).list
-            let time = try #require(older.last?["time"].text)
-            try await Task.sleep(for: .seconds(1))
-            try await write("3", site, from: a)
-            try await site.type(home, "volume", "backup", "p/rows")
-            #expect(
-                try await site.outcome(
-                    home, ["volume", "restore", "--backup", "p", "--at", "2001-01-01 04:00"]
-                ).error.contains("has no backup from"))
-            try await site.type(home, "volume", "restore", "--backup", "p", "--at", time)
-            #expect(try await rows(site, from: a) == ["1", "1"])
-            try await site.type(home, "volume", "backup", "p/files", "files.tar")
-            try await site.type(a, "stop", "p/web")
-            #expect(
-                try await site.type(home, "volume", "restore", "p/files", "files.tar").contains(
-                    "different times: p/rows"))
-            try await site.type(a, "restart", "p/web")
+            try await restoreToTime(site, on: home)
 
             let launches = try await home.launchers().filter { $0.key.hasPrefix("p/") }
             try await site.apply(Self.project(settings, web: "independent: true"), on: a)
