@@ -43,13 +43,13 @@ struct DomainStep: CustomStringConvertible {
     /// The host that a fault strikes, or where a command is typed.
     let host: Target
     /// The host that a command names, or that shares the side of a cut.
-    let other: Target
+    var other: Target
     /// The duration of a fault.
     let seconds: Int
     /// Chooses among the forms of the step.
     let variant: Int
     /// The seconds until the next step.
-    let pause: Int
+    var pause: Int
     /// If set, the command is killed at its request to the runner with this number, and is typed again if that is odd.
     var interruption: Int?
 
@@ -124,7 +124,12 @@ struct DomainScenario: CustomStringConvertible {
                 ? [.cordon, .label, .label, .restore] + (data.backup == nil ? [] : [.restoreBackup]) : [])
             + (data.backup != nil && (seed % 2 == 1 || seed % 5 == 3) ? [.restoreProject] : [])
         for kind in added {
-            steps.insert(step(kind, on: targets), at: kind == .move ? 0 : pick(Array(0..<12)))
+            // Most edits are made on the origin, and before the faults, since few would be delivered otherwise.
+            var extra: DomainStep = step(
+                kind, on: kind == .edit ? [.host(0), .host(0), .holder, .home] : targets)
+            if kind == .move { (extra.other, extra.pause) = (.host(1), 14) }
+            steps.insert(
+                extra, at: kind == .move ? 0 : pick(kind == .edit ? [1, 1, 2, 4, 7, 11] : Array(0..<12)))
         }
         for index in steps.indices where seed % 5 == 3 && steps[index].kind.isCommand {
             steps[index].interruption = pick([nil, 1, 2, 3, 4, 5, 7])
