@@ -53,9 +53,10 @@ package struct LineageRecords {
         let directory: String = FilePath.directory(of: path)
         try PrivateDirectory.make(directory, in: paths)
         let draft = "\(directory)/.\(getpid())"
-        guard (try? FileBytes.replace(path, with: bytes, draft: draft)) == nil else { return }
-        guard FileBytes.replaceOrReuse(path, with: bytes), Durable.sync(path) else {
-            throw WriteFailure.unwritable(path)
+        do { try FileBytes.replace(path, with: bytes, draft: draft) } catch {
+            guard FileBytes.replaceOrReuse(path, with: bytes), Durable.sync(path) else {
+                throw WriteFailure.unwritable(path, code: error.code)
+            }
         }
     }
 

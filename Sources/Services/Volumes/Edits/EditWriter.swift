@@ -127,7 +127,8 @@ package struct EditWriter {
         func check(_ result: Int32) throws {
             guard result < 0 else { return }
             throw CommandError(
-                "cannot write \(edit.path): \(errorText(errno))", fix: "check the volume's disk")
+                "cannot write \(edit.path.isEmpty ? root.name : edit.path): \(errorText(errno))",
+                fix: "check the volume's disk")
         }
         guard let place = root.below(edit.path) else { return try check(edit.after == nil ? 0 : -1) }
         let (parent, name): (Int32, String) = (place.parent.descriptor, place.name)
@@ -170,11 +171,13 @@ package struct EditWriter {
         if state.kind == .link {
             try check(symlinkat(content.terminated, parent, draft))
         } else {
-            let flags: Int32 = O_WRONLY | O_NOFOLLOW | O_CLOEXEC | (isMounted ? O_TRUNC : O_CREAT | O_EXCL)
+            let flags: Int32 = O_WRONLY | O_NOFOLLOW | O_CLOEXEC | (isMounted ? 0 : O_CREAT | O_EXCL)
             let file: Int32 = openat(parent, draft, flags, state.permissions)
             try check(file)
             defer { close(file) }
+            if isMounted { try check(EditWriter.reserve(content.count, in: file)) }
             try check(FileBytes.write(content, to: file) ? fchmod(file, state.permissions) : -1)
+            if isMounted { try check(ftruncate(file, content.count)) }
             let time = timespec(
                 tv_sec: state.modified / 1_000_000_000, tv_nsec: max(0, state.modified % 1_000_000_000))
             try check(futimens(file, [time, time]))
@@ -185,6 +188,20 @@ package struct EditWriter {
             try check(fchownat(parent, draft, former.st_uid, former.st_gid, AT_SYMLINK_NOFOLLOW))
         }
         try check(renameat(parent, draft, parent, place.name))
+    }
+
+    /// Allocates a file's space before it is overwritten, so that a full disk leaves its content intact.
+    ///
+    /// - Returns: 0, or -1 with `errno` set.
+    private static func reserve(_ bytes: Int, in file: Int32) -> Int32 {
+        var status = stat()
+        guard fstat(file, &status) == 0 else { return -1 }
+        guard bytes > status.st_size,
+            case let code = posix_fallocate(file, status.st_size, bytes - status.st_size), code != 0
+        else { return 0 }
+        _ = ftruncate(file, status.st_size)
+        errno = code
+        return -1
     }
 
     /// Keeps a file's present version. A hard link also gets the writes of a program that has opened the file since the review.

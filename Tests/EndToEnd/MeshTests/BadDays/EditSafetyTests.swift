@@ -1,6 +1,7 @@
 // Edits in a bind's unused directory never cost a service its writes, and work from any checkout.
 
 import Foundation
+import Glibc
 import Testing
 
 @testable import Harness
@@ -95,6 +96,28 @@ struct EditSafetyTests {
             try await site.type(a, "volume", "edits", "./config", "--deliver")
             #expect(try await site.type(a, "up", "-d").contains("nothing changed"))
             #expect(try await text("/users") == "alice")
+        }
+    }
+
+    @Test("a full disk leaves a mounted file as it was")
+    func fullDisk() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, b) = (hosts[0], hosts[1])
+            let disk = b.mesh.state + "/volumes"
+            try await b.succeed(["mkdir", "-p", "-m", "700", b.mesh.state, disk])
+            try await b.succeed(["mount", "-t", "tmpfs", "-o", "size=16m,mode=700", "mesh-test", disk])
+            defer { umount2(disk, Int32(MNT_DETACH)) }
+            let site = try await DataHosts(hosts)
+            try await site.shell(a, "echo old >app.conf")
+            try await site.apply(
+                "services:\n  db: {\(DataHosts.idle), volumes: ['./app.conf:/app.conf']}", on: a)
+            try await site.type(a, "volume", "move", "./app.conf", "b")
+            try await site.shell(a, "head -c 20000000 /dev/urandom >app.conf")
+            #expect(try await refusal(site, a, "up", "-d").contains("No space left"))
+            #expect(try await site.inside("db", "busybox cat /app.conf", from: a) == "old")
+            try await site.shell(a, "echo n >app.conf")
+            try await site.type(a, "up", "-d")
+            #expect(try await site.inside("db", "busybox cat /app.conf", from: a) == "n")
         }
     }
 
