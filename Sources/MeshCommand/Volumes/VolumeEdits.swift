@@ -47,12 +47,13 @@ struct VolumeEdits: Command {
 
     func answer() throws -> CommandOutput {
         let paths: MeshPaths = options.directories.paths
-        let (bind, mount) = try findBind(paths)
+        let target = try EditTarget(volume, paths)
+        let bind: MovedBind = target.bind(in: try editedDirectory(of: target, paths))
         let edits = BindEdits(bind, paths)
         if discard { return output(try edits.discardBlocked().map { ($0, "discarded") }, bind) }
         let chosen: [String] = try files.map { try relativePath($0, in: bind) }
         let found: MovedBind.Edits = edits.preview(with: chosen)
-        let advice = EditAdvice(bind, mount, here: ImageHost.ownName(paths) ?? "")
+        let advice = EditAdvice(bind, target.mount, here: ImageHost.ownName(paths) ?? "")
         guard found.obstacle.isEmpty else { throw advice.refusal(of: found) }
         guard !found.isTooLarge else {
             throw CommandError(
@@ -92,56 +93,18 @@ struct VolumeEdits: Command {
         return String(path.dropFirst(root.count + 1))
     }
 
-    private func findBind(_ paths: MeshPaths) throws -> (MovedBind, Mount?) {
-        for member in try VolumeGroup.known(paths).flatMap(\.members) {
-            let spec: WorkloadSpec = member.spec
-            for mount in spec.mounts where mount.role == .data && spec.title(ofVolume: mount.volume) == volume
-            {
-                guard let origin = mount.origin, mount.path != nil else { continue }
-                let bind = MovedBind(
-                    volume: volume,
-                    directory: try chosenDirectory ?? usualDirectory(of: mount, origin, spec, paths),
-                    home: spec.placement.home, workload: spec.workload)
-                return (bind, mount)
-            }
-        }
-        return (try unusedBind(paths), nil)
-    }
-
-    /// A bind that no service has yet: after `mesh down`, or a restore before the first apply.
-    private func unusedBind(_ paths: MeshPaths) throws -> MovedBind {
-        let parts: [String] = volume.split(separator: "/").map(String.init)
-        let copies: VolumeCopies? = try DomainHosts.ofVolumes(paths)?.volumeView().copies(
-            of: [volume], home: "")
-        let owner: String? = copies?.all.first { $0.held == nil }?.host
-        guard parts.count == 2, parts[1].hasPrefix("bind-"),
-            let workload = try? WorkloadName(namespace: parts[0], name: "service"),
-            owner != nil || FileStatus(ManagedVolume(volume, in: paths).directory) != nil
-        else {
-            throw CommandError("no service has a writable bind \"\(volume)\"", fix: "see mesh volume list")
-        }
-        guard let path = try chosenDirectory ?? ProjectNames(paths)?.directory(ofBind: volume) else {
-            throw CommandError(
-                "no service has mounted \(volume) yet", fix: "add the directory with the edits")
-        }
-        return MovedBind(volume: volume, directory: path, home: owner ?? "", workload: workload)
-    }
-
-    private var chosenDirectory: String? {
-        directory.map { MountRoles.whole($0, in: FilePath.resolved(".")) }
-    }
-
-    private func usualDirectory(
-        of mount: Mount, _ origin: Mount.Origin, _ spec: WorkloadSpec, _ paths: MeshPaths
-    )
-        throws -> String
-    {
-        if let project = try ProjectNames(paths), project.namespace == spec.workload.namespace,
-            let directory = project.checkout.flatMap({ MountRoles.directory(ofBind: mount, in: $0) })
+    private func editedDirectory(of target: EditTarget, _ paths: MeshPaths) throws -> String {
+        if let directory { return MountRoles.whole(directory, in: FilePath.resolved(".")) }
+        if let project = try ProjectNames(paths), volume.hasPrefix(project.namespace + "/"),
+            let checkout = project.checkout,
+            let found = target.mount.map({ MountRoles.directory(ofBind: $0, in: checkout) })
+                ?? project.directory(ofBind: volume)
         {
-            return directory
+            return found
         }
-        guard spec.placement.home.isEmpty || origin.host == ImageHost.ownName(paths) else {
+        guard let origin = target.mount?.origin,
+            target.home.isEmpty || origin.host == ImageHost.ownName(paths)
+        else {
             throw CommandError(
                 "this host has no directory for \(volume)",
                 fix: "run this command in a checkout of the project")

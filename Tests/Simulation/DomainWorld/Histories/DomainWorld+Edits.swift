@@ -105,11 +105,9 @@ extension DomainWorld {
     @discardableResult
     func decideEdits(overwrites: Bool, on host: DomainMachine) -> SimulatedProcess {
         type("volume edits \(overwrites ? "--deliver" : "--discard")", as: .edit, on: host) {
-            [unowned self] hosts in
-            let group: VolumeGroup = try hosts.group(withVolume: DomainScenario.bindVolume)
-            let bind = MovedBind(
-                volume: DomainScenario.bindVolume, directory: DomainScenario.bindPath, home: group.home,
-                workload: scenario.names[0])
+            [unowned self] _ in
+            let bind: MovedBind = try EditTarget(DomainScenario.bindVolume, DomainWorld.paths).bind(
+                in: DomainScenario.bindPath)
             let edits = BindEdits(bind, DomainWorld.paths)
             if overwrites { return try edits.overwrite() }
             if try !edits.discardBlocked().isEmpty { count(.editDiscarded) }

@@ -1,0 +1,46 @@
+// Finds the host and the service that get the edits of a bind.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Identity
+import SystemIO
+import Workloads
+
+package struct EditTarget {
+    private let volume: String
+    /// Empty on a standalone host.
+    package let home: String
+    private let workload: WorkloadName
+    /// Nil if no service has the bind: after `mesh down`, or a restore before the first apply.
+    package let mount: Mount?
+
+    package init(_ volume: String, _ paths: MeshPaths) throws {
+        self.volume = volume
+        for spec in try VolumeGroup.known(paths).flatMap(\.members).map(\.spec) {
+            guard
+                let found = spec.mounts.first(where: {
+                    $0.role == .data && $0.origin != nil && $0.path != nil
+                        && spec.title(ofVolume: $0.volume) == volume
+                })
+            else { continue }
+            (home, workload, mount) = (spec.placement.home, spec.workload, found)
+            return
+        }
+        let parts: [String] = volume.split(separator: "/").map(String.init)
+        let copies: VolumeCopies? = try DomainHosts.ofVolumes(paths)?.volumeView().copies(
+            of: [volume], home: "")
+        let owner: String? = copies?.all.first { $0.held == nil }?.host
+        guard parts.count == 2, parts[1].hasPrefix("bind-"),
+            let name = try? WorkloadName(namespace: parts[0], name: "service"),
+            owner != nil || FileStatus(ManagedVolume(volume, in: paths).directory) != nil
+        else {
+            throw CommandError("no service has a writable bind \"\(volume)\"", fix: "see mesh volume list")
+        }
+        (home, workload, mount) = (owner ?? "", name, nil)
+    }
+
+    package func bind(in directory: String) -> MovedBind {
+        MovedBind(volume: volume, directory: directory, home: home, workload: workload)
+    }
+}
