@@ -108,6 +108,7 @@ package struct VolumeJobs {
         case .sendLog(let host, _): "the log of \(group.title) for \(host)"
         case .dropCopies: "old copies of \(group.title)"
         case .retire: "the old data of \(group.title)"
+        case .abandonRestore: "the unused restore of \(group.title)"
         case .backUp: "the backup of \(group.title)"
         }
     }
@@ -129,6 +130,7 @@ package struct VolumeJobs {
             try VolumeExaminer(group, paths).verify(group)
             if let view { CopySender.dropSurplus(group, besides: [], view, paths) }
         case .retire: try FormerHome.retire(group, paths)
+        case .abandonRestore(let volumes): try FormerHome.setAside(restored: volumes, paths)
         case .backUp: try ScheduledBackup(group, paths)?.run(isForced: false)
         }
     }

@@ -29,6 +29,8 @@ package struct VolumeJob: Hashable, Sendable {
         case dropCopies
         /// The group goes on elsewhere, and these volumes are deleted or set aside.
         case retire([String])
+        /// These volumes, each with its id, were restored here, but their services have continued with the home's data.
+        case abandonRestore([String: UInt64])
         case backUp(revision: String)
     }
 
@@ -62,7 +64,7 @@ package struct VolumeJob: Hashable, Sendable {
     package var retry: MonotonicTime.Duration {
         switch kind {
         case .takeOver, .repair, .examine: .seconds(2)
-        case .regroup, .renewCopies, .sendLog, .dropCopies, .retire: .seconds(15)
+        case .regroup, .renewCopies, .sendLog, .dropCopies, .retire, .abandonRestore: .seconds(15)
         case .backUp: .seconds(600)
         }
     }
@@ -154,6 +156,7 @@ package struct VolumeController {
                 isHome
                 ? VolumeController.jobs(atHomeOf: group, view, local, isHeld: isHeld)
                 : VolumeController.jobs(awayFromHomeOf: group, view, local)
+                    + VolumeController.abandonment(in: group, view, local)
             jobs += kinds.map { VolumeJob($0, group) }
         }
         return jobs
@@ -275,6 +278,24 @@ package struct VolumeController {
             $0.hostStatus.details.copies(of: volumes).contains { $0.epoch >= group.epoch }
         }
         return group.copies == 1 || !local.moved.contains(group.volumes) || isCopied ? [.retire(volumes)] : []
+    }
+
+    /// A restore that was interrupted before its order leaves data that would outrank the copies at the next failover.
+    private static func abandonment(in group: VolumeGroup, _ view: VolumeView, _ local: Local) -> [VolumeJob
+        .Kind]
+    {
+        guard view.isAlive(group.home), let home = view.status(of: group.home) else { return [] }
+        var restored: [String: UInt64] = [:]
+        for volume in group.volumes where local.present.contains(volume) && !local.written.contains(volume) {
+            guard let own = local.lineages[volume], own.chosenOver != nil, let id = own.lineage?.id,
+                let used = home.details.lineages?[volume], used.hold == nil,
+                used.lineage.map({ $0.id != id }) == true,
+                case let part = group.part(with: volume), !part.members.contains(where: \.isStopped),
+                part.claims(on: home).contains(where: { $0.standing == .ready })
+            else { continue }
+            restored[volume] = id
+        }
+        return restored.isEmpty ? [] : [.abandonRestore(restored)]
     }
 
     /// This host's volumes of an earlier epoch, and those whose other record was lost with its disk.

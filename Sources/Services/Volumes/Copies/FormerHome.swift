@@ -40,6 +40,26 @@ package enum FormerHome {
         store.remove()
     }
 
+    /// Sets aside the volumes that a restore has left unused, unless another restore has replaced them meanwhile.
+    ///
+    /// - Parameter restored: the id of each volume.
+    package static func setAside(restored: [String: UInt64], _ paths: MeshPaths) throws {
+        let lineages = LineageRecords(paths: paths)
+        for (title, id) in restored.sorted(by: { $0.key < $1.key }) {
+            try lineages.locking(title) {
+                guard let record = lineages.record(of: title), record.lineage?.id == id,
+                    record.chosenOver != nil
+                else { return }
+                let volume = ManagedVolume(title, in: paths)
+                try volume.refuseMounted()
+                try volume.setAside(paths)
+                AgentLog.write(
+                    "setting aside the restored \(title): its service has continued with its home host's data"
+                )
+            }
+        }
+    }
+
     /// The volumes that are as the new home's copy had them, if that home says that it has their descendants.
     private static func unchangedVolumes(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String] {
         let directory: String = SnapshotStore.directory(.own, of: group.volumes, in: paths)

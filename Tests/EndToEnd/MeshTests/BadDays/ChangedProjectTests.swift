@@ -95,6 +95,29 @@ struct ChangedProjectTests {
         }
     }
 
+    @Test("restored data that the service hasn't continued with is set aside, and no failover starts with it")
+    func abandonedRestore() async throws {
+        try await LocalNetwork.with("a", "b", "c") { hosts in
+            let (a, site) = (hosts[0], try await DataHosts(hosts))
+            try await site.apply(Self.project(Self.db.replacing("']", with: "', 'files:/files']")), on: a)
+            let home = try await site.home(of: "db", a)
+            try await site.inside("db", "echo live >/data/rows", from: a)
+            let holder = try await site.copy("db", from: a)
+            let other = try #require(hosts.first { ![home.name, holder.name].contains($0.name) })
+            try await site.type(a, "stop", "p/db")
+            try await site.shell(
+                other, "echo old >rows; tar -cf rows.tar rows; mesh volume restore p/rows rows.tar")
+            try await site.type(a, "restart", "p/db")
+            try await eventually("the restored volume set aside", within: DataHosts.slow) {
+                try await site.type(holder, "volume", "list").contains("p/rows@")
+            }
+            await home.stopHard()
+            try await site.follow(
+                "mesh hosts drain", on: try await site.screen(holder, with: "--off"), at: holder)
+            #expect(try await site.inside("db", "busybox cat /data/rows", from: holder) == "live")
+        }
+    }
+
     @Test("the last copy at a shutdown goes to the next host if the holder fails")
     func lastCopy() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
