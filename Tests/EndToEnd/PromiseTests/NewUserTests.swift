@@ -64,8 +64,12 @@ struct NewUserTests {
         await hosts[0].kill()
         try logins[1].write("mesh: 1\nworkload: next\ncommand: [sleep, infinity]\n", to: "next.yaml")
         try logins[1].write("correct horse battery\n", to: "phrase")
+        // Only the lost host had the page's image.
+        let removal = try await logins[1].type("mesh hosts remove \(first)")
+        #expect(removal.output.contains("is removed") && removal.error.contains("see mesh why"), "\(removal)")
+        #expect(removal.ending == .exited(1))
         for command in [
-            "mesh hosts remove \(first)", "mesh apply next.yaml", "mesh invite --managers",
+            "mesh apply next.yaml", "mesh invite --managers",
             "mesh hosts backup second.backup --passphrase-file phrase",
         ] {
             let outcome = try await logins[1].type(command)
