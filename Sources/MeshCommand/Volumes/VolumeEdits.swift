@@ -28,7 +28,10 @@ struct VolumeEdits: Command {
         completion: .directory)
     var directory: String?
     @Flag(help: "Replace the service's files with those of the directory.") var deliver: Bool = false
-    @Flag(help: "Keep the service's version of each refused file. The directory is left unchanged.")
+    @Flag(
+        help:
+            "Keep the service's version of each file that is refused or differs. The directory is left unchanged."
+    )
     var discard: Bool = false
     @Option(
         name: .customLong("file"),

@@ -80,7 +80,7 @@ package struct BindEdits {
         let all: [FileEdits.Edit] = edits.edits
         try refuseIfBlocked(try review(&edits))
         try write(edits)
-        try record(all, areDelivered: true)
+        try record(all)
     }
 
     /// Delivers the edits, and decides each conflict for the user's file. Edits of databases stay pending.
@@ -98,20 +98,21 @@ package struct BindEdits {
         }
         edits.usedAt = .max
         try write(edits)
-        try record(all.filter { !databases.contains($0.path) }, areDelivered: true)
+        try record(all.filter { !databases.contains($0.path) })
     }
 
-    /// Keeps the service's version of each blocked file. Without a record of the directory, all of its files count as blocked.
+    /// Keeps the service's version of each file that is blocked, or that differs without an edit.
     ///
-    /// - Returns: the paths of the discarded edits.
+    /// - Returns: the paths of these files.
     package func discardBlocked() throws -> [String] {
         guard let listing, case var edits = FileEdits(from: listing, to: current) else { return [] }
-        _ = try compare(addingTo: &edits, chosen: [])
-        let all: [FileEdits.Edit] = edits.edits
+        let differing: [String] = try compare(addingTo: &edits, chosen: []).differing
+        let all: [FileEdits.Edit] = edits.edits + FileEdits(comparing: differing, in: current).edits
         let review: EditReview = try review(&edits)
-        let blocked = Set(review.conflicts + review.databases + review.openFiles)
-        try record(all.filter { isFirst || blocked.contains($0.path) }, areDelivered: false)
-        return edits.edits.map(\.path).filter { isFirst || blocked.contains($0) }
+        let blocked = Set(review.conflicts + review.databases + review.openFiles + differing)
+        // The first decision creates the record, which also needs the files that the home already has.
+        try record(all.filter { isFirst || blocked.contains($0.path) }, discarding: blocked)
+        return blocked.sorted()
     }
 
     // MARK: Steps
@@ -124,7 +125,9 @@ package struct BindEdits {
     ) {
         guard let listing, !edits.isCleared else { return ([], []) }
         let paths: Set<String> = Set(current.keys).union(listing.deliveries.keys)
-            .subtracting(edits.edits.map(\.path)).filter { current[$0]?.kind != .directory }
+            .subtracting(listing.discarded.subtracting(chosen)).subtracting(edits.edits.map(\.path)).filter {
+                current[$0]?.kind != .directory
+            }
         guard !paths.isEmpty else { return ([], []) }
         let review: EditReview = try send(FileEdits(comparing: Array(paths), in: current))
         let differing: [String] = (review.conflicts + review.openFiles).sorted()
@@ -133,7 +136,7 @@ package struct BindEdits {
         }
         let added: Set<String> = Set(differing + review.databases).intersection(chosen).union(reverted)
         edits.edits += FileEdits(comparing: Array(added), in: current).edits
-        return (reverted, differing.filter { !added.contains($0) })
+        return (reverted, differing.filter { !added.contains($0) && current[$0] != nil })
     }
 
     private func write(_ reviewed: FileEdits) throws {
@@ -156,11 +159,12 @@ package struct BindEdits {
         guard isFirst else { return review }
         let unchanged = Set(review.unchanged)
         edits.edits.removeAll { unchanged.contains($0.path) }
-        // A directory that once held the data may have files that the service has deleted since.
-        if MarkerAttribute.marker(of: bind.directory) != nil {
-            let others = Set(review.databases + review.openFiles)
-            review.conflicts = edits.edits.map(\.path).filter { !others.contains($0) }
-        }
+        // A file that the home lacks may be one that the service has deleted.
+        let others = Set(review.databases + review.openFiles)
+        let conflicts = Set(review.conflicts)
+        review.conflicts = edits.edits.filter {
+            !others.contains($0.path) && ($0.after?.kind != .directory || conflicts.contains($0.path))
+        }.map(\.path)
         return review
     }
 
@@ -203,14 +207,17 @@ package struct BindEdits {
     }
 
     /// Updates the listing, so that these edits are no longer pending.
-    private func record(_ edits: [FileEdits.Edit], areDelivered: Bool) throws {
+    private func record(_ edits: [FileEdits.Edit], discarding discarded: Set<String> = []) throws {
         guard var listing else { return }
-        let now: Int? = areDelivered ? Int(WallTime.current().milliseconds) * 1_000_000 : nil
+        let now: Int = Int(WallTime.current().milliseconds) * 1_000_000
         for edit in edits {
             listing.entries?[edit.path] = edit.after
             listing.edited.remove(edit.path)
-            listing.deliveries[edit.path] = (edit.after ?? edit.before)?.kind == .directory ? nil : now
+            listing.discarded.remove(edit.path)
+            let isFile: Bool = (edit.after ?? edit.before)?.kind != .directory
+            listing.deliveries[edit.path] = isFile && !discarded.contains(edit.path) ? now : nil
         }
+        listing.discarded.formUnion(discarded.filter { current[$0] != nil })
         if listing.deliveries.count > MovedBind.Edits.filesMaximum {
             listing.deliveries = listing.deliveries.filter { current[$0.key] != nil }
         }

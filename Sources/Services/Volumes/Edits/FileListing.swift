@@ -26,6 +26,8 @@ struct FileListing: Equatable {
     var edited: Set<String> = []
     /// The time of each file's last delivery from this directory, in nanoseconds since 1970.
     var deliveries: [String: Int] = [:]
+    /// The files for which the user has chosen the service's version. They aren't compared until their next delivery.
+    var discarded: Set<String> = []
 
     private static func file(for volume: String, _ paths: MeshPaths) -> String {
         "\(paths.originsDirectory)/\(volume)"
@@ -86,7 +88,7 @@ struct FileListing: Equatable {
         CBOR.array([
             .text(directory), markerID.map { .unsigned($0) } ?? .null, .unsigned(UInt64(clamping: usedAt)),
             .texts(edited.sorted()), entries.map { .members($0) { $0.item } } ?? .null,
-            .members(deliveries) { .unsigned(UInt64(clamping: $0)) },
+            .members(deliveries) { .unsigned(UInt64(clamping: $0)) }, .texts(discarded.sorted()),
         ]).encoded()
     }
 }
@@ -100,6 +102,7 @@ extension FileListing {
         edited = Set(try fields.texts(3))
         entries = try? fields.members(4, "files") { try? FileState($0) }
         deliveries = (try? fields.members(5, "deliveries") { $0.asUnsigned.map(Int.init(clamping:)) }) ?? [:]
+        discarded = Set((try? fields.texts(6)) ?? [])
     }
 
     /// The stored listing, or one that is made now. Nil if the directory isn't known to have held the volume.

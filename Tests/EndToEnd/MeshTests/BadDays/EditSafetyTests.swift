@@ -89,6 +89,9 @@ struct EditSafetyTests {
             #expect(noted.contains("config/users differs") && !noted.contains("nothing changed"), "\(noted)")
             try await site.type(a, "volume", "edits", "./config", "--deliver", "--file", "config/state")
             #expect(try await text("/etc/app/state /users") == "1 alice carol")
+            try await site.type(a, "volume", "edits", "./config", "--discard")
+            #expect(try await site.type(a, "up", "-d").contains("nothing changed"))
+            try await site.type(a, "volume", "edits", "./config", "--deliver", "--file", "config/users")
 
             try await site.type(b, "volume", "restore", "--backup", "p")
             #expect(try await refusal(site, a, "up", "-d").contains("has an earlier version again"))
@@ -151,7 +154,7 @@ struct EditSafetyTests {
         }
     }
 
-    @Test("after the origin's loss another checkout adds files, and replaces them only on request")
+    @Test("after the origin's loss another checkout adds and replaces files only on request")
     func otherCheckout() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, b, site) = (hosts[0], hosts[1], try await DataHosts(hosts))
@@ -170,7 +173,8 @@ struct EditSafetyTests {
             try b.mesh.write("name: p\n\(project)\n", to: "compose.yaml")
             try await site.shell(b, "mkdir config; echo new >config/users; echo 1 >config/added")
             let refused = try await refusal(site, b, "up", "-d")
-            #expect(refused.contains("config/users differs") && refused.contains("--deliver"), "\(refused)")
+            #expect(
+                refused.contains("config/added, ") && refused.contains("config/users differs"), "\(refused)")
             #expect(try await config() == "./other:x ./users:old")
             #expect(
                 try await site.type(b, "volume", "edits", "./config").contains(#/config/users +conflict/#))
