@@ -160,7 +160,7 @@ struct SealedOrderTests {
             let found = try await finds(of: ["first-hush", "guest-hush"], on: o, by: a)
             #expect(found.allSatisfy { $0.hasPrefix("guest-hush ") }, "\(found.sorted())")
             #expect(found.contains { $0.contains("disk/state/data/mesh/hosts") }, "\(found.sorted())")
-            try await a.does(["hosts", "remove", "o"])
+            #expect(try await a.mesh("hosts", "remove", "o").error.contains("see mesh why guest/own"))
             await o.stopHard()
 
             _ = try await a.mesh("apply", try file("late", "second-hush", on: a, "hosts: [b]"))
