@@ -1,5 +1,6 @@
 import AgentLogic
 import ArgumentParser
+import Deployments
 import Glibc
 import HostClient
 import HostSupport
@@ -82,7 +83,12 @@ struct Drain: Command {
             Notices.send(Table.visible(line) + "\n")
         }
         var answer = try HostDuty.set(host, .drained, options)
-        var failures = try HostDuty.isAlive(host, hosts) ? try ExclusiveHome.empty(host, hosts) : []
+        let ejected: Set<String> = try ejectedProjects(hosts)
+        var failures =
+            try HostDuty.isAlive(host, hosts) ? try ExclusiveHome.empty(host, besides: ejected, hosts) : []
+        failures += ejected.sorted().map {
+            "\($0) was ejected to docker, so its data isn't moved; remove it from mesh with mesh rm"
+        }
         failures += try waitForWork(hosts) + ownWork(hosts) + data(hosts)
         let warnings = try before.map { try dataLeftBehind(since: $0, hosts) } ?? []
         answer.warning = (warnings + failures).map { Table.visible($0) + "\n" }.joined()
@@ -91,6 +97,16 @@ struct Drain: Command {
         let text = "\(host): isn't empty, and accepts no new workloads until mesh hosts uncordon \(host)"
         return CommandOutput(
             text: (options.json ? "\(facts)" : text) + "\n", exitCode: 1, warning: answer.warning)
+    }
+
+    /// Docker uses the binds of these projects now, so a move would mark its live data as outdated. Only their host knows them.
+    private func ejectedProjects(_ hosts: DomainHosts) throws -> Set<String> {
+        let paths: MeshPaths = hosts.runner.paths
+        guard host == ImageHost.ownName(paths) else { return [] }
+        let stopped: [VolumeGroup] = try hosts.groups().filter {
+            $0.home == host && $0.members.allSatisfy(\.isStopped)
+        }
+        return Set(stopped.map(\.namespace)).filter { KnownProjects(paths).notes(on: $0).isEjected }
     }
 
     /// Waits until all instances have left that can.

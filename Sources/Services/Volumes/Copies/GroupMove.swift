@@ -188,10 +188,13 @@ package struct GroupMove {
     /// For `mesh hosts drain`: moves each service with volumes to the best host that takes it.
     ///
     /// - Returns: why any has stayed, or doesn't run at its new home.
-    static func empty(_ host: String, _ hosts: DomainHosts) throws -> [String] {
+    static func empty(_ host: String, besides namespaces: Set<String>, _ hosts: DomainHosts) throws
+        -> [String]
+    {
         var failures: [String] = []
         for group in try hosts.groups() where hosts.scope == .domain && group.home == host {
-            guard let open = group.drainTargets(try hosts.volumeView()) else { continue }
+            guard !namespaces.contains(group.namespace), let open = group.drainTargets(try hosts.volumeView())
+            else { continue }
             var reasons = open.isEmpty ? ["mesh: no other reachable host is eligible for \(group.title)"] : []
             for target in open
             where try hosts.groups().contains(where: { $0.home == host && $0.volumes == group.volumes }) {

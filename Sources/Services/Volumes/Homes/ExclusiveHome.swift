@@ -11,9 +11,12 @@ import Workloads
 package enum ExclusiveHome {
     /// Moves the workloads whose home is `host` to other hosts. Workloads that no other host can take stay.
     ///
+    /// - Parameter namespaces: the projects whose data stays.
     /// - Returns: a line for each move that has failed.
-    package static func empty(_ host: String, _ hosts: DomainHosts) throws -> [String] {
-        let failures = try GroupMove.empty(host, hosts)
+    package static func empty(_ host: String, besides namespaces: Set<String> = [], _ hosts: DomainHosts)
+        throws -> [String]
+    {
+        let failures = try GroupMove.empty(host, besides: namespaces, hosts)
         for name in try HostDuty.claims(of: host, hosts) {
             try hosts.change([name]) { order in
                 guard case .run(var spec, let isStopped, let turn) = order.subject,

@@ -252,6 +252,10 @@ struct EjectTests {
                         "docker-compose", "exec", "-T", "app", "busybox", "cat", "/data/file", "/notes/file")
                         == "from the image\nrun\nrun\nrun\nrun"
                 }
+                let drained = try await a.mesh("hosts", "drain", first)
+                #expect(
+                    drained.error.contains("shop was ejected") && !drained.error.contains("has moved"),
+                    "\(drained)")
             }
             for host in hosts { await host.stopHard() }
         }
