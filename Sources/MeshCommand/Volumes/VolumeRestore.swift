@@ -15,7 +15,7 @@ struct VolumeRestore: Command {
             restores all project data in the same snapshot. With --backup and a project's name, all of its \
             services are stopped, restored and resumed.
 
-            Exit codes: 0 restored; 1 failed, or the service doesn't use the restored data.
+            Exit codes: 0 restored; 1 failed, or the service doesn't use the restored backup.
             """)
 
     @Argument(

@@ -24,8 +24,8 @@ package enum BackupRestore {
     ) throws -> (volumes: [ManagedVolume], age: Int) {
         let paths = directories.paths
         let typed: BackupKey? = typedKey
-        if !stopsAll { try VolumeRecovery.refuseRunning(volume.title, paths) }
         let restic: Restic = try open(for: volume.title, at: repository, paths)
+        if !stopsAll { try VolumeRecovery.refuseRunning(volume.title, paths) }
         let backups: BackupRules = try restic.backups()
         guard let backup = backups.backup(of: volume.title, choice) else {
             throw choice.failure(of: volume.title)

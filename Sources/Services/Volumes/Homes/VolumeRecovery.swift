@@ -55,15 +55,15 @@ package enum VolumeRecovery {
             fix: "mesh stop \(part.workloads.joined(separator: " ")) first")
     }
 
-    /// Restored data that its service doesn't use would still count as the newest, and a later failover would start with it.
+    /// Refuses to restore a backup on a host where its services can't continue.
     ///
-    /// - Parameter restored: all volumes that the command restores; nil if the user may restore the others next.
-    static func refuseOtherHome(_ volume: String, restoring restored: [String]?, _ paths: MeshPaths) throws {
+    /// - Parameter restored: all volumes that the command restores.
+    static func refuseOtherHome(_ volume: String, restoring restored: [String], _ paths: MeshPaths) throws {
         guard let own = ImageHost.ownName(paths), let (group, hosts) = try living(volume, paths),
             group.home != own
         else { return }
         let lacking: [String] = group.volumes.filter {
-            restored?.contains($0) == false && FileStatus(ManagedVolume($0, in: paths).directory) == nil
+            !restored.contains($0) && FileStatus(ManagedVolume($0, in: paths).directory) == nil
         }
         let reason: String? =
             try obstacle(toMoving: group, to: own, hosts) ?? lacking.first.map { "the backup lacks \($0)" }
@@ -138,13 +138,10 @@ package enum VolumeRecovery {
 
     /// Lets the volumes that this host has just restored take effect.
     ///
-    /// - Parameter awaitsOthers: whether the user restores the group's other volumes next, as from files.
     /// - Returns: lines for the user, and false if a home that responds keeps using its own data.
-    package static func afterRestore(of volume: String, awaitsOthers: Bool = true, _ paths: MeshPaths) throws
-        -> (
-            lines: [String], isUsed: Bool
-        )
-    {
+    package static func afterRestore(of volume: String, _ paths: MeshPaths) throws -> (
+        lines: [String], isUsed: Bool
+    ) {
         let own: String? = ImageHost.ownName(paths)
         guard let group = try VolumeGroup.known(paths).first(where: { $0.volumes.contains(volume) }) else {
             return ([], true)
@@ -170,7 +167,7 @@ package enum VolumeRecovery {
         let line: String =
             "\(group.title) still uses the data on its home host \(group.home); "
             + "restore on \(group.home) to replace that data"
-        return (lines + ["warning: " + line], awaitsOthers && !isWhole)
+        return (lines + ["warning: " + line], false)
     }
 
     /// A home that was cut off a moment ago still counts as alive, and may have started the service again.

@@ -18,7 +18,7 @@ package struct VolumeRestoration {
 
     /// Each outcome continues a sentence that starts with its volume's name.
     package private(set) var restored: [(volume: ManagedVolume, outcome: String)] = []
-    /// False if a service keeps using other data than the restored.
+    /// False if a service keeps using other data than the restored backup.
     package private(set) var isInEffect: Bool = true
     package private(set) var remarks: [String] = []
     private var pauses: [ServicePause] = []
@@ -115,11 +115,12 @@ package struct VolumeRestoration {
 
     private mutating func putInEffect(_ volume: ManagedVolume, isBackup: Bool, _ paths: MeshPaths) throws {
         let (lines, isUsed) = try VolumeRecovery.afterRestore(
-            of: volume.title, awaitsOthers: !isBackup, paths)
+            of: volume.title, paths)
         remarks += (lines + (isBackup ? [try BackupRestore.resume(volume, paths)] : [])).filter {
             !$0.isEmpty
         }
-        isInEffect = isInEffect && isUsed
+        // A file may be restored for later use: before the other volumes, or before an apply that names this host.
+        isInEffect = isInEffect && (isUsed || !isBackup)
     }
 
     /// A database's records may refer to files in the project's other volumes.
@@ -183,7 +184,6 @@ package struct VolumeRestoration {
             note(volumes, "is as it was backed up \(Amount.duration(seconds: age)) ago")
             try putInEffect(volume, isBackup: true, paths)
         case .file(let file):
-            try VolumeRecovery.refuseOtherHome(volume.title, restoring: nil, paths)
             try ArchiveRestore.restore(volume, from: file, paths)
             note([volume], "is as \(file) has it")
             try putInEffect(volume, isBackup: false, paths)
