@@ -61,6 +61,8 @@ struct BindTests {
             }
             // Another checkout of the project means the same data.
             try await site.shell(c, ": >app.conf")
+            try c.mesh.write("name: p\n\(Self.project)\n", to: "compose.yaml")
+            try await site.type(c, "volume", "edits", "./app.conf", "--discard")
             try await site.apply(Self.project, on: c)
             #expect(try await site.inside("db", Self.read, from: a) == "1 2 1 2 1 2")
 

@@ -66,7 +66,9 @@ struct RemovedHostTests {
                 try await b.mesh("ps").output.contains("bank/ledger waits")
             }
             // The first host fails the handshake from now on, and the other one passes it.
-            try await ledger.type(b, "hosts", "remove", "c")
+            let waiting = try await ledger.outcome(b, "hosts", "remove", "c")
+            #expect(
+                waiting.ending == .exited(1) && waiting.output.contains("default/lone waits"), "\(waiting)")
             let removal = try await ledger.outcome(b, "hosts", "remove", "a")
             try #require(
                 removal.isSuccess && removal.output.contains("bank/ledger starts with"), "\(removal)")

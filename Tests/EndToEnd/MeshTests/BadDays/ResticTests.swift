@@ -203,7 +203,7 @@ struct ResticTests {
             try await eventually("the loss to be told") {
                 try await b.mesh("ps").output.contains("bank/ledger waits")
             }
-            try await data.succeed(b, "hosts", "remove", first)
+            #expect(try await type(b, "hosts", "remove", first).output.contains("bank/ledger waits"))
             let wrong = try await type(b, "volume", "restore", "--backup", "bank/data", key: "wrong")
             #expect(wrong.error.contains("use a different key"), "\(wrong)")
             let restored = try await type(b, "volume", "restore", "--backup", "bank/data", key: key)

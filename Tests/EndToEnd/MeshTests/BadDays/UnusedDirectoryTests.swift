@@ -68,7 +68,7 @@ struct UnusedDirectoryTests {
             try await site.inside("db", "echo 2 >>/db/rows; echo own >/etc/app/state", from: a)
             #expect(try await site.type(a, "up", "-d").contains("gets the edits of"))
             #expect(try await config() == "./app:y ./state:own ./sub/new:x")
-            #expect(try await !site.type(a, "up", "-d").contains("edits"))
+            #expect(try await !site.type(a, "up", "-d").contains("gets the edits"))
 
             try await site.shell(a, "echo mine >config/app")
             try await site.inside("db", "echo theirs >/etc/app/app", from: a)
