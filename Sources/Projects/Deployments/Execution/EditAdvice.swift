@@ -56,7 +56,7 @@ package struct EditAdvice {
         guard edits.obstacle.isEmpty else {
             return (
                 "the edits of \(bind.paths(of: edits.files.isEmpty ? [""] : edits.files)) can't reach \(bind.workload): \(edits.obstacle)",
-                "fix the cause" + (moveBack.map { ", or move the data back: \($0)" } ?? "")
+                "fix the cause (see mesh ps)" + (moveBack.map { ", or move the data back: \($0)" } ?? "")
             )
         }
         if edits.isFirst, !edits.conflicts.isEmpty {

@@ -229,6 +229,11 @@ package struct BindEdits {
         if isHome {
             answer = try EditWriter.run(edits.encoded(), on: ManagedVolume(bind.volume, in: paths), paths)
         } else {
+            // A link to a lost host fails only after more than a minute.
+            guard try DomainHosts.ofVolumes(paths).map({ try HostDuty.isAlive(bind.home, $0) }) != false
+            else {
+                throw CommandError("\(bind.home) is not responding", fix: "see mesh ps")
+            }
             answer = try CommandError.at(bind.home) {
                 let link = try HostLink(to: bind.home, paths)
                 try link.send(
