@@ -52,6 +52,10 @@ struct VolumeBackup: Command {
         }
         let volume = try ManagedVolume.named(self.volume, in: paths)
         guard let file else { return try backUp(volume, paths) }
+        // The archive is renamed into place, which would replace a device, a pipe or /dev/stdout.
+        if let status = FileStatus(file), !status.isRegular || FilePath.directory(of: file) == "/dev" {
+            throw CommandError("\(file) is not a regular file", fix: "specify a file's name", exitCode: 64)
+        }
         try volume.refuseBrokenLink()
         let moment = PointInTimeVolumes(of: [volume], paths)
         defer { withExtendedLifetime(moment) {} }

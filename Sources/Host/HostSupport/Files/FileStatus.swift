@@ -19,6 +19,7 @@ package struct FileStatus {
 
     package var permissions: UInt32 { mode & 0o7777 }
     package var isDirectory: Bool { mode & S_IFMT == S_IFDIR }
+    package var isRegular: Bool { mode & S_IFMT == S_IFREG }
     package var isLink: Bool { mode & S_IFMT == S_IFLNK }
     package var isCharacterDevice: Bool { mode & S_IFMT == S_IFCHR }
 }

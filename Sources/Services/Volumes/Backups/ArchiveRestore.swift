@@ -36,9 +36,23 @@ enum ArchiveRestore {
         sync -f "$3"
         """
 
+    /// Whether an uncompressed archive lacks its final blocks of zeros. tar accepts a file that ends at or inside a header.
+    private static func isTruncated(_ file: String) -> Bool {
+        let (block, magic): (Int, [UInt8]) = (512, Array("ustar".utf8))
+        guard let status = FileStatus(file), status.isRegular, let archive = try? CopiedFile(file, O_RDONLY),
+            (try? archive.read(magic.count, at: 257)) == magic
+        else { return false }
+        return status.size % block != 0 || status.size < 3 * block
+            || (try? archive.read(2 * block, at: status.size - 2 * block))?.contains { $0 != 0 } == true
+    }
+
     static func restore(_ volume: ManagedVolume, from file: String, _ paths: MeshPaths) throws {
         guard FileStatus(file) != nil else {
             throw CommandError("cannot read \(file): \(errorText(errno))", fix: "check the name")
+        }
+        guard !isTruncated(file) else {
+            throw CommandError(
+                "cannot restore \(file): the archive is truncated", fix: "copy or create it again")
         }
         try VolumeRecovery.refuseRunning(volume.title, paths)
         try volume.refuseMounted()

@@ -59,6 +59,13 @@ struct ProjectDataTests {
         #expect(try await rows(site, from: a) == ["1", "1"])
         try await site.type(home, "volume", "backup", "p/files", "files.tar")
         try await site.type(a, "stop", "p/web")
+        try await site.shell(home, "head -c 700 files.tar >cut.tar; mkfifo pipe")
+        for (words, error) in [
+            (["restore", "cut.tar"], "is truncated"), (["backup", "pipe"], "not a regular file"),
+        ] {
+            #expect(
+                try await site.outcome(home, ["volume", words[0], "p/files", words[1]]).error.contains(error))
+        }
         #expect(
             try await site.type(home, "volume", "restore", "p/files", "files.tar").contains(
                 "different times: p/rows"))
