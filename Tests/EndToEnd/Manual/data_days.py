@@ -18,7 +18,7 @@ def restore(hosts, reader):
     reader.values["bcfbe737…"] = re.search(r"RESTIC_PASSWORD=(\S+)", a.run("cd shop && mesh apply"))[1]
     a.run("mesh volume backup shop/data")
     a.run("echo a long passphrase >passphrase && mesh hosts backup a.backup --passphrase-file passphrase")
-    a.run("mesh volume backup shop/data data.tar")
+    a.run("mesh volume backup shop/data shop/data.tar")
     reader.values["5d1f03aa"] = re.findall(r"^[0-9a-f]{8}", a.run("mesh volume backups shop"), re.MULTILINE)[0]
     for heading in ("From a backup", "From a file"):
         a.run("mesh exec db -- sh -c 'echo garbage >/data/orders'")
