@@ -294,19 +294,8 @@ struct MoveIn {
 
     /// A home is chosen by the hosts' statuses, which have to show the new volumes first.
     private func awaitStatus(with volumes: Set<String>) throws {
-        guard DomainHosts.couldTakePart(paths), let own = ImageHost.ownName(paths) else { return }
-        let hosts: DomainHosts = try DomainHosts.needed(directories)
-        let isShown: Bool = try hosts.runner.wait(deadline: MonotonicTime.awakeMilliseconds() + 60_000) {
-            () throws(CommandError) in
-            try hosts.all().contains {
-                $0.hostStatus.host == own && volumes.isSubset(of: $0.hostStatus.volumes)
-            }
-        }
-        if !isShown {
-            throw CommandError(
-                "timed out after 60 s waiting for this host to report the volumes copied from docker",
-                fix: "see mesh check")
-        }
+        guard DomainHosts.couldTakePart(paths) else { return }
+        try VolumeRecovery.awaitStatus(of: volumes.sorted(), try DomainHosts.needed(directories))
     }
 
     // MARK: Going back

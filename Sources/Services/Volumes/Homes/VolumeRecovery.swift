@@ -5,6 +5,7 @@ import HostClient
 import HostSupport
 import Orders
 import Placement
+import Primitives
 import SystemIO
 import Workloads
 
@@ -168,6 +169,31 @@ package enum VolumeRecovery {
             "\(group.title) still uses the data on its home host \(group.home); "
             + "restore on \(group.home) to replace that data"
         return (lines + ["warning: " + line], false)
+    }
+
+    /// Waits until this host's status shows these volumes as they are, because the next command chooses a home by the statuses.
+    package static func awaitStatus(of volumes: [String], _ hosts: DomainHosts) throws {
+        let paths: MeshPaths = hosts.runner.paths
+        guard let own = ImageHost.ownName(paths) else { return }
+        let isShown: Bool = try hosts.runner.wait(
+            deadline: MonotonicTime.awakeMilliseconds() + 60_000, recheck: 500
+        ) {
+            () throws(CommandError) in
+            guard let status = try hosts.all().first(where: { $0.hostStatus.host == own })?.hostStatus else {
+                return false
+            }
+            return volumes.filter { FileStatus(ManagedVolume($0, in: paths).directory) != nil }.allSatisfy {
+                volume in
+                let id: UInt64? = LineageRecords(paths: paths).record(of: volume)?.lineage?.id
+                return status.volumes.contains(volume)
+                    && status.details.lineages.map { $0[volume]?.lineage?.id == id } != false
+            }
+        }
+        guard isShown else {
+            throw CommandError(
+                "timed out after 60 s waiting for this host to report \(volumes.joined(separator: ", "))",
+                fix: "see mesh check")
+        }
     }
 
     /// A home that was cut off a moment ago still counts as alive, and may have started the service again.

@@ -36,6 +36,9 @@ package struct VolumeRestoration {
             throw error
         }
         for pause in pauses { try pause.resume() }
+        if let hosts = DomainHosts.ofVolumes(directories.paths) {
+            try VolumeRecovery.awaitStatus(of: restored.map(\.volume.title), hosts)
+        }
     }
 
     private mutating func note(_ volumes: [ManagedVolume], _ outcome: String) {

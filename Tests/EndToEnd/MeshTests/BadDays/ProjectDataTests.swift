@@ -72,6 +72,39 @@ struct ProjectDataTests {
         try await site.type(a, "restart", "p/web")
     }
 
+    @Test("a backup that the copy's host has restored wins over that copy", arguments: [true, false])
+    func restoredBesideCopy(isHomeLost: Bool) async throws {
+        try Skip.unlessInstalled("restic")
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, site) = (hosts[0], try await DataHosts(hosts))
+            let place = try NetworkShare.directory() + "/all"
+            let project =
+                "x-mesh: {copies: 2, backup: {to: \(place), password: secret, trial: files}}\nvolumes: {rows: {}}\n"
+                + "services:\n  db: {\(DataHosts.idle), volumes: ['rows:/data']}"
+            try await site.apply(project, on: a)
+            // The move gives the data a later epoch than a restored volume starts with.
+            let home = try await site.copy("db", from: a)
+            try await site.type(a, "volume", "move", "p/rows", home.name)
+            try await site.inside("db", "echo good >/data/rows", from: a)
+            try await site.type(home, "volume", "backup", "p/rows")
+            try await site.inside("db", "echo damaged >/data/rows", from: a)
+            let holder = try await site.copy("db", from: a)
+            if isHomeLost {
+                await home.stopHard()
+                _ = try await site.screen(holder, with: "--off")
+            } else {
+                try await site.type(a, "down")
+            }
+            try await site.shell(holder, "RESTIC_PASSWORD=secret mesh volume restore --backup p \(place)")
+            if isHomeLost {
+                try await site.type(holder, "hosts", "drain", home.name, "--off", "--yes")
+            } else {
+                try await site.apply(project, on: holder)
+            }
+            #expect(try await site.inside("db", "busybox cat /data/rows", from: holder) == "good")
+        }
+    }
+
     @Test("a backup from before a new volume is restored once the project's file is that of its time")
     func beforeVolume() async throws {
         try Skip.unlessInstalled("restic")
