@@ -70,6 +70,10 @@ struct VolumeEdits: Command {
         var result: CommandOutput = output(
             found.files.map { ($0, states[$0] ?? (deliver ? "delivered" : "pending")) }
                 + found.differing.map { ($0, "differs") }, bind)
+        if !found.differing.isEmpty {
+            result.warning =
+                "note: a file that differs without an edit is replaced only with --deliver --file PATH\n"
+        }
         guard deliver else { return result }
         var rest: MovedBind.Edits = found
         (rest.conflicts, rest.reverted, rest.databases) = ([], [], [])
@@ -77,7 +81,7 @@ struct VolumeEdits: Command {
         try edits.overwrite(with: chosen)
         rest.databases = found.databases
         if !rest.databases.isEmpty, case (let what, let fix) = advice.problem(with: rest) {
-            result.warning = Table.visible("mesh: \(CommandError(what, fix: fix))") + "\n"
+            result.warning += Table.visible("mesh: \(CommandError(what, fix: fix))") + "\n"
             result.exitCode = 1
         }
         return result
