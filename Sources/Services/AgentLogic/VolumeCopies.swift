@@ -151,6 +151,9 @@ package struct VolumeCopies {
     /// The newest copy on a host that may run the workload now, other than `host`.
     package func living(but host: String) -> Copy? { all.first { $0.standing == .here && $0.host != host } }
 
+    /// Whether another host has data that a restore or a failover has put there for these volumes' next start.
+    package func isRestored(besides host: String) -> Bool { all.contains { $0.isAdopted && $0.host != host } }
+
     /// The data that a user may accept in place of the home's: the newest copy, or else one that lacks a volume.
     package func acceptable(but host: String) -> Copy? {
         living(but: host) ?? partial.first { $0.standing == .here && $0.host != host }

@@ -43,7 +43,9 @@ package struct HeldVolume {
     }
 
     /// Whether no host has anything that the directory could be compared with.
-    package var isOnlyInstance: Bool { hold.host.isEmpty && hold.reason != .unreadable && copy == nil }
+    package var isOnlyInstance: Bool {
+        hold.host.isEmpty && hold.reason != .unreadable && copy == nil && !copies.isRestored(besides: home)
+    }
 
     /// `shop/data on a is empty, and had files`
     package var reason: String {
