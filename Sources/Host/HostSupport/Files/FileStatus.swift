@@ -5,6 +5,8 @@ package struct FileStatus {
     package let owner: UInt32
     package let size: Int
     package let modified: Int
+    /// The time of the last change of the inode, which a rename sets too.
+    package let changed: Int
     private let mode: mode_t
 
     /// Nil where stat(2) fails, mostly because there is no such path.
@@ -14,6 +16,7 @@ package struct FileStatus {
         owner = status.st_uid
         size = Int(status.st_size)
         modified = Int(status.st_mtim.tv_sec)
+        changed = Int(status.st_ctim.tv_sec)
         mode = status.st_mode
     }
 

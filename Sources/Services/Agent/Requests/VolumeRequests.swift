@@ -215,6 +215,7 @@ final class VolumeRequests {
             throw CommandError(
                 "the host no longer has that copy of \(group.title)'s data", fix: "see mesh volume list")
         }
+        if !isLoss { try refuseRestored(since: record) }
         // The adoption ends the copy, which may be the only one of services that were in this group until a moment ago.
         let wanted: [String] =
             isLoss ? try hosts.groups().filter { $0.home == group.home }.flatMap(\.volumes) : group.volumes
@@ -224,6 +225,20 @@ final class VolumeRequests {
         let note = record.takeover(at: VolumeRecords.clock)
         for volume in record.volumes where isLoss && wanted.contains(volume) {
             try? records.update(volume) { $0.takeover = note }
+        }
+    }
+
+    /// A restore on this host may overtake a move to it, and has already promised its data to the service.
+    private func refuseRestored(since copy: VolumeRecord) throws {
+        for volume in copy.volumes {
+            guard let own = LineageRecords(paths: paths).record(of: volume), own.chosenOver != nil,
+                own.lineage?.id != copy.lineages[volume]?.id ?? own.lineage?.id,
+                let status = FileStatus(ManagedVolume(volume, in: paths).directory, followsLink: false),
+                status.changed >= copy.time / 1_000
+            else { continue }
+            throw CommandError(
+                "\(volume) has been restored on this host since its copy was made",
+                fix: "see mesh ps; to drop the restored data, run there: mesh volume remove \(volume)")
         }
     }
 
