@@ -17,7 +17,12 @@ extension DomainWorld {
         }
         run(seconds: 12)
         // A move or a transfer may still be under way, and a forecast holds for a domain at rest.
-        for _ in 0..<90 where !isAtRest { run(seconds: 1) }
+        for _ in 0..<90 {
+            // The status with a new copy arrives a second later.
+            let copies: Int? = outcome.counts[.copy]
+            run(seconds: 1)
+            if isAtRest, outcome.counts[.copy] == copies { break }
+        }
         let living: [DomainMachine] = hosts.filter(\.isUp)
         guard outcome.violation == nil, isAtRest, let group = living[0].memory.groups.first,
             let home = host(group.home), home.isInUse(group.volumes)
