@@ -50,6 +50,22 @@ struct VolumeCopiesTests {
         #expect(off.all.first == VolumeCopies.Copy(host: "d", standing: .off, usedAt: 95_000))
     }
 
+    @Test(
+        "a backup that a former home has restored ranks above the earlier data of its epoch, and below later data"
+    )
+    func restored() {
+        var former = hostStatus("a", usedAt: 95_000)
+        former.details.volumeRecords = [VolumeRecord(volumes: ["shop/data"], epoch: 0)]
+        former.details.lineages = ["shop/data": LineageRecord(adopting: nil, over: 2, nonce: 7)]
+        for (time, epoch, first) in [(90_000, 2, "a"), (96_000, 2, "b"), (90_000, 3, "b")]
+            as [(UInt64, UInt64, String)]
+        {
+            var home = hostStatus("b", usedAt: time)
+            home.details.volumeRecords = [VolumeRecord(volumes: ["shop/data"], epoch: epoch)]
+            #expect(copies([(former, true), (home, false)], home: "b").all.first?.host == first)
+        }
+    }
+
     @Test("one of an unknown age is the oldest, and of several the former home's comes first")
     func unknown() {
         let known = copies([(hostStatus("a", usedAt: nil), true), (hostStatus("b", usedAt: 3), true)])
