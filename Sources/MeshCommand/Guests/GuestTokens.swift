@@ -108,7 +108,10 @@ struct GuestTokens {
         if let token = try? JoinToken(typed: text) {
             guard token.isForGuests else {
                 throw CommandError(
-                    "this token is for hosts", fix: "cancel all such tokens with mesh invite --cancel")
+                    "this token is for hosts, and nothing was cancelled",
+                    fix:
+                        "run mesh invite --cancel on the host that created it, which cancels all of that host's tokens"
+                )
             }
             let id: [UInt8] = token.secret.tokenID
             // The trust bundle may have changed since the token was created.

@@ -65,7 +65,8 @@ struct Invite: Command {
 
     @Flag(help: "List this manager's guest tokens instead of creating a token.") var list: Bool = false
 
-    @Flag(help: "Cancel the given guest token, or else all join tokens for hosts.") var cancel = false
+    @Flag(help: "Cancel the given guest token, or else all join tokens that this host has created.")
+    var cancel = false
 
     @Argument(help: "With --cancel: a guest token's ID (see --list), or the token itself.") var token: String?
 
@@ -109,14 +110,24 @@ struct Invite: Command {
 
     private func takeBack() throws -> CommandOutput {
         _ = try RunningNode(options.directories.value)
-        try DomainManagers.refuseUnlessManager(options.directories.paths)
+        let managers: DomainManagers? = try DomainManagers.refuseUnlessManager(options.directories.paths)
         try IssuerLink.ask(.endInvitations, options.directories.paths)
         let hasGuests: Bool = (try? GuestTokens(options))?.active.isEmpty == false
+        let own: String? = ImageHost.ownName(options.directories.paths)
+        let others: [String] = Set(managers?.roster.managers.map(\.host) ?? []).filter { $0 != own }.sorted()
+        var warning: String =
+            hasGuests
+            ? "mesh: guest tokens stay valid; see mesh invite --list, and cancel each by its ID\n" : ""
+        if !others.isEmpty {
+            warning +=
+                Table.visible(
+                    "mesh: tokens that other managers have created stay valid; run this command there too: "
+                        + others.joined(separator: ", ")) + "\n"
+        }
         return CommandOutput(
             text: options.json
-                ? "\(JSON.object(["cancelled": .bool(true)]))\n"
-                : "all earlier join tokens are cancelled\n",
-            warning: hasGuests
-                ? "mesh: guest tokens stay valid; see mesh invite --list, and cancel each by its ID\n" : "")
+                ? "\(JSON.object(["cancelled": .bool(true), "other_managers": .list(others.map(JSON.text))]))\n"
+                : "all earlier join tokens of this host are cancelled\n",
+            warning: warning)
     }
 }

@@ -79,6 +79,16 @@ struct GuestTests {
         try JSON(parsing: try await host.does(["hosts", "--guests", "--json"])).list
     }
 
+    @Test("cancelling the join tokens names the managers whose tokens stay valid")
+    func otherManagers() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            try await hosts[1].does(["join", "--host", "b", try await hosts[0].invite("--managers")])
+            try await eventually("the other manager to be named") {
+                try await hosts[0].mesh("invite", "--cancel").error.hasSuffix("there too: b\n")
+            }
+        }
+    }
+
     @Test("another domain's token is not reported as cancelled")
     func foreignToken() async throws {
         try await LocalNetwork.with("a", "b", as: .ordinary) { hosts in
