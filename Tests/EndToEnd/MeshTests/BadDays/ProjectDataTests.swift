@@ -72,8 +72,10 @@ struct ProjectDataTests {
         try await site.type(a, "restart", "p/web")
     }
 
-    @Test("a backup that the copy's host has restored wins over that copy", arguments: [true, false])
-    func restoredBesideCopy(isHomeLost: Bool) async throws {
+    @Test(
+        "a restored backup wins over the copy, after the home's loss and after down",
+        arguments: [(true, false), (false, false), (false, true)])
+    func restoredBesideCopy(isHomeLost: Bool, isOnHome: Bool) async throws {
         try Skip.unlessInstalled("restic")
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, site) = (hosts[0], try await DataHosts(hosts))
@@ -95,11 +97,12 @@ struct ProjectDataTests {
             } else {
                 try await site.type(a, "down")
             }
-            try await site.shell(holder, "RESTIC_PASSWORD=secret mesh volume restore --backup p \(place)")
+            try await site.shell(
+                isOnHome ? home : holder, "RESTIC_PASSWORD=secret mesh volume restore --backup p \(place)")
             if isHomeLost {
                 try await site.type(holder, "hosts", "drain", home.name, "--off", "--yes")
             } else {
-                try await site.apply(project, on: holder)
+                try await site.apply(project, on: isOnHome ? home : holder)
             }
             #expect(try await site.inside("db", "busybox cat /data/rows", from: holder) == "good")
         }
