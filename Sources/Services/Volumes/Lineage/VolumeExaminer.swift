@@ -204,6 +204,10 @@ package struct VolumeExaminer {
                         stored, over: highest, nonce: .random(in: 0 ... .max))
                     record = gate.examine(accepted, nonce: .random(in: 0 ... .max))
                 }
+                if let origin, var held = stored, isStandIn(at: origin, for: held, gate) {
+                    held.hold = LineageRecord.Hold(.foreign, host: held.hold?.host ?? "")
+                    record = held
+                }
                 if record.hold == nil, gate.sighting == nil, !prepares { return nil }
                 // The writes of a program must never be taken for the user's edits.
                 if record.hold == nil, origin != nil, prepares { FileListing.remove(for: volume, paths) }
@@ -221,6 +225,12 @@ package struct VolumeExaminer {
             if record != stored { try? records.write(record, of: volume) }
             return record.hold
         }
+    }
+
+    /// Whether a new directory has appeared where a bind was missing and had no lineage record, as on a restored host.
+    private func isStandIn(at origin: String, for stored: LineageRecord, _ gate: VolumeGate) -> Bool {
+        stored.lineage == nil && stored.hold != nil && gate.wasHere && gate.sighting?.marker == nil
+            && FileStatus(origin)?.isDirectory == true
     }
 
     /// Whether the user has chosen the other directory for which a bind is held.

@@ -78,6 +78,32 @@ struct HostBackupTests {
         }
     }
 
+    @Test("a service whose bind is missing on a restored host doesn't start on a new directory by itself")
+    func missingBind() async throws {
+        try Skip.unlessInstalled("restic")
+        try await LocalNetwork.with("a") { hosts in
+            let (a, site) = (hosts[0], try await DataHosts(hosts))
+            try await site.apply(
+                "x-mesh: {backup: {to: \(try NetworkShare.directory())/all, trial: files}}\n"
+                    + "services:\n  db: {\(DataHosts.idle), volumes: ['./data:/db']}", on: a)
+            try await site.inside("db", "echo 1 >/db/rows", from: a)
+            try await site.type(a, "volume", "backup", "./data")
+            try await site.shell(
+                a, "echo a long passphrase >phrase; mesh hosts backup saved --passphrase-file phrase")
+            await a.stopHard()
+            try await site.shell(
+                a, "rm -rf data \(a.mesh.state)/*; mesh hosts restore saved --passphrase-file phrase")
+            _ = try await site.screen(a, with: "is missing")
+            try await site.shell(a, "mkdir data; touch data/config")
+            _ = try await site.screen(a, with: "is not the directory")
+            try await site.type(a, "volume", "restore", "--backup", "p")
+            try await eventually("the restored rows", within: DataHosts.slow) {
+                try await site.outcome(a, ["exec", "p/db", "busybox", "cat", "/db/rows"]).output == "1\n"
+            }
+            await a.stopHard()
+        }
+    }
+
     @Test("a database that writes without rest starts whole from a host's backup")
     func database() async throws {
         try await LocalNetwork.with("a", "spare") { hosts in
