@@ -301,7 +301,9 @@ package struct VolumeController {
     /// This host's volumes of an earlier epoch, and those whose other record was lost with its disk.
     package static func formerVolumes(of group: VolumeGroup, _ local: Local) -> [String] {
         group.volumes.filter { volume in
-            if let epoch = local.epoch(of: volume) { return epoch < group.epoch }
+            if let epoch = local.epoch(of: volume) {
+                return max(epoch, local.lineages[volume]?.restoredOver ?? 0) < group.epoch
+            }
             guard let record = local.lineages[volume], record.chosenOver == nil else { return false }
             return (record.lineage?.point.epoch ?? 0) < group.epoch
         }

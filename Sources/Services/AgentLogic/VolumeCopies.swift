@@ -62,9 +62,8 @@ package struct VolumeCopies {
             let started: UInt64 =
                 records.filter { $0.hold == nil && $0.chosenOver == nil }.compactMap(\.lineage?.point.epoch)
                 .max() ?? 0
-            // A former home keeps a record without an epoch through a restore. The lineage of a restore starts at point zero.
-            let restored: UInt64 =
-                records.filter { $0.lineage?.point.number == 0 }.compactMap(\.chosenOver).max() ?? 0
+            // A former home keeps a record without an epoch through a restore.
+            let restored: UInt64 = records.compactMap(\.restoredOver).max() ?? 0
             let epoch: UInt64? = here.compactMap { hostStatus.details.record(of: $0)?.epoch }.max().map {
                 max($0, started, restored)
             }

@@ -43,6 +43,19 @@ struct HomeChangeTests {
         #expect(first.version(turn: 0) == off.version(turn: 0))
     }
 
+    @Test("a former home retires a restored backup only once the data has a later epoch")
+    func restoredAtFormerHome() throws {
+        var local = VolumeController.Local()
+        local.records = [VolumeRecord(volumes: ["shop/data"], epoch: 0)]
+        local.lineages = ["shop/data": LineageRecord(adopting: nil, over: 2, nonce: 7)]
+        for (epoch, former) in [(2, []), (3, ["shop/data"])] as [(UInt64, [String])] {
+            let group = VolumeGroup(members: [
+                .init(spec: try spec(home: "a", epoch: epoch), isStopped: true, turn: 0)
+            ])
+            #expect(VolumeController.formerVolumes(of: group, local) == former)
+        }
+    }
+
     @Test("a stale order gives way only to one host that answers, and has all volumes in a later epoch")
     func laterData() throws {
         func host(_ name: String, _ epochs: [UInt64], isAlive: Bool = true) -> DomainHosts.Host {

@@ -52,6 +52,9 @@ package struct LineageRecord: Hashable, Sendable {
 
     package init() {}
 
+    /// `chosenOver` for a restore, whose lineage starts at point zero; nil for an adopted copy.
+    package var restoredOver: UInt64? { lineage?.point.number == 0 ? chosenOver : nil }
+
     package var item: CBOR {
         let fields: [CBOR] = [
             lineage?.item ?? .null, marked?.item ?? .null, .bool(isMade), .bool(hadEntries), .bool(isSpool),
