@@ -215,7 +215,10 @@ final class VolumeRequests {
             throw CommandError(
                 "the host no longer has that copy of \(group.title)'s data", fix: "see mesh volume list")
         }
-        if !isLoss { try refuseRestored(since: record) }
+        // If the home's volume is blocked, no move is under way, and the user has chosen this copy.
+        if !isLoss, try HeldVolume(among: group.volumes, home: group.home, hosts) == nil {
+            try refuseRestored(since: record)
+        }
         // The adoption ends the copy, which may be the only one of services that were in this group until a moment ago.
         let wanted: [String] =
             isLoss ? try hosts.groups().filter { $0.home == group.home }.flatMap(\.volumes) : group.volumes
