@@ -1,4 +1,5 @@
 import Identity
+import Orders
 import Placement
 import Primitives
 import Testing
@@ -130,6 +131,25 @@ struct VolumeCopiesTests {
             (holder("c", from: "a", at: 90_000), true),
         ])
         #expect(known.successor(of: "a", isCopied: true) == nil && known.living(but: "a")?.host == "c")
+    }
+
+    @Test("the forecast is blocked if the disk of the copy's host is full", arguments: [false, true])
+    func fullDisk(isFull: Bool) throws {
+        var spec = WorkloadSpec(workload: database, configuration: [], source: "", directory: "/")
+        (spec.volumes, spec.placement.home, spec.placement.data.copies) = (["shop/data"], "a", 2)
+        let home = hostStatus("a", usedAt: 99_000, runs: true)
+        var other = holder("b", from: "a", at: 99_000)
+        if isFull { other.details.pressure = HostPressure(.disk, isAcute: true) }
+        let hosts = [home, other].map { DomainHosts.Host(hostStatus: $0, isAlive: true) }
+        let forecast = LossForecast(
+            losing: home, [VolumeGroup(members: [.init(spec: spec, isStopped: false, turn: 0)])],
+            VolumeView(PlacedList(), hosts: hosts, seen: [:], now: now))
+        let outcome = try #require(forecast.lines.first { $0.group != nil }?.outcome)
+        #expect(
+            outcome
+                == (isFull
+                    ? .blocked(on: "b", reason: "its disk is full or nearly full")
+                    : .waitsForCommand(on: "b", age: 1_000)))
     }
 
     @Test("services that share volumes are one group, whose copies go to hosts that its files permit")
