@@ -45,7 +45,7 @@ extension DomainHosts {
     /// - Returns: false if another order holds than an entry expects. Nothing has changed then.
     package func place(_ entries: [BatchEntry], at given: WallTime? = nil) throws(CommandError) -> Bool {
         var orders: [PlacementOrder] = entries.map { stamped($0.subject) }
-        let time: WallTime = given ?? nextTime(for: entries.map(\.subject))
+        let time: WallTime = given ?? orders.map(\.issuedAt).max() ?? WallTime.current()
         var requests: [RunnerRequest] = []
         for (index, entry) in entries.enumerated() {
             orders[index].issuedAt = time
