@@ -11,7 +11,7 @@ package struct OrderedHostSettings: Equatable {
     /// The last order takes precedence over the host's status, because an absent host hasn't confirmed that order.
     package init(of name: String, after last: PlacementOrder?, _ view: VolumeView) {
         let present: HostStatus? = view.status(of: name)
-        // A host that takes part after its removal may be a new machine, which has none of the former settings.
+        // A host that rejoins after its removal may be a different machine, so its previous settings are ignored.
         if case .host(_, let duty, let labels)? = last?.subject,
             duty != PlacementOrder.removedDuty || present == nil && last?.hostKeyID == nil
         {
