@@ -2,8 +2,8 @@ import Primitives
 
 /// The limits of one sidecar's shell.
 extension Limits {
-    /// Questions to the host's resolver at once.
-    static let resolutionsMaximum = 16
+    /// Lookups of the host's resolver at once. Each has a thread for as long as it lasts.
+    static let resolutionsMaximum = 1024
     /// Bytes of one message of the launcher; the configuration is its largest part.
     package static let launcherMessageBytesMaximum = 131_072
     /// Blank sockets kept ready inside a namespace; refilled at half. A launch begins with the minimum.
@@ -16,9 +16,11 @@ extension Limits {
     static let answeringPortsMaximum = 16
     /// Ports on which the workload's programs listen, as far as they are looked at.
     static let listenersMaximum = 1_024
-    /// Questions of the workload's resolver that wait for an answer, and its connections.
-    package static let nameQueriesMaximum = 1024
-    package static let nameConnectionsMaximum = 64
+    /// Different questions that wait for an answer. A lookup serves at most three, so the mesh's own names always have room.
+    package static let nameQueriesMaximum = 4096
+    /// Resolvers that wait for those answers, and their connections.
+    package static let nameAskersMaximum = 16_384
+    package static let nameConnectionsMaximum = 1024
     /// Records that wait for the disk.
     package static let recordQueueMaximum = 16_384
     /// Bytes of one records file.

@@ -148,7 +148,7 @@ struct MetricsHandler {
             family in
             family.sample([("queue", "records")], own.dropped)
             family.sample([("queue", "disk")], own.failed)
-            family.sample([("queue", "names")], driver.dns.server.refusedCount)
+            family.sample([("queue", "names")], driver.dns.refusedCount)
             if let spans = driver.recorder.spans {
                 family.sample([("queue", "spans")], spans.queue.droppedCount)
             }

@@ -9,7 +9,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// Runs the blocking lookups on a limited number of threads; further ones wait for their turn.
+/// Runs each blocking lookup on a thread of its own, so that none waits for another. A lookup past the limit fails at once.
 final class HostResolver {
     /// The answer of the host's name servers to a query for records.
     enum Records: Sendable {
@@ -23,10 +23,16 @@ final class HostResolver {
     }
 
     private let loop: any EventLoop
+    private let runningMaximum: Int
+    private let onRefusal: () -> Void
     private var running = 0
-    private var waiting: [() -> Void] = []
 
-    init(loop: any EventLoop) { self.loop = loop }
+    /// - Parameter onRefusal: called for each lookup that fails because it can't get a thread.
+    init(loop: any EventLoop, runningMaximum: Int = 1, onRefusal: @escaping () -> Void = {}) {
+        self.loop = loop
+        self.runningMaximum = runningMaximum
+        self.onRefusal = onRefusal
+    }
 
     /// Calls back on the event loop, with IPv4 addresses.
     func lookUp(_ host: String, usesSearchList: Bool = true, completion: @escaping (NameLookup) -> Void) {
@@ -49,31 +55,35 @@ final class HostResolver {
         _ question: @escaping @Sendable () -> CommandOutput, orElse failure: CommandOutput,
         _ completion: @escaping (CommandOutput) -> Void
     ) {
-        guard running < Limits.resolutionsMaximum else {
-            return waiting.append { [unowned self] in ask(question, orElse: failure, completion) }
-        }
-        running += 1
         let bound = NIOLoopBound((self, completion), eventLoop: loop)
-        HostResolver.onThread { [loop] canAsk in
-            let answer = canAsk ? question() : failure
-            loop.execute {
-                let (resolver, completion) = bound.value
-                resolver.running -= 1
-                completion(answer)
-                if !resolver.waiting.isEmpty { resolver.waiting.removeFirst()() }
+        let isStarted: Bool =
+            running < runningMaximum
+            && HostResolver.startThread { [loop] in
+                let answer = question()
+                loop.execute {
+                    let (resolver, completion) = bound.value
+                    resolver.running -= 1
+                    completion(answer)
+                }
             }
+        guard !isStarted else {
+            running += 1
+            return
         }
+        onRefusal()
+        // The caller may be in the middle of the core's effects.
+        loop.execute { bound.value.1(failure) }
     }
 
     // MARK: The thread
 
     private final class Work: Sendable {
-        let run: @Sendable (Bool) -> Void
-        init(_ run: @escaping @Sendable (Bool) -> Void) { self.run = run }
+        let run: @Sendable () -> Void
+        init(_ run: @escaping @Sendable () -> Void) { self.run = run }
     }
 
-    /// Calls `body` with true on a thread of its own, or with false at once where none can be had.
-    private static func onThread(_ body: @escaping @Sendable (Bool) -> Void) {
+    /// - Returns: false if the system has no thread to give.
+    private static func startThread(_ body: @escaping @Sendable () -> Void) -> Bool {
         let work = Unmanaged.passRetained(Work(body))
         var attributes = pthread_attr_t()
         pthread_attr_init(&attributes)
@@ -84,10 +94,11 @@ final class HostResolver {
         let code = pthread_create(
             &thread, &attributes,
             { argument in
-                if let argument { Unmanaged<Work>.fromOpaque(argument).takeRetainedValue().run(true) }
+                if let argument { Unmanaged<Work>.fromOpaque(argument).takeRetainedValue().run() }
                 return nil
             }, work.toOpaque())
-        if code != 0 { work.takeRetainedValue().run(false) }
+        if code != 0 { work.release() }
+        return code == 0
     }
 
     private static var hostsFile: HostsFile {
@@ -122,8 +133,10 @@ final class HostResolver {
     }
 
     private static func records(of name: String, _ type: UInt16) -> Records {
-        var response = [UInt8](repeating: 0, count: Limits.dnsResponseBytesMaximum)
-        let count = mesh_query_records(name, type, &response, Int32(response.count))
+        // The pages of an uninitialized buffer take no memory while the lookup waits.
+        let response: UnsafeMutableBufferPointer<UInt8> = .allocate(capacity: Limits.dnsResponseBytesMaximum)
+        defer { response.deallocate() }
+        let count = mesh_query_records(name, type, response.baseAddress, Int32(response.count))
         switch count {
         case 0...: return .response(Array(response.prefix(Int(count))))
         case Int32(MESH_NO_SUCH_NAME): return .noSuchName

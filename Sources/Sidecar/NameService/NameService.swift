@@ -16,26 +16,20 @@ final class NameService {
 
     private let loop: any EventLoop
     private let ask: Ask
-    private var pending: [QueryID: Pending] = [:]
-    private var lastQuery: UInt64 = 0
+    private var waiting = WaitingQuestions<Reply>()
     private var pairs = PairedQuestions()
     private var channels: [any Channel] = []
     /// Where it listens among the program's own sockets.
     private(set) var loopbackEndpoints: Set<Endpoint> = []
     private(set) var connectionCount = 0
-    /// Questions that were dropped at the limit.
-    private(set) var refusedCount: UInt64 = 0
-
-    private struct Pending {
-        var question: DNSQuestion
-        var reply: Reply
-    }
+    /// Questions that were refused or dropped at a limit.
+    var refusedCount: UInt64 { waiting.droppedCount }
 
     enum Reply {
         case datagram(any Channel, SocketAddress)
         case stream(any Channel)
-        /// Through the user-space stack.
-        case frames(([UInt8]) -> Void)
+        /// Through the user-space stack, to this socket of the workload.
+        case frames(Endpoint, ([UInt8]) -> Void)
 
         /// The resolver's socket; nil on `slirp`, which has one family.
         var asker: Endpoint? {
@@ -43,6 +37,14 @@ final class NameService {
             case .datagram(_, let address): Endpoint(address)
             case .stream(let channel): channel.remoteAddress.flatMap { Endpoint($0) }
             case .frames: nil
+            }
+        }
+
+        var origin: WaitingQuestions<Reply>.Origin {
+            switch self {
+            case .datagram: .datagram(asker)
+            case .stream(let channel): .connection(ObjectIdentifier(channel))
+            case .frames(let source, _): .datagram(source)
             }
         }
     }
@@ -86,7 +88,9 @@ final class NameService {
             let datagrams = try NameService.bind(kind, endpoint, sockets)
             kind.use = .streams
             let streams = try NameService.bind(kind, endpoint, sockets)
-            guard listen(streams, 64) == 0 else { throw SystemError("listen(\(endpoint))") }
+            guard listen(streams, Int32(Limits.nameConnectionsMaximum)) == 0 else {
+                throw SystemError("listen(\(endpoint))")
+            }
             serve(datagrams: datagrams, streams: streams)
             loopbackEndpoints.insert(endpoint)
         }
@@ -145,8 +149,8 @@ final class NameService {
 
     // MARK: Questions
 
-    /// Handles a resolver's message. A malformed one gets an error, or is dropped if it can't be answered; a question past the
-    /// limit is dropped too, and the resolver asks again.
+    /// Handles a resolver's message. A malformed one gets an error, or is dropped if it can't be answered. A question past the
+    /// limit fails at once.
     func received(_ message: [UInt8], _ reply: Reply) {
         let question: DNSQuestion
         do {
@@ -158,13 +162,6 @@ final class NameService {
                 return send(DNSQuestion.refusal(id: id, code: code), reply)
             }
         }
-        guard pending.count < Limits.nameQueriesMaximum else {
-            refusedCount += 1
-            return
-        }
-        lastQuery += 1
-        let query = QueryID(number: lastQuery)
-        pending[query] = Pending(question: question, reply: reply)
         let kind: NameQuestion.Kind =
             switch question.kind {
             case .a: .a
@@ -173,17 +170,18 @@ final class NameService {
             case nil: .other
             }
         let isPaired = reply.asker.map { pairs.isPaired(kind, question.name, from: $0) } ?? false
-        ask(
-            query,
-            NameQuestion(kind: kind, name: question.name, type: question.type, isPaired: isPaired))
+        let asked = NameQuestion(kind: kind, name: question.name, type: question.type, isPaired: isPaired)
+        switch waiting.add(asked, of: .init(origin: reply.origin, message: question, reply: reply)) {
+        case .new(let query): ask(query, asked)
+        case .merged: break
+        case .refused: send(question.answer(code: DNSCode.serverFailure), reply)
+        }
     }
 
     // MARK: Answers
 
     func answer(_ query: QueryID, _ answer: NameAnswer) {
-        guard let waiting = pending.removeValue(forKey: query) else { return }
-        let question = waiting.question
-        let message: [UInt8] =
+        finish(query) { question in
             switch answer {
             case .address(let address): question.answer(addresses: [address])
             case .addresses(let addresses): question.answer(addresses: addresses)
@@ -192,16 +190,14 @@ final class NameService {
             case .services(let places): question.answer(services: places)
             case .noData: question.answer(code: DNSCode.noError)
             case .nameError: question.answer(code: DNSCode.nameError)
-            case .serverFailure, .relay, .reverse: question.answer(code: DNSCode.serverFailure)
+            case .serverFailure, .relay, .reverse: nil
             }
-        finish(waiting, message)
+        }
     }
 
     /// Records that the host's name servers were asked for.
     func answer(_ query: QueryID, _ records: HostResolver.Records) {
-        guard let waiting = pending.removeValue(forKey: query) else { return }
-        let question = waiting.question
-        let relayed: [UInt8]? =
+        finish(query) { question in
             switch records {
             case .hostName(let name): question.answer(pointer: name)
             case .response(let response): question.answer(relaying: response)
@@ -209,13 +205,18 @@ final class NameService {
             case .noSuchName: question.answer(code: DNSCode.nameError)
             case .failure: nil
             }
-        finish(waiting, relayed ?? question.answer(code: DNSCode.serverFailure))
+        }
     }
 
-    private func finish(_ waiting: Pending, _ message: [UInt8]) {
-        switch waiting.reply {
-        case .datagram, .frames: send(waiting.question.fitting(message), waiting.reply)
-        case .stream: send(message, waiting.reply)
+    /// - Parameter response: makes the response to one asker's message; nil stands for a server failure.
+    private func finish(_ query: QueryID, response: (DNSQuestion) -> [UInt8]?) {
+        for asker in waiting.take(query) {
+            let message: [UInt8] =
+                response(asker.message) ?? asker.message.answer(code: DNSCode.serverFailure)
+            switch asker.reply {
+            case .datagram, .frames: send(asker.message.fitting(message), asker.reply)
+            case .stream: send(message, asker.reply)
+            }
         }
     }
 
@@ -224,7 +225,7 @@ final class NameService {
         case .datagram(let channel, let address):
             let envelope = AddressedEnvelope(remoteAddress: address, data: ByteBuffer(bytes: message))
             channel.writeAndFlush(envelope, promise: nil)
-        case .frames(let write): write(message)
+        case .frames(_, let write): write(message)
         case .stream(let channel):
             var bytes = ByteBuffer()
             bytes.writeInteger(UInt16(truncatingIfNeeded: message.count))
@@ -236,7 +237,11 @@ final class NameService {
     // MARK: Connections
 
     fileprivate func connectionBegan() { connectionCount += 1 }
-    fileprivate func connectionEnded() { connectionCount -= 1 }
+
+    fileprivate func connectionEnded(_ channel: any Channel) {
+        connectionCount -= 1
+        waiting.removeAskers(from: Reply.stream(channel).origin)
+    }
 }
 
 private final class DatagramQuestions: ChannelInboundHandler {
@@ -273,7 +278,7 @@ final class StreamQuestions: ChannelInboundHandler {
 
     func handlerRemoved(context: ChannelHandlerContext) {
         idle?.cancel()
-        service.connectionEnded()
+        service.connectionEnded(context.channel)
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {

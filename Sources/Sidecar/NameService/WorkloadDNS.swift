@@ -1,6 +1,9 @@
 import Identity
+import Logging
+import Primitives
 import SidecarLogic
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 /// Passes the workload's DNS queries to the core, and to the host's resolver if the core says so.
@@ -12,11 +15,34 @@ final class WorkloadDNS {
         }
         driver.feed(.nameQuery(query, question))
     }
-    private lazy var resolver = HostResolver(loop: driver.loop)
+    private lazy var resolver = HostResolver(loop: driver.loop, runningMaximum: lookupsMaximum) {
+        [unowned self] in
+        noteRefusedLookup()
+    }
+    private var refusedLookupCount: UInt64 = 0
+    private var nextWarning = MonotonicTime(nanoseconds: 0)
     /// Queries held until the first certificate arrives, because the core knows no callees before that.
     private var pendingQueries: [SidecarCore.Input] = []
 
     init(_ driver: Driver) { self.driver = driver }
+
+    /// Questions that were refused or dropped at any limit.
+    var refusedCount: UInt64 { server.refusedCount + refusedLookupCount }
+
+    /// A lookup opens a socket for each of up to three name servers, and flows need descriptors, too.
+    private var lookupsMaximum: Int { min(Limits.resolutionsMaximum, driver.counters.descriptorsMaximum / 4) }
+
+    private func noteRefusedLookup() {
+        refusedLookupCount += 1
+        let now = MonotonicTime.current()
+        guard now >= nextWarning else { return }
+        nextWarning = now + .seconds(60)
+        driver.logger.warning(
+            """
+            a DNS lookup failed, because the sidecar can't start another thread (limit: \(lookupsMaximum) lookups at once); \
+            check the host's name servers, and the limit of processes
+            """)
+    }
 
     func lookUp(_ host: String) {
         resolver.lookUp(host, usesSearchList: driver.core.usesSearchList(for: host)) { [unowned self] in

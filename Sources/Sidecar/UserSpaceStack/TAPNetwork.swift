@@ -159,7 +159,7 @@ final class TAPNetwork: StackClientDelegate {
     ) {
         if destination == driver.range.nameService || stack.answersQuestions(at: destination) {
             return driver.dns.server.received(
-                datagram, .frames { [weak stack] in stack?.send($0, from: destination, to: source) })
+                datagram, .frames(source) { [weak stack] in stack?.send($0, from: destination, to: source) })
         }
         driver.datagrams.receive(datagram, from: source, to: destination)
     }

@@ -24,12 +24,52 @@ struct NameServiceTests {
         #expect(bytes.suffix(4) == [198, 18, 1, 2])
     }
 
-    @Test("two questions in one read are two questions")
+    @Test("equal questions on a connection are looked up once, and each gets its answer")
     func twoInOne() throws {
         let fixture = NameFixture()
         let message = [0, UInt8(NameFixture.question.count)] + NameFixture.question
         try fixture.channel.writeInbound(ByteBuffer(bytes: message + message))
-        #expect(fixture.asked.count == 2 && fixture.asked[0].0 != fixture.asked[1].0)
+        #expect(fixture.asked.count == 1)
+        fixture.service.answer(fixture.asked[0].0, .nameError)
+        for _ in 0..<2 { #expect(try fixture.channel.readOutbound(as: ByteBuffer.self) != nil) }
+    }
+
+    @Test("retransmissions get one answer, and a retry from another socket joins the lookup")
+    func retransmissions() {
+        let fixture = NameFixture()
+        for port: UInt16 in [1, 1, 1, 2] { fixture.ask("web", fromPort: port) }
+        #expect(fixture.asked.count == 1)
+        fixture.service.answer(fixture.asked[0].0, .nameError)
+        #expect(fixture.answers.map(\.port) == [1, 2])
+        fixture.ask("web", fromPort: 1)
+        #expect(fixture.asked.count == 2)
+    }
+
+    @Test("a crowd that waits for one silent name loses its oldest askers, and keeps nobody else waiting")
+    func crowd() {
+        let fixture = NameFixture()
+        fixture.ask("early", fromPort: 1)
+        for port in 1...60_000 { fixture.ask("silent", fromPort: UInt16(port)) }
+        fixture.ask("late", fromPort: 2)
+        #expect(fixture.asked.map(\.1.name) == ["early", "silent", "late"])
+        for index in [0, 2] { fixture.service.answer(fixture.asked[index].0, .nameError) }
+        #expect(fixture.answers.map(\.port) == [1, 2])
+        fixture.service.answer(fixture.asked[1].0, .serverFailure)
+        #expect(fixture.answers.count <= Limits.nameAskersMaximum && fixture.answers.last?.port == 60_000)
+        #expect(fixture.answers.count + Int(fixture.service.refusedCount) == 60_002)
+    }
+
+    @Test("the askers of a closed connection are forgotten")
+    func closedConnection() throws {
+        var waiting = WaitingQuestions<Int>()
+        let connection = WaitingQuestions<Int>.Origin.connection(ObjectIdentifier(NameFixture.self))
+        let message = try DNSQuestion(reading: NameFixture.question)
+        let question = NameQuestion(kind: .a, name: "web.mesh")
+        _ = waiting.add(question, of: .init(origin: connection, message: message, reply: 1))
+        _ = waiting.add(question, of: .init(origin: .datagram(nil), message: message, reply: 2))
+        waiting.removeAskers(from: connection)
+        #expect(waiting.askerCount == 1)
+        #expect(waiting.take(QueryID(number: 1)).map(\.reply) == [2])
     }
 
     @Test("what can't be read is answered as malformed, or dropped where there is no header")
@@ -43,17 +83,16 @@ struct NameServiceTests {
         #expect(fixture.asked.isEmpty)
     }
 
-    @Test("a question past the limit is dropped and counted")
+    @Test("a question past the limit fails at once, and is counted")
     func limit() throws {
         let fixture = NameFixture()
-        for _ in 0..<Limits.nameQueriesMaximum {
-            fixture.service.received(NameFixture.question, .stream(fixture.channel))
-        }
+        for number in 0..<Limits.nameQueriesMaximum { fixture.ask("n\(number)", fromPort: 1) }
         #expect(fixture.asked.count == Limits.nameQueriesMaximum && fixture.service.refusedCount == 0)
-        fixture.service.received(NameFixture.question, .stream(fixture.channel))
+        fixture.ask("web", fromPort: 2)
         #expect(fixture.asked.count == Limits.nameQueriesMaximum && fixture.service.refusedCount == 1)
+        #expect(fixture.answers.map(\.code) == [DNSCode.serverFailure])
         fixture.service.answer(fixture.asked[0].0, .nameError)
-        fixture.service.received(NameFixture.question, .stream(fixture.channel))
+        fixture.ask("web", fromPort: 2)
         #expect(fixture.asked.count == Limits.nameQueriesMaximum + 1)
     }
 
@@ -70,6 +109,7 @@ private final class NameFixture {
     let channel: EmbeddedChannel
     private(set) var service: NameService!
     private(set) var asked: [(QueryID, NameQuestion)] = []
+    private(set) var answers: [(port: UInt16, code: UInt8)] = []
 
     /// `web.mesh`, type A, with recursion desired.
     static let question: [UInt8] =
@@ -80,5 +120,15 @@ private final class NameFixture {
         channel = EmbeddedChannel()
         service = NameService(loop: channel.eventLoop) { [unowned self] in asked.append(($0, $1)) }
         try! channel.pipeline.syncOperations.addHandler(StreamQuestions(service))
+    }
+
+    /// Asks for the address of a name with one label, by UDP.
+    func ask(_ label: String, fromPort port: UInt16) {
+        let message =
+            NameFixture.question.prefix(12) + [UInt8(label.utf8.count)] + label.utf8 + [0, 0, 1, 0, 1]
+        service.received(
+            Array(message),
+            .frames(Endpoint(IPAddress(v4: 1), port)) { [unowned self] in answers.append((port, $0[3] & 0x0F))
+            })
     }
 }
