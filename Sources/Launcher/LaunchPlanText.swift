@@ -72,7 +72,7 @@ extension NetworkPlan.Step {
         case .mtu(let device, let bytes): "\(device) mtu \(bytes)"
         case .address(let prefix, let device): "\(prefix) on \(device)"
         case .route(let route):
-            "\(route.isLocal ? "local " : "")\(route.destination)"
+            "\(route.isLocal ? "local " : route.isBroadcast ? "broadcast " : "")\(route.destination)"
                 + (route.gateway.map { " via \($0) onlink" } ?? "") + " dev \(route.device)"
                 + (route.source.map { " src \($0)" } ?? "") + (route.isOfPortRelay ? " table 77" : "")
         case .portProxyRule(let source): "rule from \(source) table 77"

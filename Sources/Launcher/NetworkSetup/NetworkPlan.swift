@@ -52,9 +52,13 @@ package struct NetworkPlan: Equatable, Sendable {
         package var device: String
         package var source: IPAddress?
         package var isLocal = false
+        /// The kernel refuses to connect or send by a broadcast route, unless the socket asks for broadcasts.
+        package var isBroadcast = false
         package var isInMainTable = true
         /// In W's table for answers to the outside.
         package var isOfPortRelay = false
+        /// Of two routes to one destination, the kernel prefers the lower metric.
+        package var metric: UInt32 = 0
     }
 
     package enum Step: Equatable, Sendable {
@@ -106,10 +110,15 @@ package struct NetworkPlan: Equatable, Sendable {
         if own.ranges.own != .original {
             locals.append(AddressPrefix(IPAddress(v4: SubstituteAddresses.base), 24))
         }
+        // A packet to the workload's own address reports eth0 as its device, and one to 127.0.0.1 reports lo. A reply that names
+        // this device, by IP_PKTINFO or SO_BINDTODEVICE, uses only the routes of that device.
         for local in locals {
-            let route = Route(
-                destination: local, device: "lo", source: source, isLocal: true, isInMainTable: false)
-            steps.append(Placed(space: .workload, step: .route(route)))
+            for (metric, device) in ["lo", NetworkPlan.workloadDevice].enumerated() {
+                let route = Route(
+                    destination: local, device: device, source: source, isLocal: true, isInMainTable: false,
+                    metric: UInt32(metric))
+                steps.append(Placed(space: .workload, step: .route(route)))
+            }
         }
         stepsOfIPv6 = datapath == .veth ? own.v6.map(NetworkPlan.ipv6) ?? [] : []
     }
@@ -163,6 +172,12 @@ package struct NetworkPlan: Equatable, Sendable {
                 .route(Route(destination: destination, gateway: gateway, device: device, source: own)))
         }
         if besideVeth {
+            // A socket that is bound to eth0 can't use the TAP's routes, and the default route leads nowhere. These routes make
+            // its calls fail at once. The kernel would ignore a route of the type `unreachable` for such a socket.
+            steps += halves.map {
+                .route(
+                    Route(destination: $0, device: workloadDevice, source: own, isBroadcast: true, metric: 1))
+            }
             steps.append(
                 .route(Route(destination: all, gateway: meshGateway, device: workloadDevice, source: own)))
         }

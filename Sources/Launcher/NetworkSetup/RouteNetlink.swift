@@ -111,7 +111,9 @@ final class RouteNetlink {
         try RouteNetlink.check(rtnl_route_set_dst(entry, destination), "cannot use \(route.destination)")
         let table = UInt32((route.isInMainTable ? RT_TABLE_MAIN : RT_TABLE_LOCAL).rawValue)
         rtnl_route_set_table(entry, route.isOfPortRelay ? RouteNetlink.portProxyTable : table)
+        if route.metric != 0 { rtnl_route_set_priority(entry, route.metric) }
         if route.isLocal { rtnl_route_set_type(entry, UInt8(RTN_LOCAL)) }
+        if route.isBroadcast { rtnl_route_set_type(entry, UInt8(RTN_BROADCAST)) }
         let scope = route.isLocal ? RT_SCOPE_HOST : route.gateway == nil ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE
         rtnl_route_set_scope(entry, UInt8(scope.rawValue))
         rtnl_route_nh_set_ifindex(hop, index)

@@ -208,7 +208,7 @@ final class FlowRouter: FlowOwner {
         }
         let ways = ClientSources(
             isVeth: driver.network?.datapath == .veth && port.protocol == .tcp, own: place.address,
-            substitutes: driver.ports.substitutes)
+            ownV6: place.address.flatMap(driver.core.ipv6Twin), substitutes: driver.ports.substitutes)
         var routes = WorkloadRoutes(ways.way(for: client, by: .client, to: place.port).map { [$0] } ?? [])
         routes.rest = {
             PortProxyRoute.allCases.dropFirst().compactMap { ways.way(for: client, by: $0, to: place.port) }

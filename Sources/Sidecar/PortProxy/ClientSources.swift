@@ -18,6 +18,7 @@ struct ClientSources {
     let isVeth: Bool
     /// The workload's address; nil before its first certificate.
     let own: IPAddress?
+    let ownV6: IPAddress?
     let substitutes: SharedSubstituteAddresses
 
     /// Whether the workload can see a client by the address that it has.
@@ -47,6 +48,7 @@ struct ClientSources {
         case .loopbackV6:
             let loopback = IPAddress(high: 0, low: 1)
             return .local(loopback, from: Endpoint(loopback, 0), to: port)
+        case .ownV6: return ownV6.map { .local($0, from: Endpoint($0, 0), to: port) }
         }
     }
 }

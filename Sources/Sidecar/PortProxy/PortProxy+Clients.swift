@@ -187,7 +187,9 @@ extension PortProxy {
         line(of: connection)?.target ?? 0
     }
 
-    var ways: ClientSources { ClientSources(isVeth: isVeth, own: rules.own, substitutes: substitutes) }
+    var ways: ClientSources {
+        ClientSources(isVeth: isVeth, own: rules.own, ownV6: rules.ownV6, substitutes: substitutes)
+    }
 
     func refusedByProgram(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         let index = connection.pointee.listener

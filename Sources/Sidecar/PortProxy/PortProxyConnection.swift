@@ -102,6 +102,8 @@ enum PortProxyRoute: UInt8, CaseIterable {
     case loopback
     /// To ::1, for programs that know IPv6 alone.
     case loopbackV6
+    /// To the workload's own IPv6 address, for such programs if they are bound to eth0.
+    case ownV6
 
     var next: PortProxyRoute? { PortProxyRoute(rawValue: rawValue + 1) }
 }

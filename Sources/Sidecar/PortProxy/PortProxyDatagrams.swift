@@ -28,6 +28,8 @@ final class PortProxyDatagrams {
         var route = PortProxyRoute.standIn
         /// Whether the program has answered by the current route.
         var isAnswered = false
+        /// Whether a record says that nothing listens. Each client gets at most one.
+        var isRefusalRecorded = false
         var lastUse: MonotonicTime
         var sent: UInt64 = 0
         var received: UInt64 = 0
@@ -80,6 +82,7 @@ final class PortProxyDatagrams {
 
     /// Tries each route at most once, starting with the current one, since the program may start to listen at any time.
     private func deliver(_ association: Association, _ bytes: UnsafeRawPointer, _ count: Int) {
+        let isComplete: Bool = association.route == firstRoute(for: association.key.client)
         for _ in PortProxyRoute.allCases {
             if association.delivery == nil { open(association) }
             if let (socket, destination) = association.delivery,
@@ -89,8 +92,20 @@ final class PortProxyDatagrams {
                 return
             }
             leaveRoute(association)
-            if association.route == firstRoute(for: association.key.client) { return }
+            if association.route == firstRoute(for: association.key.client) {
+                if isComplete { recordRefusal(of: association) }
+                return
+            }
         }
+    }
+
+    /// The host's socket takes every datagram, so the client gets no ICMP error, and only this record shows the cause.
+    private func recordRefusal(of association: Association) {
+        guard !exchange(&association.isRefusalRecorded, with: true) else { return }
+        portProxy.reports.append(
+            PortProxyReport(
+                .refused(.workloadRefused), client: association.key.client, port: association.port,
+                rule: "nothing listens at \(association.port.port)/udp"))
     }
 
     /// Forwards the program's answers.

@@ -23,10 +23,13 @@ package struct PortProxyRules: Hashable, Sendable {
     package var entries: [Entry]
     /// The workload's own address; nil before its first certificate.
     package var own: IPAddress?
+    /// Its IPv6 counterpart, if the workload has IPv6.
+    package var ownV6: IPAddress?
 
-    package init(entries: [Entry] = [], own: IPAddress? = nil) {
+    package init(entries: [Entry] = [], own: IPAddress? = nil, ownV6: IPAddress? = nil) {
         self.entries = entries
         self.own = own
+        self.ownV6 = ownV6
     }
 
     /// Where clients go on from a port of this workload, if they are for another one.

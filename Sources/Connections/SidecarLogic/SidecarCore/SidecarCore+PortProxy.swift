@@ -16,7 +16,7 @@ extension SidecarCore {
                         ? .deny("cannot write flow records", .unrecorded)
                         : authorizer.mayEnter(publication, index, at: now),
                     way: configuration.way(of: publication))
-            }, own: ownAddress)
+            }, own: ownAddress, ownV6: ownAddress.flatMap(ipv6Twin))
         guard rules != portProxyRules else { return }
         portProxyRules = rules
         for (id, flow) in flowsAndBalancedConnections(where: { $0.publication != nil }).sorted(by: {

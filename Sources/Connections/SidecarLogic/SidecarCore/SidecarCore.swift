@@ -249,7 +249,7 @@ package struct SidecarCore {
         case .detours(let places, let isOpen): detours = Detours(endpoints: places, isOpen: isOpen)
         case .configuration(let configuration): adopt(configuration)
         case .hasIPv6:
-            wantsIPv6 = true
+            (wantsIPv6, portProxyInputs) = (true, nil)
             openIPv6()
         case .nodeConnected: nodeConnected()
         case .announcement(let bytes, let certificates): handleAnnouncement(bytes, certificates)

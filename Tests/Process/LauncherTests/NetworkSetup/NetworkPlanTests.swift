@@ -29,8 +29,11 @@ struct NetworkPlanTests {
                 "W tap0 mtu 16384", "W tap0 up", "W 198.18.0.1/32 dev tap0 src 198.18.42.7",
                 "W 0.0.0.0/1 via 198.18.0.1 onlink dev tap0 src 198.18.42.7",
                 "W 128.0.0.0/1 via 198.18.0.1 onlink dev tap0 src 198.18.42.7",
+                "W broadcast 0.0.0.0/1 dev eth0 src 198.18.42.7",
+                "W broadcast 128.0.0.0/1 dev eth0 src 198.18.42.7",
                 "W 0.0.0.0/0 via 169.254.77.1 onlink dev eth0 src 198.18.42.7",
                 "W local 198.19.0.0/16 dev lo src 198.18.42.7",
+                "W local 198.19.0.0/16 dev eth0 src 198.18.42.7",
             ])
     }
 
@@ -59,6 +62,7 @@ struct NetworkPlanTests {
                 "W 198.18.0.1/32 dev eth0 src 198.18.42.7",
                 "W 0.0.0.0/0 via 198.18.0.1 onlink dev eth0 src 198.18.42.7",
                 "W local 198.19.0.0/16 dev lo src 198.18.42.7",
+                "W local 198.19.0.0/16 dev eth0 src 198.18.42.7",
             ])
     }
 
