@@ -5,6 +5,9 @@
 #include <fcntl.h>
 #include <linux/mount.h>
 #include <linux/openat2.h>
+#include <linux/stat.h>
+#include <stdio.h>
+#include <sys/file.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -47,6 +50,27 @@ int mesh_open_beneath(int root, const char *path) {
 int mesh_make_private(int tree) {
     struct mount_attr wanted = {.propagation = MS_PRIVATE};
     return (int)syscall(SYS_mount_setattr, tree, "", AT_EMPTY_PATH | AT_RECURSIVE, &wanted, sizeof wanted);
+}
+
+uint64_t mesh_mount_of_entry(int directory, const char *name) {
+    // The kernel fills these fields whatever the mask is, and FUSE shows only these to other users.
+    struct statx status = {0};
+    if (syscall(SYS_statx, directory, name, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, 0, &status) < 0) return 0;
+    return status.stx_mnt_id << 32 | (uint64_t)status.stx_dev_major << 20 | status.stx_dev_minor;
+}
+
+int mesh_exchange_entries(int directory, const char *name, int other_directory, const char *other_name) {
+    return renameat2(directory, name, other_directory, other_name, RENAME_EXCHANGE);
+}
+
+int mesh_is_entry_locked(int directory, const char *name) {
+    int file = openat(directory, name, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_NOCTTY | O_CLOEXEC);
+    if (file < 0) return 0;
+    struct flock range = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+    int is_locked = (fcntl(file, F_GETLK, &range) == 0 && range.l_type != F_UNLCK) ||
+                    (flock(file, LOCK_EX | LOCK_NB) < 0 && errno == EWOULDBLOCK);
+    close(file);
+    return is_locked;
 }
 
 int mesh_notify_of_entries(int directory, int events, int signal) {

@@ -22,6 +22,7 @@ final class HostFollower {
 
     /// Descriptors that report POLLPRI after a change of the workload's mounts.
     let mountTables: [Int32]
+    let gate: RunGate
 
     private let trees: [MaskedTree]
     /// The mount namespace that shows the host.
@@ -37,7 +38,7 @@ final class HostFollower {
     )
 
     /// Moves the caller into the outer namespace.
-    init(_ trees: [MaskedTree], outer: Int32, _ plan: LaunchPlan) throws(LaunchFailure) {
+    init(_ trees: [MaskedTree], outer: Int32, gate: RunGate, _ plan: LaunchPlan) throws(LaunchFailure) {
         var tables: [Int32] = []
         for tree in trees {
             try MountSetup.enter(tree.namespace)
@@ -45,6 +46,7 @@ final class HostFollower {
         }
         try MountSetup.enter(outer)
         mountTables = tables
+        self.gate = gate
         self.trees = trees
         self.outer = outer
         masks = plan.masks
@@ -76,7 +78,17 @@ final class HostFollower {
 
     func requestUpdate() { prompt.isDue = true }
 
+    /// Whether a program may have taken a lock in /run that another process held, too.
+    var hasConflict: Bool { trees.flatMap(\.views).contains(where: \.notices.hasConflict) }
+
     func act() {
+        updateIfDue()
+        gate.answerOpens { file, name in
+            trees.flatMap(\.views).allSatisfy { $0.admits(file, named: name, hiding: masks.places) }
+        }
+    }
+
+    private func updateIfDue() {
         let now = MonotonicTime.current()
         guard let dueAt, dueAt <= now else { return }
         if prompt.isDue, prompt.quietUntil <= now { watchPromptly() }
@@ -90,13 +102,15 @@ final class HostFollower {
             // Further changes tend to follow, as when a directory is removed and made again.
             (lazy.isDue, lazy.pause, lazy.quietUntil) = (true, HostFollower.lazyPause.shortest, now)
         }
-        prompt.quietUntil = MonotonicTime.current() + prompt.pause
+        // An update reads all of /run. With a pause of the same length, the opens that wait for the gate get half of the time.
+        let end = MonotonicTime.current()
+        prompt.quietUntil = end + max(prompt.pause, end - now)
     }
 
     /// Gives the host the last changes that the ended program made in /run.
     func finish() {
         for view in trees.flatMap(\.views) where view.linkedPath != nil {
-            try? view.prepare(hiding: masks.places, isLast: true)
+            try? view.prepare(hiding: masks.places)
         }
     }
 
@@ -132,6 +146,8 @@ final class HostFollower {
             StandardStreams.printError(
                 "cannot propagate a host file system change: \(failure); restart the workload")
         }
+        let inodes = Set(trees.flatMap(\.views).flatMap(\.inodes))
+        gate.writes = gate.writes.filter { inodes.contains($0.key) }
         names?.update()
         return masks.directories + masks.files != former
     }

@@ -35,11 +35,11 @@ final class MaskedTree {
     private var pendingBinds: [(bind: MaskPlan.Bind, tree: Int32)] = []
 
     /// - Parameter name: unique among all trees of the host.
-    init(_ source: String, access: Access, _ plan: MaskPlan, name: String) {
+    init(_ source: String, access: Access, _ plan: MaskPlan, name: String, gate: RunGate) {
         self.source = source
         self.access = access
         views = plan.runDirectories.filter { MaskPlan.holds(source, $0) }.enumerated().map {
-            RunView($1, name: "\(name)-\($0)", access: access)
+            RunView($1, name: "\(name)-\($0)", access: access, gate: gate)
         }
     }
 
@@ -56,8 +56,8 @@ final class MaskedTree {
 
     // MARK: In the host's view
 
-    func prepare(_ plan: MaskPlan, isLast: Bool = false) throws(LaunchFailure) {
-        for view in views { try view.prepare(hiding: plan.places, isLast: isLast) }
+    func prepare(_ plan: MaskPlan) throws(LaunchFailure) {
+        for view in views { try view.prepare(hiding: plan.places) }
         let isFirst: Bool = root < 0
         for path in plan.directories where needsMask(path, plan) {
             let mask: stat? = masks[path].flatMap(MaskedTree.status)

@@ -32,3 +32,35 @@ package struct RunEntry: Equatable, Sendable {
         return host != last.host ? .remove : .none
     }
 }
+
+/// The times that tell whether a file was written after the workload had removed or replaced its name. On a plain host that
+/// write would have gone to a new file, which must stay.
+package struct RunRemoval {
+    /// The file's mtime and ctime.
+    package var modified: FileTime
+    package var changed: FileTime
+    /// The mtime of the view, which is no earlier than the removal.
+    package var viewModified: FileTime
+    /// The file's mtime after the workload's last known write.
+    package var ownWrite: FileTime?
+    /// Whether all of the workload's writes are known (`RunGate`).
+    package var knowsOwnWrites: Bool
+
+    package init(
+        modified: FileTime, changed: FileTime, viewModified: FileTime, ownWrite: FileTime?,
+        knowsOwnWrites: Bool
+    ) {
+        self.modified = modified
+        self.changed = changed
+        self.viewModified = viewModified
+        self.ownWrite = ownWrite
+        self.knowsOwnWrites = knowsOwnWrites
+    }
+
+    package var isFollowedByWrite: Bool {
+        // A write sets both times, so an mtime after the ctime was set by utimensat(2).
+        guard modified != ownWrite, modified <= changed else { return false }
+        // The removal has set the ctime alone. Equal times therefore mean a later write, or one in the same tick of the clock.
+        return modified > viewModified || modified == changed && (knowsOwnWrites || ownWrite == nil)
+    }
+}

@@ -9,6 +9,9 @@
 //   entries are hard links. So a program can replace a stale socket, and the host gets the pid files and sockets that the program
 //   makes. Other users can't write to /run, so their view is a tmpfs, and files are bind mounts too.
 //
+//   Linux has no way to hide a name in a shared directory. A view therefore can't make every operation atomic: `RunGate` makes
+//   opens atomic, and `RunNotices` reports the conflicts that remain.
+//
 //   `prepare` runs in a mount namespace that shows the host, and `apply` in the workload's tree.
 
 import CLinuxShims
@@ -24,103 +27,125 @@ final class RunView {
     /// The root of the view as it is mounted in the workload's tree.
     private(set) var mounted: Int32 = -1
 
+    private(set) var notices = RunNotices()
+
     private let name: String
     private let access: MaskedTree.Access
+    private let gate: RunGate
+    private var isGated: Bool = false
     /// An empty tmpfs that stays over the host's directory, also while a linked view is replaced.
     private var base: Int32 = -1
-    /// The lock on the directory of a linked view.
-    private var lock: Int32 = -1
+    /// Set for a linked view.
+    private var store: RunViewStore?
     private var isAttached: Bool = false
     private var entries: [SystemText: RunEntry] = [:]
-    /// The entries that the host has got from the workload.
-    private var exported: Set<SystemText> = []
-    /// When the host loses each entry that the workload has removed.
-    private var withdrawals: [SystemText: MonotonicTime] = [:]
-    /// Set after the view was damaged from outside. For a while its missing entries are restored, and the host keeps its own.
-    private var damage: (repairAt: MonotonicTime, until: MonotonicTime)?
+    /// The entries that are mount points on the host. The copy of such a mount doesn't follow the host's unmount.
+    private var hostMounts: [SystemText: UInt64] = [:]
+    /// The workload's new files that have lost their names to another process's, by inode number.
+    private var displaced: [UInt64: SystemText] = [:]
+    /// Set when the view is being deleted from outside. The deletion gets a moment to finish.
+    private var repairAt: MonotonicTime?
+    /// Until then the view's missing entries are restored, and the host keeps its own.
+    private var distrustedUntil = MonotonicTime(nanoseconds: 0)
     /// Detached mounts that `apply` attaches: a new linked view, and its entries.
     private var pendingView: Int32?
     private var pending: [(name: SystemText, tree: Int32)] = []
-    private var hasMentionedPrivacy: Bool = false
 
-    /// Someone who deletes the view's directory on the host removes its entries first. That must not remove the host's too, so
-    /// a removal waits: briefly for an entry that the workload has made, and longer for one of the host's.
-    private static let withdrawalDelay: (own: MonotonicTime.Duration, other: MonotonicTime.Duration) = (
-        .milliseconds(200), .seconds(5)
-    )
-
+    private static let repairDelay: MonotonicTime.Duration = .milliseconds(200)
     private static let distrustDuration: MonotonicTime.Duration = .seconds(60)
-
     /// Each pending mount takes a descriptor. The first update has no such limit, since the program starts right after it.
     private static let pendingMaximum: Int = 256
+    private static let displacedMaximum: Int = 1_024
+
+    /// The host's directory during one update.
+    private struct Update {
+        let host: Int32
+        let hidden: Set<String>
+        /// The view's mtime after its entries were read.
+        let viewModified: FileTime
+    }
 
     /// - Parameter name: unique among all views of the host.
-    init(_ path: String, name: String, access: MaskedTree.Access) {
+    init(_ path: String, name: String, access: MaskedTree.Access, gate: RunGate) {
         self.path = path
         self.name = name
         self.access = access
+        self.gate = gate
     }
 
-    private var isLinked: Bool { lock >= 0 }
-
     /// The directory in which the workload's own entries appear, if the host is to get them.
-    var linkedPath: String? { isLinked ? "\(RunViewStore.path)/\(name)" : nil }
+    var linkedPath: String? { store?.entriesPath }
 
     /// When `prepare` has work without a further change.
-    var dueAt: MonotonicTime? { withdrawals.values.min() }
+    var dueAt: MonotonicTime? { repairAt }
 
     var hasPendingMounts: Bool { !isAttached || pendingView != nil || !pending.isEmpty }
 
+    /// The inode numbers that the view had at the last update.
+    var inodes: [UInt64] { entries.values.compactMap(\.view) }
+
     // MARK: In the host's view
 
-    /// - Parameters:
-    ///   - hidden: real paths.
-    ///   - isLast: the workload has ended, so its removals can't wait.
-    func prepare(hiding hidden: Set<String>, isLast: Bool) throws(LaunchFailure) {
+    /// - Parameter hidden: real paths.
+    func prepare(hiding hidden: Set<String>) throws(LaunchFailure) {
+        let now = MonotonicTime.current()
+        if let repairAt, now < repairAt { return }
         // A failure below must not leave a time that is due, which would keep init busy.
-        let formerWithdrawals: [SystemText: MonotonicTime] = withdrawals
-        withdrawals = [:]
+        let isRepairing: Bool = repairAt.take() != nil
         let host: Int32 = try checked(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), "cannot read \(path)")
         defer { close(host) }
-        if let linkedPath {
-            // A hard link can't cross mounts, so both directories are opened in the same namespace.
-            if directory >= 0 { close(directory) }
-            directory = open(linkedPath, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
-        }
-        if directory < 0 { try makeDirectory(mode: RunView.status(of: host).st_mode) }
+        reopen()
+        if directory < 0, store != nil, !isRepairing { return distrust(at: now) }
+        if directory < 0 { try makeDirectory(mode: RunFile(host)?.mode ?? 0o755) }
+        if isRepairing { store?.restoreMarks() }
         let (hosts, views) = (try list(host), try list(directory).mapValues(viewNumber))
-        let now = MonotonicTime.current()
-        if isLinked, hasLostDirectory(hosts, views, host: host) {
-            let isKnown: Bool = damage.map { now < $0.until } ?? false
-            damage = (isKnown ? now : now + RunView.withdrawalDelay.own, now + RunView.distrustDuration)
+        if let store, !isRepairing, !store.hasMarks || hasLostDirectory(hosts, views, host: host) {
+            return distrust(at: now)
+        }
+        let update = Update(host: host, hidden: hidden, viewModified: RunFile(directory)?.modified ?? 0)
+        gate.collect()
+        for (name, mount) in hostMounts where mesh_mount_of_entry(host, name.terminated) != mount {
+            entries[name]?.host = nil
+            hostMounts[name] = nil
         }
         for name in Set(hosts.keys).union(views.keys).union(entries.keys) {
-            let current = RunEntry(host: hosts[name], view: views[name])
-            let last: RunEntry = entries[name] ?? RunEntry()
-            guard current != last else { continue }
-            var action: RunEntry.Action = current.action(since: last)
-            if action == .withdraw, let damage, now < damage.until {
-                guard now >= damage.repairAt else {
-                    withdrawals[name] = damage.repairAt
-                    continue
-                }
-                action = .show
-            }
-            let isHidden: Bool = hidden.contains("\(path)/\(name)")
-            // Attaching these mounts causes the next update, which goes on with the others.
-            if action == .show, isAttached, pending.count >= RunView.pendingMaximum, !isHidden { continue }
-            if action == .withdraw, isLinked, !isHidden, !isLast {
-                let (own, other) = RunView.withdrawalDelay
-                let due: MonotonicTime =
-                    formerWithdrawals[name] ?? now + (exported.contains(name) ? own : other)
-                if now < due {
-                    withdrawals[name] = due
-                    continue
-                }
-            }
-            let result: RunEntry = perform(action, on: name, current, host: host, isHidden: isHidden)
-            entries[name] = result == RunEntry() ? nil : result
+            reconcile(name, RunEntry(host: hosts[name], view: views[name]), update)
         }
+    }
+
+    /// Gives the host a file that a program is opening, if the file is new in this view.
+    ///
+    /// - Returns: false if the file has lost its name to another process's.
+    func admits(_ descriptor: Int32, named name: SystemText, hiding hidden: Set<String>) -> Bool {
+        guard isGated, let inode = RunFile(descriptor)?.inode, entries[name]?.view != inode else {
+            return true
+        }
+        if RunFile(name.terminated, in: directory)?.inode == inode,
+            case let host = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), host >= 0
+        {
+            defer { close(host) }
+            let update = Update(host: host, hidden: hidden, viewModified: RunFile(directory)?.modified ?? 0)
+            // The second round follows if the host's entry has changed during the first one.
+            for _ in 0..<2 where RunFile(name.terminated, in: directory)?.inode == inode {
+                reconcile(
+                    name, RunEntry(host: RunFile(name.terminated, in: host)?.inode, view: inode), update)
+            }
+        }
+        // A file system may use the number of a deleted file again.
+        guard let lost = displaced[inode], RunFile(descriptor)?.linkCount == 0 else { return true }
+        notices.give(.refusedOpen, about: lost, in: path)
+        return false
+    }
+
+    /// A hard link can't cross mounts, so the view has to be opened in the namespace in which the host's directory is.
+    private func reopen() {
+        guard let linkedPath else { return }
+        if directory >= 0 { close(directory) }
+        directory = open(linkedPath, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+    }
+
+    private func distrust(at now: MonotonicTime) {
+        (repairAt, distrustedUntil) = (now + RunView.repairDelay, now + RunView.distrustDuration)
     }
 
     /// A workload can't remove the host's directories, which are mount points. So someone on the host is emptying the view.
@@ -129,78 +154,186 @@ final class RunView {
     {
         entries.contains { name, last in
             last.view != nil && views[name] == nil && hosts[name] != nil
-                && RunView.status(of: name.terminated, in: host).map(RunView.isDirectory) == true
+                && RunFile(name.terminated, in: host)?.isDirectory == true
         }
     }
 
     /// Makes the first directory, or one in place of a linked directory that was deleted.
     private func makeDirectory(mode: mode_t) throws(LaunchFailure) {
-        (entries, damage) = ([:], nil)
-        let linked: Int32? = access == .readOnly ? nil : RunViewStore.make(name, mode: mode)
+        (entries, hostMounts, distrustedUntil) = ([:], [:], MonotonicTime(nanoseconds: 0))
+        // The former store has to release its lock first.
+        store = nil
+        if access != .readOnly { store = RunViewStore(name, mode: mode) }
         if base < 0 {
             let isWritable: Bool = Glibc.access(path, W_OK) == 0 || access == .readOnly
             base = try MountSetup.newMemory(mode: isWritable ? mode : 0o555, for: path)
-            guard linked != nil else {
+            guard store != nil else {
                 directory = base
                 return
             }
         }
-        let new: Int32 = try checked(linked ?? -1, "cannot create a directory in \(RunViewStore.path)")
-        if lock >= 0 { close(lock) }
-        (lock, directory) = (new, fcntl(new, F_DUPFD_CLOEXEC, 0))
-        pendingView = try checked(mesh_open_entry_tree(new, "."), "cannot bind-mount the view of \(path)")
+        reopen()
+        try checked(directory, "cannot create a directory in \(RunViewStore.path)")
+        isGated = gate.watch(directory)
+        pendingView = try checked(
+            mesh_open_entry_tree(directory, "."), "cannot bind-mount the view of \(path)")
     }
 
     /// The numbers of a tmpfs of its own must never equal the host's.
-    private func viewNumber(_ inode: UInt64) -> UInt64 { isLinked ? inode : inode | 1 << 63 }
+    private func viewNumber(_ inode: UInt64) -> UInt64 { store != nil ? inode : inode | 1 << 63 }
 
-    /// - Returns: the entry's numbers afterwards.
-    private func perform(
-        _ action: RunEntry.Action, on name: SystemText, _ current: RunEntry, host: Int32, isHidden: Bool
-    ) -> RunEntry {
-        var result: RunEntry = current
-        let word: [CChar] = name.terminated
-        exported.remove(name)
-        switch action {
-        case .none: break
-        case .show:
-            show(name, from: host, isHidden: isHidden)
-            result.view = RunView.status(of: word, in: directory).map { viewNumber(UInt64($0.st_ino)) }
-        case .remove:
-            // A hidden directory may be the workload's own by now, or hold the sockets that it was given.
-            guard !isHidden, unlinkat(directory, word, 0) == 0 || unlinkat(directory, word, AT_REMOVEDIR) == 0
-            else { break }
-            result.view = nil
-        case .export:
-            guard isLinked, !isHidden else { break }
-            if link(word, from: directory, to: host) {
-                result.host = current.view
-                exported.insert(name)
-            } else if RunView.status(of: word, in: directory).map(RunView.isDirectory) == true {
-                mentionPrivacy(of: name)
-            }
-        case .withdraw:
-            guard isLinked, !isHidden, RunView.status(of: word, in: directory) == nil, errno == ENOENT else {
-                break
-            }
-            if unlinkat(host, word, 0) == 0 { result.host = nil }
+    // MARK: One entry
+
+    private func reconcile(_ name: SystemText, _ current: RunEntry, _ update: Update) {
+        let last: RunEntry = entries[name] ?? RunEntry()
+        guard current != last else { return }
+        let isHidden: Bool = update.hidden.contains("\(path)/\(name)")
+        var action: RunEntry.Action = current.action(since: last)
+        if action == .withdraw || action == .export {
+            guard store != nil, !isHidden else { return record(current, of: name) }
+            if mustKeepHostEntry(name, current, update) { action = .show }
         }
-        return result
+        // Attaching these mounts causes the next update, which goes on with the others.
+        if action == .show, isAttached, pending.count >= RunView.pendingMaximum, !isHidden { return }
+        // An entry that has changed again keeps its former record, and that change causes the next update.
+        let result: RunEntry? =
+            switch action {
+            case .none: current
+            case .show: show(name, current, since: last, from: update.host, isHidden: isHidden)
+            // A hidden directory may be the workload's own by now, or hold the sockets that it was given.
+            case .remove: isHidden ? current : remove(name, current)
+            case .export: export(name, current, to: update.host)
+            case .withdraw: withdraw(name, current, from: update.host)
+            }
+        if let result { record(result, of: name) }
     }
 
-    private func show(_ name: SystemText, from host: Int32, isHidden: Bool) {
+    private func record(_ entry: RunEntry, of name: SystemText) {
+        entries[name] = entry == RunEntry() ? nil : entry
+    }
+
+    /// Whether the host's file has to stay, although the workload has removed or replaced it.
+    private func mustKeepHostEntry(_ name: SystemText, _ current: RunEntry, _ update: Update) -> Bool {
         let word: [CChar] = name.terminated
-        let status: stat? = RunView.status(of: word, in: host)
-        guard status != nil || errno != ENOENT else { return }
+        guard current.host != nil, let file = RunFile(word, in: update.host) else { return false }
+        if current.view == nil, MonotonicTime.current() < distrustedUntil { return true }
+        guard file.inode == current.host, !file.isDirectory else { return false }
+        let removal = RunRemoval(
+            modified: file.modified, changed: file.changed, viewModified: update.viewModified,
+            ownWrite: gate.writes[file.inode], knowsOwnWrites: isGated)
+        if removal.isFollowedByWrite { return true }
+        // A process that has waited for this lock still finds the name, and so takes the lock for valid.
+        guard current.view == nil || RunFile(word, in: directory).map(isBeingOpened) == true,
+            file.lockHolder(word, in: update.host) == .other
+        else { return false }
+        if current.view == nil { notices.give(.keptLock, about: name, in: path) }
+        return true
+    }
+
+    /// Whether a file of the view is so new that its first open hasn't passed the gate.
+    private func isBeingOpened(_ file: RunFile) -> Bool {
+        isGated && file.isRegular && file.isEmpty && file.linkCount == 1
+            && gate.writes[file.inode] != file.modified
+    }
+
+    private func export(_ name: SystemText, _ current: RunEntry, to host: Int32) -> RunEntry? {
+        let word: [CChar] = name.terminated
+        guard let file = RunFile(word, in: directory), file.inode == current.view, let store else {
+            return nil
+        }
+        guard !file.isDirectory else {
+            notices.give(.privateDirectory, about: name, in: path)
+            return current
+        }
+        switch store.staging.link(word, from: directory, to: host, expecting: current.host) {
+        case .taken: return nil
+        case .impossible: return errno == ENOENT ? nil : current
+        case .linked:
+            gate.writes[file.inode] = file.modified
+            // The workload may have replaced the entry just before the link.
+            let isSame: Bool = RunFile(word, in: directory)?.inode == file.inode
+            let inode: UInt64 = isSame ? file.inode : RunFile(word, in: host)?.inode ?? file.inode
+            return RunEntry(host: inode, view: inode)
+        }
+    }
+
+    private func withdraw(_ name: SystemText, _ current: RunEntry, from host: Int32) -> RunEntry? {
+        let word: [CChar] = name.terminated
+        guard RunFile(word, in: directory) == nil, errno == ENOENT, let store else { return nil }
+        guard let file = RunFile(word, in: host), file.inode == current.host, !file.isDirectory else {
+            return RunFile(word, in: host) == nil ? RunEntry() : nil
+        }
+        return store.staging.remove(word, in: host, expecting: file.inode) ? RunEntry() : nil
+    }
+
+    private func remove(_ name: SystemText, _ current: RunEntry) -> RunEntry? {
+        let word: [CChar] = name.terminated
+        hostMounts[name] = nil
+        guard let store, RunFile(word, in: directory)?.isDirectory == false else {
+            let isRemoved: Bool =
+                unlinkat(directory, word, 0) == 0 || unlinkat(directory, word, AT_REMOVEDIR) == 0
+            return isRemoved ? RunEntry() : current
+        }
+        let isRemoved: Bool = store.staging.remove(word, in: directory, expecting: current.view) {
+            reportLock(on: $0, at: $1, named: name)
+        }
+        return isRemoved ? RunEntry() : nil
+    }
+
+    private func reportLock(on file: RunFile, at place: [CChar], named name: SystemText) {
+        if file.lockHolder(place, in: AT_FDCWD) == .workload {
+            notices.give(.removedLock, about: name, in: path)
+        }
+    }
+
+    private func show(
+        _ name: SystemText, _ current: RunEntry, since last: RunEntry, from host: Int32, isHidden: Bool
+    )
+        -> RunEntry?
+    {
+        let word: [CChar] = name.terminated
+        let file: RunFile? = RunFile(word, in: host)
+        guard file != nil || errno != ENOENT else { return nil }
+        let own: RunFile? = current.view == last.view ? nil : RunFile(word, in: directory)
+        if let store, let file, !isHidden, !file.isDirectory {
+            switch store.staging.link(
+                word, from: host, to: directory, expecting: current.view,
+                inspect: { if own == nil { reportLock(on: $0, at: $1, named: name) } })
+            {
+            case .taken: return nil
+            case .impossible: if RunFile(word, in: host)?.inode != file.inode { return nil }
+            case .linked:
+                if let own, own.inode == current.view { lose(own, named: name, isNewName: last.view == nil) }
+                hostMounts[name] = nil
+                // The host may have replaced the entry just before the link.
+                let isSame: Bool = RunFile(word, in: host)?.inode == file.inode
+                let inode: UInt64 = isSame ? file.inode : RunFile(word, in: directory)?.inode ?? file.inode
+                return RunEntry(host: inode, view: inode)
+            }
+        }
         // An entry that can't be examined, such as another user's FUSE mount, is a directory.
-        let mode: mode_t = status?.st_mode ?? S_IFDIR | 0o700
+        mirror(name, mode: file?.mode ?? S_IFDIR | 0o700, from: host, isHidden: isHidden)
+        return RunEntry(host: current.host, view: RunFile(word, in: directory).map { viewNumber($0.inode) })
+    }
+
+    /// Handles an entry that the workload has made, and that the host's entry has displaced.
+    private func lose(_ file: RunFile, named name: SystemText, isNewName: Bool) {
+        if isBeingOpened(file) {
+            if displaced.count >= RunView.displacedMaximum { displaced = [:] }
+            displaced[file.inode] = name
+        } else if isNewName {
+            // Of two processes that replace an existing entry, either may be the last one on a plain host, too.
+            notices.give(.conflict, about: name, in: path)
+        }
+    }
+
+    /// Shows an entry that can't be a hard link: as a copy of a symbolic link, as a mount, or as a placeholder.
+    private func mirror(_ name: SystemText, mode: mode_t, from host: Int32, isHidden: Bool) {
+        let word: [CChar] = name.terminated
         let kind: mode_t = mode & S_IFMT
         if kind == S_IFLNK { return copyLink(word, from: host) }
-        if isLinked, !isHidden, kind != S_IFDIR, link(word, from: host, to: directory) { return }
         // The placeholder of a hidden entry stays, with any socket that is mounted there.
-        if isHidden, let own = RunView.status(of: word, in: directory), own.st_mode & S_IFMT != S_IFLNK {
-            return
-        }
+        if isHidden, RunFile(word, in: directory)?.isLink == false { return }
         unlinkat(directory, word, 0)
         if kind == S_IFDIR {
             // Removing the former mount point detaches its mounts. A directory with the workload's own files stays.
@@ -212,9 +345,12 @@ final class RunView {
             unlinkat(directory, word, AT_REMOVEDIR)
             guard mknodat(directory, word, S_IFREG, 0) == 0 else { return }
         }
+        let mount: UInt64 = mesh_mount_of_entry(host, word)
         let tree: Int32 = isHidden ? mesh_open_tree("/dev/null", 0) : mesh_open_entry_tree(host, word)
         guard tree >= 0 else { return }
         if access != .following { _ = mesh_make_private(tree) }
+        let isFollowed: Bool = access == .following && !isHidden && mount != mesh_mount_of_entry(host, ".")
+        hostMounts[name] = isFollowed ? mount : nil
         pending.append((name, tree))
     }
 
@@ -230,23 +366,6 @@ final class RunView {
         guard readlinkat(host, word, &target, Int(PATH_MAX)) > 0 else { return }
         if unlinkat(directory, word, 0) < 0 { unlinkat(directory, word, AT_REMOVEDIR) }
         symlinkat(target, directory, word)
-    }
-
-    /// Replaces an existing entry in one step.
-    private func link(_ word: [CChar], from source: Int32, to target: Int32) -> Bool {
-        if linkat(source, word, target, word, 0) == 0 { return true }
-        let staging: String = "\(RunViewStore.path)/\(name)\(RunViewStore.stagingSuffix)"
-        guard errno == EEXIST, linkat(source, word, AT_FDCWD, staging, 0) == 0 else { return false }
-        defer { unlink(staging) }
-        return renameat(AT_FDCWD, staging, target, word) == 0
-    }
-
-    private func mentionPrivacy(of name: SystemText) {
-        guard !hasMentionedPrivacy else { return }
-        hasMentionedPrivacy = true
-        StandardStreams.printError(
-            "only this workload sees its new directory \(path)/\(name); to share it with the host, add "
-                + "\(name) to run-directories")
     }
 
     // MARK: In the workload's tree
@@ -294,26 +413,8 @@ final class RunView {
         }
         defer { closedir(stream) }
         var found: [SystemText: UInt64] = [:]
-        while let entry = readdir(stream) {
-            let name: SystemText = withUnsafeBytes(of: &entry.pointee.d_name) {
-                SystemText(Array($0.prefix { $0 != 0 }))
-            }
-            found[name] = UInt64(entry.pointee.d_ino)
-        }
+        while let entry = readdir(stream) { found[SystemText(nameOf: entry)] = UInt64(entry.pointee.d_ino) }
         for name in [".", ".."] { found[SystemText(name)] = nil }
         return found
     }
-
-    private static func status(of descriptor: Int32) -> stat {
-        var status = stat()
-        fstat(descriptor, &status)
-        return status
-    }
-
-    private static func status(of word: [CChar], in directory: Int32) -> stat? {
-        var status = stat()
-        return fstatat(directory, word, &status, AT_SYMLINK_NOFOLLOW) == 0 ? status : nil
-    }
-
-    private static func isDirectory(_ status: stat) -> Bool { status.st_mode & S_IFMT == S_IFDIR }
 }

@@ -11,11 +11,13 @@ final class WorkloadMounts {
     private(set) var parts: [Int32] = []
 
     private let outer: Int32
+    private let gate: RunGate
     private var trees: [MaskedTree] = []
 
     /// Leaves the caller in the tree of the workload's first program.
-    init(_ plan: LaunchPlan) throws(LaunchFailure) {
+    init(_ plan: LaunchPlan, gate: RunGate) throws(LaunchFailure) {
         self.plan = plan
+        self.gate = gate
         // Each entry of /run may take a descriptor for a moment. The program inherits the caller's limit.
         let resource = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
         var limit = rlimit()
@@ -57,7 +59,7 @@ final class WorkloadMounts {
     func prepareTree(of source: String, access: MaskedTree.Access) throws(LaunchFailure) -> MaskedTree {
         let tree = MaskedTree(
             source, access: access, plan.masks,
-            name: RunViewStore.prefix(of: plan.instance) + "\(trees.count)")
+            name: RunViewStore.prefix(of: plan.instance) + "\(trees.count)", gate: gate)
         try tree.prepare(plan.masks)
         trees.append(tree)
         return tree
@@ -65,7 +67,7 @@ final class WorkloadMounts {
 
     /// Call this once the workload's first process exists. Nil if it sees nothing of the host that needs a mask.
     func follow() throws(LaunchFailure) -> HostFollower? {
-        guard trees.isEmpty else { return try HostFollower(trees, outer: outer, plan) }
+        guard trees.isEmpty else { return try HostFollower(trees, outer: outer, gate: gate, plan) }
         close(outer)
         return nil
     }

@@ -40,6 +40,7 @@ struct Builder {
     }
 
     private func build() throws(LaunchFailure) {
+        let fileEvents: Int32 = RunGate.makeDescriptor(for: plan)
         try checked(
             mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)), "cannot enter the user namespace",
             fix: containerAdvice)
@@ -53,7 +54,9 @@ struct Builder {
             "cannot start the workload's init process"
         ) { ProcessLimits.fix($0) + containerAdvice($0) }
         if initProcess == 0 {
-            InitialProcess(plan: plan, signals: signals, channel: initChannel, start: startPipe).run()
+            InitialProcess(
+                plan: plan, signals: signals, channel: initChannel, start: startPipe, fileEvents: fileEvents
+            ).run()
         }
         report(.initial(processID: initProcess))
     }

@@ -53,14 +53,15 @@ struct InitLoop {
             follower?.act()
             let listeners = agents.listeners
             let tables: [Int32] = follower?.mountTables ?? []
+            let gates: [Int32] = [follower?.gate.descriptor ?? -1].filter { $0 >= 0 }
             var polled =
-                ([signals, channel] + listeners + ordered.connections).map(Poll.Source.input)
+                ([signals, channel] + gates + listeners + ordered.connections).map(Poll.Source.input)
                 + tables.map { Poll.Source($0, events: POLLPRI) }
             IdlePoll.wait(for: &polled, milliseconds: timeout())
             // Signals are handled first, because a command may forward a signal that also arrived directly.
             handleSignals(signals)
             if polled[1].isReady { handleLauncherCommand(signals) }
-            for entry in polled[2...] where entry.isReady {
+            for entry in polled[(2 + gates.count)...] where entry.isReady {
                 if tables.contains(entry.descriptor) {
                     follower?.requestUpdate()
                 } else if listeners.contains(entry.descriptor) {
@@ -167,6 +168,7 @@ struct InitLoop {
                 if status == 0, !isStopping { warnAboutDaemons() }
                 if status != 0, !isStopping, let label, label.canDeny { warnAboutProfile(label) }
                 follower?.finish()
+                if status == 0, follower?.hasConflict == true { status = ExitCode.ownFailure << 8 }
                 report(.ended(waitStatus: processOne?.status(status) ?? status))
                 _exit(0)
             }

@@ -24,19 +24,22 @@ struct InitialProcess {
     let channel: Int32
     /// A pipe that yields a byte when the workload may start, or EOF if the launch is aborted.
     let start: Int32
+    /// The descriptor of `RunGate`, or -1.
+    let fileEvents: Int32
 
     func run() -> Never {
         mesh_set_parent_death_signal(SIGKILL)
         plan.limited?.enter()
         Descriptors.closeAll(
-            but: [channel, start] + plan.executable.descriptors + plan.handed + plan.output)
+            but: [channel, start] + [fileEvents].filter { $0 >= 0 } + plan.executable.descriptors
+                + plan.handed + plan.output)
         let workload: pid_t
         let contexts: [String: ExecutionContext]
         let context: ExecutionContext
         var agents = AgentNotices()
         let follower: HostFollower?
         do throws(LaunchFailure) {
-            let mounts = try WorkloadMounts(plan)
+            let mounts = try WorkloadMounts(plan, gate: RunGate(fileEvents))
             if plan.image == nil { agents = AgentNotices(plan.masks.agents) }
             (workload, context, contexts) = try startWorkload(parts: mounts.parts)
             follower = try mounts.follow()

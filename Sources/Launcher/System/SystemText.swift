@@ -16,6 +16,10 @@ package struct SystemText: Hashable, Sendable, CustomStringConvertible {
         bytes = Array(UnsafeRawBufferPointer(start: pointer, count: strlen(pointer)))
     }
 
+    init(nameOf entry: UnsafeMutablePointer<dirent>) {
+        bytes = withUnsafeBytes(of: &entry.pointee.d_name) { Array($0.prefix { $0 != 0 }) }
+    }
+
     /// For people, and for consumers that take only text: invalid UTF-8 is replaced.
     package var description: String { String(decoding: bytes, as: UTF8.self) }
 

@@ -8,6 +8,7 @@
 #include "clock.h"
 #include "control_groups.h"
 #include "descriptors.h"
+#include "file_events.h"
 #include "held_dials.h"
 #include "images.h"
 #include "lent.h"

@@ -1,5 +1,6 @@
 // Mounts that are made and attached by descriptors. These calls are outside glibc's module map.
 #pragma once
+#include <stdint.h>
 #include <sys/types.h>
 
 /// A new, detached tmpfs of 16 MiB, without devices and set-user-ID programs.
@@ -18,6 +19,15 @@ int mesh_open_beneath(int root, const char *path);
 
 /// Keeps later mounts of the source out of a copied tree.
 int mesh_make_private(int tree);
+
+/// A number for the mount and the file system of an entry, or 0. It doesn't wait for a network or FUSE file system.
+uint64_t mesh_mount_of_entry(int directory, const char *name);
+
+/// Swaps two entries in one step.
+int mesh_exchange_entries(int directory, const char *name, int other_directory, const char *other_name);
+
+/// Whether any process holds a lock of flock(2) or fcntl(2) on a regular file. The test takes a lock for a moment.
+int mesh_is_entry_locked(int directory, const char *name);
 
 /// Asks for `signal` when an entry of the directory changes, until the descriptor is closed.
 ///

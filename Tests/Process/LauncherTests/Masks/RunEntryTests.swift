@@ -21,4 +21,29 @@ import Testing
             #expect(now.action(since: last) == action, "\(last), then \(now)")
         }
     }
+
+    @Test("a file stays on the host if another process wrote it after the workload's removal")
+    func laterWrites() {
+        let cases:
+            [(modified: FileTime, changed: FileTime, ownWrite: FileTime?, isGated: Bool, isKept: Bool)] = [
+                // The removal is at time 10.
+                (5, 10, nil, true, false), (5, 10, 5, true, false),
+                (12, 12, nil, false, true), (12, 12, 5, true, true),
+                // Another view has linked the file after the write.
+                (12, 14, nil, true, true),
+                // The workload itself wrote its deleted file.
+                (12, 12, 12, true, false),
+                // The write and the removal have one tick of the clock.
+                (10, 10, nil, false, true), (10, 10, 5, true, true), (10, 10, 10, true, false),
+                (10, 10, 5, false, false),
+                // The file has a date in the future.
+                (99, 10, nil, true, false),
+            ]
+        for (modified, changed, ownWrite, isGated, isKept) in cases {
+            let removal = RunRemoval(
+                modified: modified, changed: changed, viewModified: 10, ownWrite: ownWrite,
+                knowsOwnWrites: isGated)
+            #expect(removal.isFollowedByWrite == isKept, "\(removal)")
+        }
+    }
 }
