@@ -6,11 +6,13 @@ import socket
 import sys
 
 from board import TIMEOUT, Board
+from dns_steps import DNSSteps
 from tcp_steps import TCPSteps, ending
+from udp_option_steps import UDPOptionSteps
 from udp_steps import UDPSteps
 
 
-class Actor(TCPSteps, UDPSteps):
+class Actor(TCPSteps, UDPSteps, UDPOptionSteps, DNSSteps):
     pass
 
 

@@ -109,7 +109,7 @@ class Case:
         A server with two lives is restarted by its own end. New connections rightly go to the next instance, so a
         script that opens some later can't have a restart.
         """
-        is_exempt = len(self.script.server) > 1 or self.script.kind in ("many", "udp-early")
+        is_exempt = len(self.script.server) > 1 or self.script.kind in ("many", "udp-early", "udp-options", "dns")
         return self.path == "managed" and not is_exempt and self.fault is None
 
     @property
@@ -125,7 +125,9 @@ class Case:
         if "0.3.0" in self.settings and not self.has_old_sidecar:
             return False
         if self.datapath == "slirp":
-            # Peers have no IPv6 address on slirp.
+            # On slirp eth0 has no IPv6 address, and neither have peers.
+            if "ipv6" in self.settings and {"v6only", "device"} <= self.script.options("server"):
+                return False
             return "ipv6" not in self.settings or self.path in ("publish", "managed")
         # On veth only egress passes through a user-space stack.
         return self.path == "egress" or self.fault != "kill-client-stack"

@@ -4,16 +4,28 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cases import DATAPATHS, SETTINGS, Case
-from scripts import KINDS, NAMED, PATHS
+from scripts import (
+    NAMED,
+    PATHS,
+    TCP_CLIENT_OPTIONS,
+    TCP_SERVER_OPTIONS,
+    UDP_OPTIONS,
+    UDP_SERVER_OPTIONS,
+    WIDE_KINDS,
+)
 
 OPENING = "<!-- differences: start -->"
 CLOSING = "<!-- differences: end -->"
 # The first columns choose cases. Each holds `any`, or some of these words with commas between them.
 CHOICES = {
-    "script": {*KINDS, *(script.kind for script in NAMED.values())},
+    "script": {*WIDE_KINDS, *(script.kind for script in NAMED.values())},
     "paths": set(PATHS),
     "datapaths": set(DATAPATHS),
     "settings": set(SETTINGS),
+    "options": {
+        *(f"client:{name}" for name in (*TCP_CLIENT_OPTIONS, *UDP_OPTIONS)),
+        *(f"server:{name}" for name in (*TCP_SERVER_OPTIONS, *UDP_SERVER_OPTIONS)),
+    },
     "side": {"client", "server"},
 }
 COLUMNS = [*CHOICES, "the kernel's result", "mesh's result", "reason"]
@@ -47,6 +59,7 @@ class Row:
             "datapaths": {case.datapath},
             "settings": set(case.settings),
             "side": {difference.side},
+            "options": {f"{side}:{name}" for side in CHOICES["side"] for name in case.script.options(side)},
         }
         is_chosen = all(not words or words & actual[column] for column, words in self.choices.items())
         return is_chosen and (self.kernel, self.mesh) == (difference.kernel, difference.mesh)
@@ -66,6 +79,8 @@ def harm(note: str) -> str | None:
 def harm_of_change(kernel: str, mesh: str) -> str | None:
     if "error" in kernel and "clean" in mesh and "clean" not in kernel:
         return harm(mesh) or "a reset that became a clean end"
+    if "lost" in mesh or "late" in mesh.split() or "another address" in mesh:
+        return "a lost or late reply"
     return harm(mesh)
 
 

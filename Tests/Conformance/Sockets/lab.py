@@ -6,6 +6,7 @@ The server's host is `a`, and the client's is `b`. Both exist only in the trial'
 import os
 import pwd
 import subprocess
+import sys
 from pathlib import Path
 
 from cases import Case
@@ -64,6 +65,16 @@ class Lab:
             execute(["unshare", f"--net={self.namespace(host)}", "true"])
         self.configure("a", [f"link add name e0 type veth peer name e0 netns {self.namespace('b')}"])
         self.configure("b", [])
+
+    def start_name_server(self) -> None:
+        """Makes host `a` the name server of both hosts. The server ends with the trial's process namespace."""
+        for name, text in (("resolv.conf", f"nameserver {IPV4['a']}"), ("nsswitch.conf", "hosts: files dns")):
+            (self.directory / name).write_text(text + "\n")
+            execute(["mount", "--bind", str(self.directory / name), f"/etc/{name}"])
+        words = [*self.enter("a"), sys.executable, "-S", "-E", str(self.stage / "code/name_server.py"), IPV4["a"]]
+        self.name_server = subprocess.Popen(words, stdout=subprocess.PIPE)
+        if not (self.name_server.stdout and self.name_server.stdout.readline()):
+            raise TrialError("the name server didn't start")
 
     def make_directory(self, path: Path) -> None:
         path.mkdir()

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from itertools import product
 
 from cases import DATAPATHS, FAULTS, Case
-from scripts import KINDS, LARGE, PATHS, REPRODUCTIONS, STREAMS
+from scripts import FIRST_WIDE_SEED, KINDS, LARGE, OPTIONS, PATHS, REPRODUCTIONS, STREAMS
 
 # The seeds above 41 were chosen for large messages or urgent data.
 FAST_SEEDS = (*range(42), 49, 63, *range(200, 256))
@@ -13,6 +13,8 @@ SLOW_SEEDS = (*range(20), *range(27, 31), 44, 47, 49, 61, 71, 99, 112, *range(20
 # Each kind of script and each setting occurs at least once. The cases that take longest come first.
 BRIEF = """
     38 hosts veth
+    dns-all publish veth
+    1004 egress slirp
     exit-down publish veth slow
     exit-up hosts slirp slow
     99 egress veth slow large=6000000
@@ -42,6 +44,13 @@ BRIEF = """
     rejected-up egress veth
     aborted-down same slirp
     udp-steady hosts veth
+    udp-quic managed veth
+    udp-quic hosts slirp
+    udp-server-pktinfo publish slirp
+    udp-server-device publish veth
+    udp-v6only-device publish veth ipv6
+    tcp-server-device same slirp
+    tcp-client-device egress veth
     udp-early-any publish veth
     udp-early-loopback publish slirp
     trickle-up same veth kill-client
@@ -79,6 +88,11 @@ def reproductions() -> list[Case]:
     return combine(REPRODUCTIONS, ["slow"]) + combine(REPRODUCTIONS)
 
 
+def options() -> list[Case]:
+    names = [*OPTIONS, *range(FIRST_WIDE_SEED, FIRST_WIDE_SEED + 56)]
+    return combine(names) + [case for case in combine(names, ["ipv6"]) if case.script.kind.endswith("options")]
+
+
 def faults() -> list[Case]:
     return [case for fault in FAULTS for case in combine(STREAMS, [fault])]
 
@@ -99,6 +113,7 @@ def release() -> list[Case]:
 LONG = {
     "seeds": seeds,
     "reproductions": reproductions,
+    "options": options,
     "faults": faults,
     "conditions": conditions,
     "release": release,

@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+import socket_options
 from board import TIMEOUT, Board, other, wait_for
 
 Value = TypeVar("Value")
@@ -32,6 +33,16 @@ class ProcessSteps:
         self.port: int = setup["port"]
         self.family = socket.AF_INET6 if setup["is_ipv6"] else socket.AF_INET
         self.is_stopping = False
+        self.options: list[str] = []
+
+    def use_options(self, *names: str) -> None:
+        """Chooses the options of all later sockets."""
+        self.options = [name for name in names if name != "v6only" or self.family == socket.AF_INET6]
+
+    def new_socket(self, kind: "socket.SocketKind") -> "socket.socket":
+        # Servers in Go and Java listen for IPv4 clients on an IPv6 socket.
+        family = socket.AF_INET6 if "dualstack" in self.options else self.family
+        return socket_options.make(family, kind, self.options)
 
     def note(self, text: str) -> None:
         """Records an observation. It must not depend on timing."""

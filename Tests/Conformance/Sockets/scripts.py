@@ -8,6 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+import zones
+
 # A life is the steps of one process. A second life of a side is a restart.
 Life = list[list[Any]]
 Pick = Callable[[list[Any]], Any]
@@ -18,6 +20,17 @@ KINDS = (
     *("last", "last", "last", "reset", "refuse", "half", "gone", "urgent", "idle"),
     *("many", "backlog", "udp", "restart", "udp-restart"),
 )
+# From this seed on, scripts also have socket options and DNS traffic.
+FIRST_WIDE_SEED = 1000
+WIDE_KINDS = (*KINDS, *["udp-options"] * 7, *["tcp-options"] * 3, *["dns"] * 4)
+
+# These options don't change what any script observes on the kernel.
+NEUTRAL_TCP_OPTIONS = ("nodelay", "reuseport", "tos", "ttl", "freebind", "maxseg", "user-timeout")
+TCP_OPTIONS = (*NEUTRAL_TCP_OPTIONS, "device", "cork", "small-buffers", "notsent-lowat")
+TCP_SERVER_OPTIONS = (*TCP_OPTIONS, "dualstack", "v6only", "defer-accept", "fastopen")
+TCP_CLIENT_OPTIONS = (*TCP_OPTIONS, "no-port", "fastopen-connect")
+UDP_OPTIONS = ("pktinfo", "device", "connected", "recverr", "reuseport", "segment", "gro", "dont-fragment", "tos")
+UDP_SERVER_OPTIONS = (*UDP_OPTIONS, "dualstack", "v6only")
 
 
 @dataclass(frozen=True)
@@ -34,14 +47,68 @@ class Script:
     def has_step(self, side: str, name: str) -> bool:
         return any(step[0] == name for life in self.sides[side] for step in life)
 
+    def options(self, side: str) -> set[str]:
+        return {name for life in self.sides[side] for step in life if step[0] == "use_options" for name in step[1:]}
+
+    @property
+    def is_udp(self) -> bool:
+        return self.kind.startswith("udp")
+
 
 def draw(seed: int, large: int = LARGE) -> Script:
-    """Kinds take turns, so that any 14 seeds in a row have them all. Everything else is drawn.
+    """Kinds take turns, so that any 14 seeds in a row have them all, or 28 of the wide seeds. Everything else is drawn.
 
     A seed names its script permanently. Never add, remove or reorder a draw, even one whose result is unused.
     """
     pick: Pick = random.Random(seed).choice
-    kind = KINDS[seed % len(KINDS)]
+    if seed < FIRST_WIDE_SEED:
+        return draw_plain(KINDS[seed % len(KINDS)], pick, large)
+    kind = WIDE_KINDS[seed % len(WIDE_KINDS)]
+    if kind == "udp-options":
+        return udp_with_options(draw_some(UDP_SERVER_OPTIONS, pick), draw_some(UDP_OPTIONS, pick), pick([2, 10, 40]))
+    if kind == "tcp-options":
+        options = draw_some(TCP_SERVER_OPTIONS, pick), draw_some(TCP_CLIENT_OPTIONS, pick)
+        return tcp_with_options(*options, pick([1, 3000, 200_000]))
+    if kind == "dns":
+        kinds = draw_some(tuple(zones.TYPES), pick) or [pick(list(zones.TYPES))]
+        asked = [(behavior, pick(list(zones.TYPES))) for behavior in zones.BEHAVIORS if behavior not in LATE]
+        return lookups(pick([20, 50, 150]), kinds, pick([0, 0.01]), asked)
+    script = draw_plain(kind, pick, large)
+    if script.is_udp:
+        return script
+    server = ["use_options", *draw_some((*NEUTRAL_TCP_OPTIONS, "device", "dualstack"), pick)]
+    client = ["use_options", *draw_some(NEUTRAL_TCP_OPTIONS, pick)]
+    return Script(kind, [[server, *life] for life in script.server], [[client, *life] for life in script.client])
+
+
+def draw_some(names: tuple[str, ...], pick: Pick) -> list[str]:
+    return [name for name in names if pick([True, False, False])]
+
+
+def udp_with_options(server: list[str], client: list[str], count: int = 10) -> Script:
+    serving: Life = [["use_options", *server], ["echo_with_options"], ["stay"]]
+    asking: Life = [["use_options", *client], ["ask_with_options", 4, count], ["ask_closed_port"]]
+    return Script("udp-options", [serving], [asking])
+
+
+def tcp_with_options(server: list[str], client: list[str], size: int = 200_000) -> Script:
+    serving: Life = [["use_options", *server], ["listen", 16], ["accept"], ["take", size], ["write", size], ["close"]]
+    asking: Life = [["use_options", *client], ["connect"], ["write", size], ["read", size, 0]]
+    return Script("tcp-options", [serving], [asking])
+
+
+# The lookups of these behaviors run in the background.
+LATE = ("silent", "slow")
+
+
+def lookups(silent: int, kinds: list[str], pause: float, asked: list[tuple[str, str]]) -> Script:
+    """Both sides do the same, so that every path has a side behind a sidecar."""
+    steps: Life = [["look_up", *question] for question in asked]
+    life: Life = [["start_lookups", silent, kinds, pause], ["sleep", 0.5], *steps, ["finish_lookups"]]
+    return Script("dns", [life], [life])
+
+
+def draw_plain(kind: str, pick: Pick, large: int) -> Script:
     size = pick([1, 3000, 200_000, large])
     small = pick([1, 200, 3000])
     one, two = draw_pair(kind, pick, size, small)
@@ -180,7 +247,22 @@ STREAMS: dict[str, Script] = {
     **both_directions("flood", [["stream", 65536, 0], *OUTLAST], [["follow", 200_000], *OUTLAST]),
 }
 
-NAMED = REPRODUCTIONS | STREAMS
+# Each option by itself, the options of a QUIC program, and each kind of answer for each type of record.
+QUIC = ["pktinfo", "segment", "gro", "dont-fragment", "tos"]
+OPTIONS: dict[str, Script] = {
+    **{f"udp-server-{name}": udp_with_options([name], ["connected"]) for name in UDP_SERVER_OPTIONS},
+    **{f"udp-client-{name}": udp_with_options([], [name]) for name in UDP_OPTIONS},
+    **{f"tcp-server-{name}": tcp_with_options([name], []) for name in TCP_SERVER_OPTIONS},
+    **{f"tcp-client-{name}": tcp_with_options([], [name]) for name in TCP_CLIENT_OPTIONS},
+    "udp-quic": udp_with_options([*QUIC, "dualstack"], QUIC, 40),
+    "udp-v6only-device": udp_with_options(["v6only", "device", "pktinfo"], ["connected"]),
+    "tcp-v6only-device": tcp_with_options(["v6only", "device"], []),
+    "dns-all": lookups(
+        50, list(zones.TYPES), 0, [(each, kind) for each in zones.BEHAVIORS if each not in LATE for kind in zones.TYPES]
+    ),
+}
+
+NAMED = REPRODUCTIONS | STREAMS | OPTIONS
 
 
 def find(name: str, large: int) -> Script:

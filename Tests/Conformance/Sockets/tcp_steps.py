@@ -33,9 +33,10 @@ class TCPSteps(ProcessSteps):
     has_write_failed = False
 
     def listen(self, backlog: int) -> None:
-        is_ipv6 = self.family == socket.AF_INET6
-        address = ("", self.port)
-        self.listener = socket.create_server(address, family=self.family, backlog=backlog, dualstack_ipv6=is_ipv6)
+        self.listener = self.new_socket(socket.SOCK_STREAM)
+        self.listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        self.listener.bind(("", self.port))
+        self.listener.listen(backlog)
         self.listener.settimeout(1)
         self.board.mark("ready")
 
@@ -54,7 +55,7 @@ class TCPSteps(ProcessSteps):
         self.socket = retry(self.dial)
 
     def dial(self) -> socket.socket:
-        connection = socket.socket(self.family)
+        connection = self.new_socket(socket.SOCK_STREAM)
         # A full backlog delays the connection, or its answer, until the kernel repeats a segment.
         connection.settimeout(3 * TIMEOUT)
         connection.connect(self.resolve())

@@ -32,7 +32,7 @@ class Trial:
         self.lab = Lab(case, directory, stage)
         self.board = Board(str(directory / "board"))
         self.problems: list[str] = []
-        self.served = f"{PORT}/udp" if case.script.has_step("server", "bind") else str(PORT)
+        self.served = f"{PORT}/udp" if case.script.is_udp else str(PORT)
 
     def prepare(self) -> None:
         case, lab = self.case, self.lab
@@ -49,6 +49,8 @@ class Trial:
             "is_restarted": case.is_restarted,
         }
         self.board.append("setup", json.dumps(setup | case.script.sides))
+        if case.script.kind == "dns":
+            lab.start_name_server()
         if case.fault:
             faults.prepare(lab, case.fault)
         if case.path == "hosts" or "remote" in case.settings:
@@ -72,6 +74,8 @@ class Trial:
             config |= {"serves": [self.served], "accepts": ["client"]}
         else:
             config["calls"] = ["server"]
+        if case.script.kind == "dns":
+            config["egress"] = ["public", "lan"]
         if "remote" in case.settings:
             config["hosts"] = ["b"]
         if "image" in case.settings:
