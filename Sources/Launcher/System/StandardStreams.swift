@@ -3,7 +3,12 @@ import Glibc
 enum StandardStreams {
     /// Prints a message of the launcher on standard error.
     static func printError(_ text: String) {
-        write(Array("mesh-launch: \(text)\n".utf8), to: 2)
+        // A message may repeat an argument or a file's name, whose control characters must not reach the terminal.
+        let visible: [Unicode.Scalar] = text.unicodeScalars.map { scalar in
+            let isControl: Bool = scalar.value < 0x20 || (0x7F...0x9F).contains(scalar.value)
+            return isControl && scalar != "\n" && scalar != "\t" ? "?" : scalar
+        }
+        write(Array("mesh-launch: \(String(String.UnicodeScalarView(visible)))\n".utf8), to: 2)
     }
 
     /// Replaces standard input and output with /dev/null, so that the other ends of their pipes see them close.

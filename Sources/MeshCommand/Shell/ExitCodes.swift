@@ -22,21 +22,28 @@ enum ExitCodes {
             try body()
             return 0
         } catch let failure as CommandError {
-            StandardError.write("mesh: \(failure)\n")
+            printError("mesh: \(failure)")
             return own(failure.exitCode)
         } catch let failure as ConfigurationFailure {
-            StandardError.write("\(failure)\n")
+            printError("\(failure)")
             return own(2)
         } catch {
             guard Mesh.exitCode(for: error) == .validationFailure, !(error is ExitCode) else {
                 Mesh.exit(withError: error)
             }
             let message: String = (error as? ValidationError)?.message ?? Mesh.fullMessage(for: error)
-            StandardError.write(
-                "mesh: \(message.hasPrefix("Error: ") ? String(message.dropFirst("Error: ".count)) : message)\n"
+            printError(
+                "mesh: \(message.hasPrefix("Error: ") ? String(message.dropFirst("Error: ".count)) : message)"
             )
             return own(64)
         }
+    }
+
+    /// An error repeats the invalid value, whose control characters must not reach the terminal.
+    private static func printError(_ text: String) {
+        let cells: [Substring] = SecretSources.masked(text).split(
+            separator: "\t", omittingEmptySubsequences: false)
+        StandardError.write(cells.map { Table.visibleLines(String($0)) }.joined(separator: "\t") + "\n")
     }
 
     /// The exit code for one of mesh's own. 126 and 127 are about the user's program.

@@ -70,7 +70,7 @@ package enum YAMLDocument {
     ) throws(ConfigurationProblem) -> YAMLValue {
         guard bytes.count <= maximum else {
             throw ConfigurationProblem(
-                line: 1, "the file is too large: \(bytes.count) bytes", fix: "reduce it to at most \(maximum)"
+                line: 1, "the file is larger than \(maximum) bytes", fix: "shorten it"
             )
         }
         let bytes = try SavedText.utf8(bytes)

@@ -65,6 +65,7 @@ package struct ComposePlan {
             if !own.findings.contains(where: \.isRefusal) { workloads.append(service.workload) }
         }
         inspection.add(MisplacedSettings(project).findings)
+        inspection.add(ComposePlan.changedName(of: project))
         inspection.append(ComposePlan.unmatchedExceptions(of: project, besides: matchedExceptions))
         findings = inspection.findings.enumerated().sorted {
             ($0.element.file, $0.element.line, $0.offset) < ($1.element.file, $1.element.line, $1.offset)
@@ -91,6 +92,17 @@ package struct ComposePlan {
             }
             return ComposeFinding(file: finding.file, line: finding.line, key: finding.key, fate: .asWritten)
         }
+    }
+
+    /// A namespace has only Latin letters, digits and hyphens, so a name in another script can't be used as it is written.
+    private static func changedName(of project: ComposeProject) -> [ComposeFinding] {
+        guard let value = project.root["name"], value.text == project.name,
+            !project.identity.foreignLetters.isEmpty
+        else { return [] }
+        let fate: ComposeKey.Fate = .otherwise(
+            "the project has the namespace \(project.identity.namespace), because a namespace has only a-z, 0-9 and -"
+        )
+        return [ComposeFinding(file: value.source.path, line: value.line, key: "name", fate: fate)]
     }
 
     private static func emptiness(_ root: ComposeValue) -> ComposeKey.Fate {

@@ -16,6 +16,9 @@ extension ProjectIdentity {
         return String(kept.drop { "_-".contains($0) })
     }
 
+    /// The letters of the written name that docker compose drops.
+    package var foreignLetters: String { writtenName.lowercased().filter { $0.isLetter && !$0.isASCII } }
+
     /// docker compose refuses a name without a Latin letter or a digit. mesh keeps such names apart by their spelling.
     package static func name(of writtenName: String) -> String {
         let name: String = normalized(writtenName)

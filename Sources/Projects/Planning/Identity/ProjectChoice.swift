@@ -78,6 +78,7 @@ package struct ProjectChoice {
         let aliases: [KnownProject] = named.filter { $0.identity.isAlias && $0.typedDirectory == nil }
         if mayBeOwn, try earlierProject(read: otherReleases, among: aliases) != nil { throw ambiguity(named) }
         if let found = try choose(among: named, createdAs: writtenName) {
+            try refuseOtherLetters(of: found)
             return continuing(found, as: writtenName)
         }
         try refuseEarlierVersions(among: projects)
@@ -154,6 +155,21 @@ package struct ProjectChoice {
             "\(name) may mean any of the projects \(names.joined(separator: ", ")), which an earlier release has "
                 + "created; nothing was changed",
             fix: "choose the project with -p NAME, or with name: in the compose file", exitCode: 2)
+    }
+
+    /// Compose's name is `prod` for both `магазин-prod` and `склад-prod`. They may be two projects, or one that was renamed.
+    private func refuseOtherLetters(of project: KnownProject) throws(PlanRefusal) {
+        let own: String = ProjectIdentity(writtenName: writtenName).foreignLetters
+        let other: String = project.identity.foreignLetters
+        guard project.isInUse, !project.identity.isAlias, !own.isEmpty, !other.isEmpty, own != other else {
+            return
+        }
+        throw .invalid(
+            "\(writtenName) and the existing project \(project.identity.writtenName) would both be named \(name), because a "
+                + "name keeps only a-z, 0-9, _ and -; nothing was changed",
+            fix:
+                "set another name: in the compose file, or use -p \(name) for the existing project and its data",
+            exitCode: 2)
     }
 
     /// A link may have moved from `crm-1.0` to `crm-1.1`. The earlier project may also be unrelated, so the user has to decide.

@@ -35,6 +35,22 @@ struct ProjectChoiceTests {
         #expect(Set(namespaces.values).count == namespaces.count, "\(namespaces)")
     }
 
+    @Test(
+        "names that differ only in non-Latin letters don't share a project, and the existing one keeps its namespace"
+    )
+    func nonLatinLetters() throws {
+        let shop = KnownProject(ProjectIdentity(writtenName: "магазин-prod"), .recorded)
+        #expect(throws: PlanRefusal.self) {
+            try ProjectChoice(writtenName: "склад-prod").identity(among: [shop])
+        }
+        for spelling in ["магазин-prod", "Магазин-prod", "prod"] {
+            #expect(try ProjectChoice(writtenName: spelling).identity(among: [shop]) == shop.identity)
+        }
+        #expect(
+            try ProjectChoice(writtenName: "блог").identity(among: [earlier("workload")]).namespace
+                == "workload")
+    }
+
     @Test("a project that an earlier release has named after a link's target keeps its namespace")
     func linkTarget() throws {
         var choice = ProjectChoice(writtenName: "current", typedDirectory: "/srv/current")

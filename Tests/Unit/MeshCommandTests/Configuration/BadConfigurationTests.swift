@@ -168,7 +168,7 @@ struct BadFile: CustomTestStringConvertible, Sendable {
         let start = "mesh: 1\nworkload: web\n#"
         let most = start + String(repeating: "x", count: Limits.configurationBytesMaximum - start.utf8.count)
         #expect(problems(Array(most.utf8)) == nil)
-        #expect(problems(Array((most + "x").utf8))?.description.contains("too large: 65537 bytes") == true)
+        #expect(problems(Array((most + "x").utf8))?.description.contains("larger than 65536 bytes") == true)
     }
 
     @Test("a list may have as many entries as the limit says, and no more")
