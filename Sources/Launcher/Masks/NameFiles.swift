@@ -12,8 +12,24 @@ package enum NameFiles {
         let kept = lines(file).filter { ["search", "domain", "options", "sortlist"].contains($0[0]) }
         return
             (["nameserver \(range.nameService.address)"] + kept.map { $0.joined(separator: " ") }
-            + [WorkloadResolver.options])
+            + [WorkloadResolver.options, timeouts(host: file)])
             .map { $0 + "\n" }.joined()
+    }
+
+    /// Lets a program wait as long as the host's resolver may take, also if only its last name server answers.
+    ///
+    /// musl reads the first `timeout` of a line, as the time for all attempts. glibc and Go read the last, as the time for
+    /// each of the five.
+    private static func timeouts(host file: [UInt8]) -> String {
+        let options: [String] = lines(file).filter { $0[0] == "options" }.flatMap { $0 }
+        func value(_ prefix: String) -> Int? {
+            options.last { $0.hasPrefix(prefix) }.flatMap { Int($0.dropFirst(prefix.count)) }
+        }
+        let timeout: Int = min(max(value("timeout:") ?? 5, 1), 30)
+        let attempts: Int = min(max(value("attempts:") ?? 2, 1), 5)
+        let earlierServers: Int = min(max(WorkloadResolver.servers(in: file).count, 1), 3) - 1
+        let whole: Int = max(timeout, timeout * earlierServers + 2)
+        return "options timeout:\(whole) timeout:\(max(2, (max(whole, timeout * attempts) + 4) / 5))"
     }
 
     /// - Parameters:

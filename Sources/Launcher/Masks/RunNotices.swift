@@ -12,6 +12,8 @@ struct RunNotices {
         case keptLock
         /// Another process has removed a file on which the workload holds a lock.
         case removedLock
+        /// The workload has made a hard link, perhaps as a lock that counts links.
+        case secondName
     }
 
     /// A program that retries would repeat the same notice, so each kind appears once.
@@ -35,6 +37,8 @@ struct RunNotices {
             case .conflict:
                 "the program and another process created \(path) at the same moment, and both succeeded, so the launch "
                     + "will exit with an error; " + advice
+            case .secondName:
+                "\(path) has more links than the program made, so a lock that counts them fails; " + advice
             case .keptLock: "\(path) was not removed, because another process holds a lock on it; " + advice
             case .removedLock:
                 "another process removed \(path) while the program held a lock on it, so that lock excludes nothing; "

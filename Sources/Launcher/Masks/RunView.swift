@@ -28,6 +28,7 @@ final class RunView {
     private(set) var mounted: Int32 = -1
 
     private(set) var notices = RunNotices()
+    private var linkCounts = RunLinkCounts()
 
     private let name: String
     private let access: MaskedTree.Access
@@ -77,7 +78,7 @@ final class RunView {
     var linkedPath: String? { store?.entriesPath }
 
     /// When `prepare` has work without a further change.
-    var dueAt: MonotonicTime? { repairAt }
+    var dueAt: MonotonicTime? { repairAt ?? linkCounts.dueAt }
 
     var hasPendingMounts: Bool { !isAttached || pendingView != nil || !pending.isEmpty }
 
@@ -92,6 +93,7 @@ final class RunView {
         if let repairAt, now < repairAt { return }
         // A failure below must not leave a time that is due, which would keep init busy.
         let isRepairing: Bool = repairAt.take() != nil
+        linkCounts.begin()
         let host: Int32 = try checked(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), "cannot read \(path)")
         defer { close(host) }
         reopen()
@@ -104,12 +106,14 @@ final class RunView {
         }
         let update = Update(host: host, hidden: hidden, viewModified: RunFile(directory)?.modified ?? 0)
         gate.collect()
+        linkCounts.adopt(hosts.values)
         for (name, mount) in hostMounts where mesh_mount_of_entry(host, name.terminated) != mount {
             entries[name]?.host = nil
             hostMounts[name] = nil
         }
         for name in Set(hosts.keys).union(views.keys).union(entries.keys) {
-            reconcile(name, RunEntry(host: hosts[name], view: views[name]), update)
+            let current = RunEntry(host: hosts[name], view: views[name])
+            if !showsLinkLock(name, current, update, at: now) { reconcile(name, current, update) }
         }
     }
 
@@ -208,6 +212,36 @@ final class RunView {
         if let result { record(result, of: name) }
     }
 
+    /// Follows `RunLinkCounts` for a file of the host that the workload hasn't touched.
+    ///
+    /// - Returns: false if the entry is to be reconciled as usual.
+    private func showsLinkLock(
+        _ name: SystemText, _ current: RunEntry, _ update: Update, at now: MonotonicTime
+    ) -> Bool {
+        let last: RunEntry = entries[name] ?? RunEntry()
+        let wasMounted: Bool = linkCounts.mounted.contains(name)
+        guard store != nil, isAttached, let inode = current.host, current.view == last.view else {
+            linkCounts.mounted.remove(name)
+            return false
+        }
+        let isShared: Bool = linkCounts.hasSeveralNames(inode) && gate.writes[inode] == nil
+        guard current.host != last.host || isShared != wasMounted, !update.hidden.contains("\(path)/\(name)"),
+            let file = RunFile(name.terminated, in: update.host), file.isRegular, file.inode == inode
+        else { return false }
+        switch linkCounts.advice(for: name, file, at: now) {
+        case .wait: return true
+        case .mount where isShared:
+            guard pending.count < RunView.pendingMaximum else { return true }
+            linkCounts.mounted.insert(name)
+            mirror(name, mode: file.mode, from: update.host, isHidden: false)
+            record(RunEntry(host: inode, view: RunFile(name.terminated, in: directory)?.inode), of: name)
+            return true
+        case .link, .mount:
+            if linkCounts.mounted.remove(name) != nil { entries[name]?.host = nil }
+            return false
+        }
+    }
+
     private func record(_ entry: RunEntry, of name: SystemText) {
         entries[name] = entry == RunEntry() ? nil : entry
     }
@@ -244,6 +278,13 @@ final class RunView {
         guard !file.isDirectory else {
             notices.give(.privateDirectory, about: name, in: path)
             return current
+        }
+        if file.linkCount > 1,
+            entries.contains(where: {
+                $1.view == file.inode && RunFile($0.terminated, in: directory)?.inode == file.inode
+            })
+        {
+            notices.give(.secondName, about: name, in: path)
         }
         switch store.staging.link(word, from: directory, to: host, expecting: current.host) {
         case .taken: return nil

@@ -201,8 +201,11 @@ final class Driver {
         timer = nil
         timerDeadline = nil
         feed(.deadline)
-        if router.flows.isEmpty { idleMemory.worked() }
+        noteWork()
     }
+
+    /// A sidecar without flows returns its free memory soon after its last work.
+    func noteWork() { if router.flows.isEmpty { idleMemory.worked() } }
 
     // MARK: Startup
 

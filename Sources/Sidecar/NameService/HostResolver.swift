@@ -89,7 +89,8 @@ final class HostResolver {
         pthread_attr_init(&attributes)
         defer { pthread_attr_destroy(&attributes) }
         pthread_attr_setdetachstate(&attributes, Int32(PTHREAD_CREATE_DETACHED))
-        pthread_attr_setstacksize(&attributes, 256 << 10)
+        // glibc keeps 40 MiB of ended threads' stacks with some used pages each, so larger stacks leave fewer pages behind.
+        pthread_attr_setstacksize(&attributes, 1 << 20)
         var thread = pthread_t()
         let code = pthread_create(
             &thread, &attributes,

@@ -53,13 +53,18 @@ final class WorkloadDNS {
     func reply(_ query: QueryID, _ answer: NameAnswer) {
         switch answer {
         case .relay(let name, let type):
-            resolver.records(of: name, type: type) { [unowned self] in server.answer(query, $0) }
+            resolver.records(of: name, type: type) { [unowned self] in finish(query, $0) }
         case .reverse(let address, let name, let type, let scopes):
             resolver.records(of: address, name: name, type: type, in: scopes) { [unowned self] in
-                server.answer(query, $0)
+                finish(query, $0)
             }
         default: server.answer(query, answer)
         }
+    }
+
+    private func finish(_ query: QueryID, _ records: HostResolver.Records) {
+        server.answer(query, records)
+        driver.noteWork()
     }
 
     func flushPendingQueries() { for query in exchange(&pendingQueries, with: []) { driver.feed(query) } }

@@ -52,7 +52,7 @@ extension LaunchTests {
         func nameFiles(caller: Caller) throws {
             let bench = try Bench(caller)
             let finished = try bench.script(
-                "cat /etc/resolv.conf; grep -c web.mesh /etc/hosts; echo x >> /etc/resolv.conf || echo kept",
+                "head -n -1 /etc/resolv.conf; grep -c web.mesh /etc/hosts; echo x >> /etc/resolv.conf || echo kept",
                 options: ["--name", "web"])
             #expect(
                 finished.lines == [

@@ -66,11 +66,20 @@ struct NameFilesTests {
                 search example.com corp.example
                 options edns0 timeout:30
                 options timeout:2 attempts:5 ndots:0
+                options timeout:30 timeout:12
 
                 """)
         #expect(WorkloadResolver.isNamed(in: Array(text.utf8)))
         #expect(!WorkloadResolver.isNamed(in: Array(file.utf8)))
         #expect(
-            NameFiles.resolver(host: []) == "nameserver 198.18.0.53\noptions timeout:2 attempts:5 ndots:0\n")
+            NameFiles.resolver(host: [])
+                == "nameserver 198.18.0.53\noptions timeout:2 attempts:5 ndots:0\noptions timeout:5 timeout:2\n"
+        )
+    }
+
+    @Test("a program waits long enough for the host's second name server")
+    func secondServer() {
+        let text = NameFiles.resolver(host: Array("nameserver 10.0.0.1\nnameserver 10.0.0.2\n".utf8))
+        #expect(text.hasSuffix("\noptions timeout:7 timeout:2\n"))
     }
 }
