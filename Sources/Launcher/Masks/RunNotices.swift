@@ -14,6 +14,8 @@ struct RunNotices {
         case removedLock
         /// The workload has made a hard link, perhaps as a lock that counts links.
         case secondName
+        /// The workload has opened a file of SQLite's write-ahead log.
+        case writeAheadLog
     }
 
     /// A program that retries would repeat the same notice, so each kind appears once.
@@ -39,6 +41,9 @@ struct RunNotices {
                     + "will exit with an error; " + advice
             case .secondName:
                 "\(path) has more links than the program made, so a lock that counts them fails; " + advice
+            case .writeAheadLog:
+                "\(path) is part of a database in WAL mode, which can lose commits if a process outside this workload "
+                    + "opens it; move the database to another directory"
             case .keptLock: "\(path) was not removed, because another process holds a lock on it; " + advice
             case .removedLock:
                 "another process removed \(path) while the program held a lock on it, so that lock excludes nothing; "

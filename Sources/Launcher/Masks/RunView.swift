@@ -46,6 +46,8 @@ final class RunView {
     private var displaced: [UInt64: SystemText] = [:]
     /// Set when the view is being deleted from outside. The deletion gets a moment to finish.
     private var repairAt: MonotonicTime?
+    /// Set while a journal is withheld (`RunDatabaseFile`).
+    private var journalsDueAt: MonotonicTime?
     /// Until then the view's missing entries are restored, and the host keeps its own.
     private var distrustedUntil = MonotonicTime(nanoseconds: 0)
     /// Detached mounts that `apply` attaches: a new linked view, and its entries.
@@ -78,7 +80,7 @@ final class RunView {
     var linkedPath: String? { store?.entriesPath }
 
     /// When `prepare` has work without a further change.
-    var dueAt: MonotonicTime? { repairAt ?? linkCounts.dueAt }
+    var dueAt: MonotonicTime? { repairAt ?? linkCounts.dueAt ?? journalsDueAt }
 
     var hasPendingMounts: Bool { !isAttached || pendingView != nil || !pending.isEmpty }
 
@@ -94,6 +96,7 @@ final class RunView {
         // A failure below must not leave a time that is due, which would keep init busy.
         let isRepairing: Bool = repairAt.take() != nil
         linkCounts.begin()
+        journalsDueAt = nil
         let host: Int32 = try checked(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), "cannot read \(path)")
         defer { close(host) }
         reopen()
@@ -121,6 +124,11 @@ final class RunView {
     ///
     /// - Returns: false if the file has lost its name to another process's.
     func admits(_ descriptor: Int32, named name: SystemText, hiding hidden: Set<String>) -> Bool {
+        if RunDatabaseFile(name)?.isJournal == false,
+            RunDatabaseFile(name)?.hasDatabase(in: directory) == true
+        {
+            notices.give(.writeAheadLog, about: name, in: path)
+        }
         guard isGated, let inode = RunFile(descriptor)?.inode, entries[name]?.view != inode else {
             return true
         }
@@ -197,6 +205,10 @@ final class RunView {
             guard store != nil, !isHidden else { return record(current, of: name) }
             if mustKeepHostEntry(name, current, update) { action = .show }
         }
+        if action == .show || action == .export, isLiveJournal(name, current, action, update) {
+            journalsDueAt = MonotonicTime.current() + RunDatabaseFile.recheckInterval
+            return
+        }
         // Attaching these mounts causes the next update, which goes on with the others.
         if action == .show, isAttached, pending.count >= RunView.pendingMaximum, !isHidden { return }
         // An entry that has changed again keeps its former record, and that change causes the next update.
@@ -210,6 +222,15 @@ final class RunView {
             case .withdraw: withdraw(name, current, from: update.host)
             }
         if let result { record(result, of: name) }
+    }
+
+    /// SQLite removes a journal before it unlocks the database. So only a journal that outlasts the lock is left from a crash.
+    private func isLiveJournal(
+        _ name: SystemText, _ current: RunEntry, _ action: RunEntry.Action, _ update: Update
+    ) -> Bool {
+        guard let file = RunDatabaseFile(name), file.isJournal else { return false }
+        let (side, inode) = action == .show ? (update.host, current.host) : (directory, current.view)
+        return file.isDatabaseLocked(in: update.host) || RunFile(name.terminated, in: side)?.inode != inode
     }
 
     /// Follows `RunLinkCounts` for a file of the host that the workload hasn't touched.
