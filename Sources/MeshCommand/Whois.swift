@@ -74,7 +74,8 @@ struct Whois: Command {
             if report["address"].text == subject {
                 add(instance, report["identity"].text ?? instance.workload, "itself, in")
             }
-            for one in report["stand_ins"].list where one["address"].text == subject {
+            for one in report["stand_ins"].list
+            where [one["address"].text, one["address_v6"].text].contains(subject) {
                 add(instance, one["client"].text ?? "?", "outside the mesh, as seen by")
             }
             for call in report["calls"].list where call["address"].text == subject {

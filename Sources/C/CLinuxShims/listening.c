@@ -28,10 +28,13 @@ int mesh_diagnosis_socket(void) {
 }
 
 static int is_loopback(const struct inet_diag_msg *message) {
+    // The loopback is the first device of every network namespace.
+    if (message->id.idiag_if == 1) return 1;
     if (message->idiag_family == AF_INET) return ntohl(message->id.idiag_src[0]) >> 24 == 127;
     struct in6_addr address;
     memcpy(&address, message->id.idiag_src, sizeof address);
-    return IN6_IS_ADDR_LOOPBACK(&address);
+    // Java binds 127.0.0.1 as ::ffff:127.0.0.1.
+    return IN6_IS_ADDR_LOOPBACK(&address) || (IN6_IS_ADDR_V4MAPPED(&address) && address.s6_addr[12] == 127);
 }
 
 static int is_ipv6_only(const struct nlmsghdr *header, const struct inet_diag_msg *message) {

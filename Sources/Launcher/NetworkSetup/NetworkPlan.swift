@@ -90,6 +90,15 @@ package struct NetworkPlan: Equatable, Sendable {
     /// These steps run last, and each may fail: then there is no IPv6.
     package var stepsOfIPv6: [Placed]
 
+    /// The routes for outside clients of a program that listens on IPv6 alone. Each may fail, as eth0's does on slirp.
+    package static let substitutesOfIPv6: [Placed] = [("lo", 0), (workloadDevice, 2048)].map {
+        device, metric in
+        let route = Route(
+            destination: AddressPrefix(SubstituteAddresses.baseV6, 120), device: device, isLocal: true,
+            isInMainTable: false, metric: UInt32(metric))
+        return Placed(space: .workload, step: .route(route))
+    }
+
     /// - Parameters:
     ///   - datapath: `veth` or `slirp`.
     ///   - own: the workload's own VIPs.

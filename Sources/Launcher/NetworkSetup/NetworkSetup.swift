@@ -48,6 +48,9 @@ enum NetworkSetup {
         if kernelHasIPv6, !plan.stepsOfIPv6.isEmpty {
             network.hasIPv6 = performAll(plan.stepsOfIPv6, &maker)
         }
+        if wanted == .slirp || network.hasIPv6 || kernelHasIPv6 && plan.stepsOfIPv6.isEmpty {
+            _ = performAll(NetworkPlan.substitutesOfIPv6, &maker)
+        }
         return network
     }
 

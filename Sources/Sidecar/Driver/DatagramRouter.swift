@@ -17,7 +17,7 @@ final class DatagramRouter: DatagramOwner {
     /// The flows that are UDP associations.
     private var associations: Set<FlowHandle> = []
     private var isSweepScheduled = false
-    private var associationsClearedAt = MonotonicTime(nanoseconds: 0)
+    private var eviction = AssociationEviction()
     /// Sockets for ICMP port unreachable, created on first use.
     private var errorSockets: [SocketKind: Int32] = [:]
     private var stackListeners: [Endpoint: DatagramListener] = [:]
@@ -227,13 +227,14 @@ final class DatagramRouter: DatagramOwner {
         }
     }
 
-    /// If there are too many associations, they expire sooner. Checked once a second.
     private func hasRoomForAssociation() -> Bool {
-        let now = MonotonicTime.current()
-        if associations.count >= Limits.associationsMaximum, now - associationsClearedAt >= .seconds(1) {
-            associationsClearedAt = now
-            expireAssociations(idleFor: Limits.associationIdleLeast, at: now)
-        }
+        guard associations.count >= Limits.associationsMaximum else { return true }
+        let evicted: [any Association] = eviction.choose(
+            among: associations.compactMap { driver.router.flows[$0] as? any Association }.map {
+                ($0, $0.lastUse)
+            },
+            at: .current())
+        for association in evicted { association.expire() }
         return associations.count < Limits.associationsMaximum
     }
 }

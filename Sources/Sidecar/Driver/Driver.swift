@@ -244,6 +244,7 @@ final class Driver {
         case .message(.published, let socket): ports.addLauncherSocket(socket)
         case .message(.speaks(let version), _):
             launcher.setProtocolLevel(version)
+            ports.substitutes.adopt(launcherLevel: version)
             setBalancer(http?.processID == nil ? .stopped : .running)
             if version >= LaunchProtocolLevel.keeping { dials.meshListeners.beginKeeping() }
         case .message(.kept(let name), let socket): dials.meshListeners.take(name, socket)

@@ -46,8 +46,6 @@ final class PortPublisher {
 
     var hasClients: Bool { !clients.isEmpty }
 
-    var datagramPortCount: Int { publishedDatagrams.count }
-
     /// Stores a socket that the launcher opened for a `publish` entry.
     func addLauncherSocket(_ socket: Int32?) {
         guard let socket else { return }
@@ -191,6 +189,7 @@ final class PortPublisher {
         json.member("stand_ins", array: substitutes) { writer, pair in
             writer.object {
                 $0.member("address", pair.address.description)
+                $0.member("address_v6", SubstituteAddresses.v6(of: pair.address).description)
                 $0.member("client", pair.client.description)
             }
         }

@@ -59,9 +59,7 @@ final class PublishedDatagrams: SocketHandler {
                 rule: decision.rule, callee: line.callee)
             driver.feed(.cameToPortProxy([report]))
         }
-        // Each UDP port has an equal part of the associations.
         return decision.isAllowed
-            && ends.count < Limits.associationsMaximum / max(1, driver.ports.datagramPortCount)
     }
 }
 

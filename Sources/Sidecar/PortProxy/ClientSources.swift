@@ -8,6 +8,12 @@ import Workloads
 /// The table that the port proxy's thread and the event loop share.
 final class SharedSubstituteAddresses: Sendable {
     private let table = Mutex(SubstituteAddresses())
+    /// False below a launcher of an earlier release.
+    fileprivate let hasRoutesOfIPv6 = Atomic(false)
+
+    func adopt(launcherLevel: UInt64) {
+        hasRoutesOfIPv6.store(launcherLevel >= LaunchProtocolLevel.substitutingIPv6, ordering: .relaxed)
+    }
 
     func address(for client: IPAddress) -> IPAddress { table.withLock { $0.address(for: client) } }
 
@@ -45,10 +51,17 @@ struct ClientSources {
         case .loopback:
             let source = Endpoint(substitutes.address(for: client.address), client.port)
             return .local(IPAddress(v4: 0x7F00_0001), from: source, to: port)
-        case .loopbackV6:
-            let loopback = IPAddress(high: 0, low: 1)
-            return .local(loopback, from: Endpoint(loopback, 0), to: port)
-        case .ownV6: return ownV6.map { .local($0, from: Endpoint($0, 0), to: port) }
+        case .loopbackV6: return way(for: client, toV6: .loopbackV6, port)
+        case .ownV6: return ownV6.map { way(for: client, toV6: $0, port) }
         }
+    }
+
+    /// The source must not be ::1 if that can be avoided, because programs trust that address.
+    private func way(for client: Endpoint, toV6 address: IPAddress, _ port: UInt16) -> WorkloadRoute {
+        guard substitutes.hasRoutesOfIPv6.load(ordering: .relaxed) else {
+            return .local(address, from: Endpoint(address, 0), to: port)
+        }
+        let source: IPAddress = SubstituteAddresses.v6(of: substitutes.address(for: client.address))
+        return .local(address, from: Endpoint(source, client.port), to: port)
     }
 }

@@ -49,6 +49,7 @@ final class PortProxyDatagrams {
     private var bySocket: [Int32: Association] = [:]
     private var nextSweep = MonotonicTime(nanoseconds: 0)
     private var refused: Set<IPAddress> = []
+    private var eviction = AssociationEviction()
 
     init(_ portProxy: PortProxy) { self.portProxy = portProxy }
 
@@ -143,11 +144,11 @@ final class PortProxyDatagrams {
     {
         let key = Key(listener: listener, client: client)
         if let known = associations[key] { return known }
-        guard let entry = portProxy.listeners[listener].entry, associations.count < Limits.associationsMaximum
-        else {
-            return nil
+        guard let entry = portProxy.listeners[listener].entry else { return nil }
+        var decision = portProxy.rules.decision(entry, client: client.address)
+        if decision.isAllowed, !makeRoom() {
+            decision = .deny("too many new UDP clients in one second", .limit)
         }
-        let decision = portProxy.rules.decision(entry, client: client.address)
         let port = ServicePort(portProxy.rules.entries[entry].publication.target, .udp)
         guard decision.isAllowed else {
             if refused.count < 1_024, refused.insert(client.address).inserted {
@@ -162,6 +163,16 @@ final class PortProxyDatagrams {
         associations[key] = association
         portProxy.reports.append(PortProxyReport(.opened, client: client, port: port, rule: decision.rule))
         return association
+    }
+
+    private func makeRoom() -> Bool {
+        guard associations.count >= Limits.associationsMaximum else { return true }
+        for association in eviction.choose(
+            among: associations.values.map { ($0, $0.lastUse) }, at: .current())
+        {
+            end(association, .idle)
+        }
+        return associations.count < Limits.associationsMaximum
     }
 
     private func firstRoute(for client: Endpoint) -> PortProxyRoute {

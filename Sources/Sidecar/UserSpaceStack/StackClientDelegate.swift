@@ -45,6 +45,8 @@ extension EgressReport {
         return switch event {
         case .opened:
             .egressAttempted(source: source, destination: destination, flowProtocol, isAllowed: true)
+        case .refused(.limit, _):
+            .egressLimited(source: source, destination: destination, flowProtocol)
         case .refused:
             .egressAttempted(source: source, destination: destination, flowProtocol, isAllowed: false)
         case .closed(let end, let sent, let received, _):

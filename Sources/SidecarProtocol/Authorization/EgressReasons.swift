@@ -34,7 +34,6 @@ extension EgressPolicy {
     package func denial(of endpoint: Endpoint) -> String {
         let line = grant(for: endpoint)?.line
         switch line?.destination {
-        // The endpoint's own line allows it, and there was no room.
         case .host: return rule(for: endpoint) ?? Remedy.noEgress
         case .addresses(.lan):
             return Remedy.noEgress + ": lan has neither this host itself nor networks behind a router"

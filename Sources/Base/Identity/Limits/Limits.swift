@@ -167,8 +167,8 @@ extension Limits {
     /// UDP flows that leave the mesh, and how long one lasts without a datagram.
     package static let stackAssociationsMaximum = 1_024
     package static let associationIdleTime = MonotonicTime.Duration.seconds(300)
-    /// The same for UDP inside the mesh; and how long it lasts at least where there are too many.
-    package static let associationIdleLeast = MonotonicTime.Duration.seconds(60)
+    /// How long an idle UDP association lasts at least, if there are too many.
+    package static let associationIdleLeast = MonotonicTime.Duration.seconds(1)
     /// Refused attempts that are counted together: kinds at once, and for how long.
     package static let stackRefusalsMaximum = 64
     package static let stackRefusalTime = MonotonicTime.Duration.seconds(1)

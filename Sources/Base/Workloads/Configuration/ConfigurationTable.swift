@@ -103,8 +103,8 @@ extension ConfigurationKey {
             example: "8080",
             """
             The ports that the program listens on. `8080` is short for `8080/tcp` or \
-            `{port: 8080, protocol: tcp}`. `auto`, the default, exposes all listening TCP ports to the \
-            callers in `accepts`, except ports bound only to 127.0.0.1; UDP ports must be listed. `any` also \
+            `{port: 8080, protocol: tcp}`. `auto`, or no entry, exposes all listening TCP ports to the \
+            callers in `accepts`, except ports bound only to 127.0.0.1. Beside another entry it has no effect. `any` also \
             exposes UDP ports, and a host program's ports on 127.0.0.1. With `80:8080` (or \
             `{port: 80, to: 8080}`), callers connect to 80 and the program listens on 8080. A range, \
             `50000-50100/udp`, exposes the ports in it that the program has open. On `8080/http`, or \

@@ -23,7 +23,9 @@ package enum LaunchProtocolLevel {
     package static let draining: UInt64 = 5
     /// `SidecarMessage.startHTTP`, also for a gateway that later hands over.
     package static let balancing: UInt64 = 6
-    package static let own = balancing
+    /// The workload's network has routes for `SubstituteAddresses.baseV6`.
+    package static let substitutingIPv6: UInt64 = 7
+    package static let own = substitutingIPv6
 
     /// The value of a queued SIGTERM by which a runner asks a launcher to tell the callers first.
     package static let leaveValue = 0x6C65_6176

@@ -9,6 +9,12 @@ package struct SubstituteAddresses: Sendable {
     /// 198.19.255.0
     package static let base: UInt32 = 0xC613_FF00
     package static let count = 254
+    /// The counterpart for programs that listen on IPv6 alone is 2001:2::/120, which is reserved for benchmarks, too.
+    package static let baseV6 = IPAddress(high: 0x2001_0002 << 32, low: 0)
+
+    package static func v6(of substitute: IPAddress) -> IPAddress {
+        IPAddress(high: baseV6.high, low: UInt64((substitute.v4 ?? 0) & 0xFF))
+    }
 
     private var numbers: [IPAddress: Int] = [:]
     private var clients: [(address: IPAddress, lastUse: UInt64)] = []

@@ -173,6 +173,13 @@ extension SidecarCore {
             sent: 0, received: 0, reason: isAllowed ? nil : .policy)
     }
 
+    mutating func egressLimited(_ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol) {
+        recordEgress(
+            .denied, source, destination, flowProtocol, isAllowed: false, sent: 0, received: 0,
+            reason: .limit,
+            rule: "too many outbound flows at once")
+    }
+
     mutating func egressEnded(
         _ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol, sent: UInt64,
         received: UInt64, _ reason: CloseReason

@@ -74,6 +74,8 @@ extension SidecarCore {
         case lookedUp(String, NameLookup)
         /// The user-space stack opened, or refused, a flow out of the mesh.
         case egressAttempted(source: Endpoint, destination: Endpoint, FlowProtocol, isAllowed: Bool)
+        /// `egress` allows the flow, but the stack has no room for it.
+        case egressLimited(source: Endpoint, destination: Endpoint, FlowProtocol)
         indirect case egressEnded(
             source: Endpoint, destination: Endpoint, FlowProtocol, sent: UInt64, received: UInt64, CloseReason
         )

@@ -278,6 +278,8 @@ package struct SidecarCore {
         case .lookedUp(let host, let result): lookedUp(host, result)
         case .egressAttempted(let source, let destination, let flowProtocol, let isAllowed):
             egressAttempted(source, destination, flowProtocol, isAllowed)
+        case .egressLimited(let source, let destination, let flowProtocol):
+            egressLimited(source, destination, flowProtocol)
         case .egressEnded(let source, let destination, let flowProtocol, let sent, let received, let why):
             egressEnded(source, destination, flowProtocol, sent: sent, received: received, why)
         case .probed(let port, let isUp): probed(port, isUp)

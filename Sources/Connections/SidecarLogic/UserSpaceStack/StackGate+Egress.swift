@@ -237,22 +237,17 @@ extension StackGate {
 
     mutating func expireAssociations(at now: MonotonicTime, effects: inout [Effect]) {
         guard associationCount > 0 else { return }
-        endAssociations(idleFor: Limits.associationIdleTime, at: now, effects: &effects)
-    }
-
-    private mutating func endAssociations(
-        idleFor time: MonotonicTime.Duration, at now: MonotonicTime, effects: inout [Effect]
-    ) {
-        for (flow, state) in egress where flow.flowProtocol == .udp && now - state.lastAt >= time {
+        for (flow, state) in egress
+        where flow.flowProtocol == .udp && now - state.lastAt >= Limits.associationIdleTime {
             endEgress(flow, .idle, at: now, effects: &effects)
         }
     }
 
-    /// If there are too many associations, idle ones end sooner. Checked once a second.
     private mutating func makeRoom(at now: MonotonicTime, effects: inout [Effect]) {
-        guard now - roomMadeAt >= .seconds(1) else { return }
-        roomMadeAt = now
-        endAssociations(idleFor: Limits.associationIdleLeast, at: now, effects: &effects)
+        let flows = egress
+        let evicted = eviction.choose(
+            among: flows.filter { $0.key.flowProtocol == .udp }.map { ($0.key, $0.value.lastAt) }, at: now)
+        for flow in evicted { endEgress(flow, .idle, at: now, effects: &effects) }
     }
 
     // MARK: From libslirp

@@ -133,7 +133,7 @@ package struct StackGate: Sendable {
     var asked: [StackFlow: [UInt16]] = [:]
     /// Reports of what libslirp's frames opened; they go out with the next tick.
     var lateReports: [StackReport] = []
-    var roomMadeAt = MonotonicTime(nanoseconds: 0)
+    var eviction = AssociationEviction()
     var refusals = EgressRefusals()
 
     package init(_ configuration: Configuration) {

@@ -252,7 +252,7 @@ struct StackGateEgressTests {
         #expect(more.egress.map(\.event) == [.refused(.limit, attempts: 1)])
         bench.now = bench.now + Limits.associationIdleLeast
         let later = bench.receive(SampleFrames(to: SampleFrames.outside).udp(60_001, 123))
-        #expect(later.reachesStack, "those that have been silent for a minute give way")
+        #expect(later.reachesStack, "those that have been silent for a second give way")
 
         let small = GateBench(.veth, flowsMaximum: 1)
         #expect(small.allow(Self.https, .tcp, until: nil))
