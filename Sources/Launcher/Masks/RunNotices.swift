@@ -14,6 +14,8 @@ struct RunNotices {
         case removedLock
         /// The workload has made a hard link, perhaps as a lock that counts links.
         case secondName
+        /// The workload has renamed a file that another process made.
+        case rename
         /// The workload has opened a file of SQLite's write-ahead log.
         case writeAheadLog
     }
@@ -44,6 +46,9 @@ struct RunNotices {
             case .writeAheadLog:
                 "\(path) is part of a database in WAL mode, which can lose commits if a process outside this workload "
                     + "opens it; move the database to another directory"
+            case .rename:
+                "the program gave another process's file the name \(path), but that isn't atomic here, so the file may "
+                    + "keep other names; use a subdirectory for such files"
             case .keptLock: "\(path) was not removed, because another process holds a lock on it; " + advice
             case .removedLock:
                 "another process removed \(path) while the program held a lock on it, so that lock excludes nothing; "

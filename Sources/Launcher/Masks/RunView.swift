@@ -110,6 +110,7 @@ final class RunView {
         let update = Update(host: host, hidden: hidden, viewModified: RunFile(directory)?.modified ?? 0)
         gate.collect()
         linkCounts.adopt(hosts.values)
+        if store != nil { reportRenames(hosts, views) }
         for (name, mount) in hostMounts where mesh_mount_of_entry(host, name.terminated) != mount {
             entries[name]?.host = nil
             hostMounts[name] = nil
@@ -147,6 +148,15 @@ final class RunView {
         guard let lost = displaced[inode], RunFile(descriptor)?.linkCount == 0 else { return true }
         notices.give(.refusedOpen, about: lost, in: path)
         return false
+    }
+
+    /// Reports a new name that the workload has given to another process's file.
+    private func reportRenames(_ hosts: [SystemText: UInt64], _ views: [SystemText: UInt64]) {
+        let foreign = Set(inodes.filter { gate.writes[$0] == nil })
+        for (name, inode) in views
+        where foreign.contains(inode) && hosts[name] != inode && entries[name]?.view != inode {
+            notices.give(.rename, about: name, in: path)
+        }
     }
 
     /// A hard link can't cross mounts, so the view has to be opened in the namespace in which the host's directory is.
