@@ -23,7 +23,7 @@ package struct PortProxyRules: Hashable, Sendable {
     package var entries: [Entry]
     /// The workload's own address; nil before its first certificate.
     package var own: IPAddress?
-    /// Its IPv6 counterpart, if the workload has IPv6.
+    /// The workload's own IPv6 address, if it has IPv6.
     package var ownV6: IPAddress?
 
     package init(entries: [Entry] = [], own: IPAddress? = nil, ownV6: IPAddress? = nil) {
