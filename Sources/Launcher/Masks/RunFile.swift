@@ -43,16 +43,34 @@ struct RunFile {
         guard isRegular, mesh_is_entry_locked(directory, name) != 0 else { return .nobody }
         // /proc/locks omits a lock whose first process has exited, as `flock 9` in a script does.
         let ending: String = ":\(inode)"
-        for process in FileBytes.names(in: "/proc") where Int(process) != nil {
-            for descriptor in FileBytes.names(in: "/proc/\(process)/fdinfo") {
-                let text: String = FileBytes.text("/proc/\(process)/fdinfo/\(descriptor)") ?? ""
-                let locks: [Substring] = text.split(separator: "\n").filter { $0.hasPrefix("lock:") }
-                if locks.contains(where: { $0.split(separator: " ").contains { $0.hasSuffix(ending) } }) {
-                    return .workload
-                }
-            }
+        let isOwn: Bool = RunFile.workloadHasDescriptor { line in
+            line.hasPrefix("lock:") && line.split(separator: " ").contains { $0.hasSuffix(ending) }
         }
-        return .other
+        return isOwn ? .workload : .other
+    }
+
+    /// Whether the file is open for writing, although the workload has no descriptor of it. Call this in init.
+    func hasOtherWriter(_ name: [CChar], in directory: Int32) -> Bool {
+        guard isRegular,
+            case let file = openat(directory, name, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC), file >= 0
+        else { return false }
+        // The kernel refuses a read lease on such a file. Closing the descriptor ends a granted lease.
+        let isWritable: Bool = fcntl(file, RunFile.setLease, F_RDLCK) < 0 && errno == EAGAIN
+        close(file)
+        return isWritable && !RunFile.workloadHasDescriptor { $0 == "ino:\t\(inode)" }
+    }
+
+    /// F_SETLEASE, which Swift's Glibc module lacks.
+    private static let setLease: Int32 = 1_024
+
+    private static func workloadHasDescriptor(withLine matches: (Substring) -> Bool) -> Bool {
+        FileBytes.names(in: "/proc").contains { process in
+            Int(process) != nil && Int32(process) != getpid()
+                && FileBytes.names(in: "/proc/\(process)/fdinfo").contains {
+                    (FileBytes.text("/proc/\(process)/fdinfo/\($0)") ?? "").split(separator: "\n").contains(
+                        where: matches)
+                }
+        }
     }
 }
 
@@ -64,21 +82,20 @@ struct RunStaging {
 
     init(_ path: String) { self.path = SystemText(path).terminated }
 
-    /// - Parameter inspect: sees the former entry before it is deleted, with its private path.
-    /// - Returns: false if the name has another inode by now.
+    /// - Parameter confirm: sees the taken entry, with its private path. If it returns false, the entry is put back.
+    /// - Returns: false if the entry stays, or if the name has another inode by now.
     func remove(
         _ name: [CChar], in directory: Int32, expecting inode: UInt64?,
-        inspect: (RunFile, [CChar]) -> Void = { _, _ in }
+        confirm: (RunFile, [CChar]) -> Bool
     ) -> Bool {
         guard RunFile(name, in: directory)?.inode == inode, renameat(directory, name, AT_FDCWD, path) == 0,
             let taken = RunFile(path, in: AT_FDCWD)
         else { return false }
         defer { unlink(path) }
-        guard taken.inode == inode else {
+        guard taken.inode == inode, confirm(taken, path) else {
             linkat(AT_FDCWD, path, directory, name, 0)
             return false
         }
-        inspect(taken, path)
         return true
     }
 

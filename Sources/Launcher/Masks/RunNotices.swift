@@ -10,6 +10,8 @@ struct RunNotices {
         case conflict
         /// The host keeps a file that the workload has removed.
         case keptLock
+        /// The same, because another process has the file open for writing.
+        case keptOpen
         /// Another process has removed a file on which the workload holds a lock.
         case removedLock
         /// The workload has made a hard link, perhaps as a lock that counts links.
@@ -49,6 +51,7 @@ struct RunNotices {
             case .rename:
                 "the program gave another process's file the name \(path), but that isn't atomic here, so the file may "
                     + "keep other names; use a subdirectory for such files"
+            case .keptOpen: "\(path) was not removed, because another process is writing to it"
             case .keptLock: "\(path) was not removed, because another process holds a lock on it; " + advice
             case .removedLock:
                 "another process removed \(path) while the program held a lock on it, so that lock excludes nothing; "

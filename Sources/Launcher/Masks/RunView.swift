@@ -211,6 +211,8 @@ final class RunView {
         guard current != last else { return }
         let isHidden: Bool = update.hidden.contains("\(path)/\(name)")
         var action: RunEntry.Action = current.action(since: last)
+        let written: FileTime? =
+            action == .withdraw ? RunFile(name.terminated, in: update.host)?.modified : nil
         if action == .withdraw || action == .export {
             guard store != nil, !isHidden else { return record(current, of: name) }
             if mustKeepHostEntry(name, current, update) { action = .show }
@@ -229,7 +231,7 @@ final class RunView {
             // A hidden directory may be the workload's own by now, or hold the sockets that it was given.
             case .remove: isHidden ? current : remove(name, current)
             case .export: export(name, current, to: update.host)
-            case .withdraw: withdraw(name, current, from: update.host)
+            case .withdraw: withdraw(name, current, from: update.host, lastWritten: written)
             }
         if let result { record(result, of: name) }
     }
@@ -329,13 +331,27 @@ final class RunView {
         }
     }
 
-    private func withdraw(_ name: SystemText, _ current: RunEntry, from host: Int32) -> RunEntry? {
+    private func withdraw(_ name: SystemText, _ current: RunEntry, from host: Int32, lastWritten: FileTime?)
+        -> RunEntry?
+    {
         let word: [CChar] = name.terminated
         guard RunFile(word, in: directory) == nil, errno == ENOENT, let store else { return nil }
         guard let file = RunFile(word, in: host), file.inode == current.host, !file.isDirectory else {
             return RunFile(word, in: host) == nil ? RunEntry() : nil
         }
-        return store.staging.remove(word, in: host, expecting: file.inode) ? RunEntry() : nil
+        // Another process may have opened the file since the workload removed it. On a plain host that would be a new file.
+        var isInUse: Bool = file.hasOtherWriter(word, in: host)
+        let isRemoved: Bool =
+            !isInUse
+            && store.staging.remove(word, in: host, expecting: file.inode) { taken, place in
+                isInUse =
+                    taken.hasOtherWriter(place, in: AT_FDCWD)
+                    || RunFile(place, in: AT_FDCWD)?.modified != lastWritten
+                return !isInUse
+            }
+        guard isInUse else { return isRemoved ? RunEntry() : nil }
+        notices.give(.keptOpen, about: name, in: path)
+        return show(name, current, since: current, from: host, isHidden: false)
     }
 
     private func remove(_ name: SystemText, _ current: RunEntry) -> RunEntry? {
@@ -348,6 +364,7 @@ final class RunView {
         }
         let isRemoved: Bool = store.staging.remove(word, in: directory, expecting: current.view) {
             reportLock(on: $0, at: $1, named: name)
+            return true
         }
         return isRemoved ? RunEntry() : nil
     }
