@@ -25,12 +25,19 @@ final class HostResolver {
     private let loop: any EventLoop
     private let runningMaximum: Int
     private let onRefusal: () -> Void
+    private let timeout: TimeAmount
     private var running = 0
 
-    /// - Parameter onRefusal: called for each lookup that fails because it can't get a thread.
-    init(loop: any EventLoop, runningMaximum: Int = 1, onRefusal: @escaping () -> Void = {}) {
+    /// - Parameters:
+    ///   - timeout: the C library waits forever for an answer over TCP, and later questions for that name would join the wait.
+    ///   - onRefusal: called for each lookup that fails because it can't get a thread.
+    init(
+        loop: any EventLoop, runningMaximum: Int = 1, timeout: TimeAmount = .seconds(30),
+        onRefusal: @escaping () -> Void = {}
+    ) {
         self.loop = loop
         self.runningMaximum = runningMaximum
+        self.timeout = timeout
         self.onRefusal = onRefusal
     }
 
@@ -51,19 +58,22 @@ final class HostResolver {
         ask({ HostResolver.records(of: name, type) }, orElse: .failure, completion)
     }
 
-    private func ask<CommandOutput: Sendable>(
+    func ask<CommandOutput: Sendable>(
         _ question: @escaping @Sendable () -> CommandOutput, orElse failure: CommandOutput,
         _ completion: @escaping (CommandOutput) -> Void
     ) {
-        let bound = NIOLoopBound((self, completion), eventLoop: loop)
+        let pending = NIOLoopBoundBox<((CommandOutput) -> Void)?>(completion, eventLoop: loop)
+        let finish: @Sendable (CommandOutput) -> Void = { pending.value.take()?($0) }
+        let timer: Scheduled<Void> = loop.scheduleTask(in: timeout) { finish(failure) }
+        let resolver = NIOLoopBound(self, eventLoop: loop)
         let isStarted: Bool =
             running < runningMaximum
             && HostResolver.startThread { [loop] in
                 let answer = question()
                 loop.execute {
-                    let (resolver, completion) = bound.value
-                    resolver.running -= 1
-                    completion(answer)
+                    resolver.value.running -= 1
+                    timer.cancel()
+                    finish(answer)
                 }
             }
         guard !isStarted else {
@@ -71,8 +81,9 @@ final class HostResolver {
             return
         }
         onRefusal()
+        timer.cancel()
         // The caller may be in the middle of the core's effects.
-        loop.execute { bound.value.1(failure) }
+        loop.execute { finish(failure) }
     }
 
     // MARK: The thread
