@@ -54,6 +54,7 @@ extension TopicTable {
         host.readsSealedOrders = announcement.extensions[KnownHost.sealsKey] != nil
         host.acceptsGuests = announcement.capabilities & Announcement.acceptsGuests != 0
         host.enforcesRequestRules = announcement.capabilities & Announcement.enforcesRequestRules != 0
+        host.readsWideSyntax = announcement.capabilities & Announcement.readsWideSyntax != 0
         if !isSuperseded(chain), saw(host, effects: &effects) {
             tellGuests(of: announcement, except: nil, at: now, effects: &effects)
         }

@@ -42,7 +42,8 @@ extension Explain {
         }.map(\.end.configuration.workload)
         if let theirs {
             explanation.addRequestRules(
-                of: [theirs], for: openers.map { PolicySubject($0 == callee ? clients : $0) }, at: port)
+                of: [theirs], for: openers.map { PolicySubject($0 == callee ? clients : $0) },
+                isOutside: true, at: port)
         } else if request != nil, explanation.unknown.isEmpty {
             explanation.add(silent: ["\(callee)"])
         }

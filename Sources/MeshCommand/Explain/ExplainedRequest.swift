@@ -10,7 +10,7 @@ struct ExplainedRequest: CustomStringConvertible {
 
     init(parsing text: String) throws(CommandError) {
         let words: [Substring] = text.split(whereSeparator: \.isWhitespace)
-        guard words.count == 2, RequestRule.methods.contains(words[0].uppercased()), words[1].contains("/")
+        guard words.count == 2, RequestMethod.isValid(words[0].uppercased()), words[1].contains("/")
         else {
             throw CommandError(
                 "--request \"\(text)\" is not a supported method followed by a path",
@@ -26,7 +26,7 @@ struct ExplainedRequest: CustomStringConvertible {
         switch grant.decide(method, Array(target.utf8)) {
         case .allowed(let rule, let objection):
             .allow(
-                (grant.rules != nil
+                (grant.hasRules
                     ? "the request rule \(rule)"
                     : grant.restrictions.isEmpty
                         ? "default: this caller has no request rules" : "the policy's request rules")
@@ -40,7 +40,9 @@ extension RequestGrant {
     /// A line for each list of rules that restricts the caller.
     var notes: [String] {
         func list(_ rules: [RequestRule]) -> String { rules.map(\.description).joined(separator: ", ") }
-        var notes: [String] = rules.map { ["only these requests are allowed: \(list($0))"] } ?? []
+        var notes: [String] = [outsideRules, rules].compactMap {
+            $0.map { "only these requests are allowed: \(list($0))" }
+        }
         for restriction in restrictions where restriction.isEnforced {
             if let allowed = restriction.allowed {
                 notes.append("the policy allows only these requests: \(list(allowed.requests))")

@@ -142,7 +142,7 @@ struct Explanation {
     ///
     /// - Parameter peers: the names under which the caller reaches the callee.
     mutating func addRequestRules(
-        of callees: [ExplainedEnd], for peers: [PolicySubject], at port: ServicePort
+        of callees: [ExplainedEnd], for peers: [PolicySubject], isOutside: Bool = false, at port: ServicePort
     ) {
         for callee in callees
         where !findings.contains(where: { $0.instance == callee.instance && !$0.decision.isAllowed }) {
@@ -152,7 +152,7 @@ struct Explanation {
                     (peer.workload == .outsideClients && port.protocol == .tcp
                         ? configuration.httpPort(leadingTo: port.port) : nil) ?? port
                 let grant: RequestGrant = DecisionPreview.requests(
-                    callee.end, from: peer, port: served, at: Explain.now)
+                    callee.end, from: peer, isMarkedOutside: isOutside, port: served, at: Explain.now)
                 if let request {
                     let decision: Decision =
                         configuration.isHTTP(served)

@@ -145,7 +145,7 @@ struct PreparedRun {
         configuration.publish = []
         configuration.accepts = []
         configuration.serves = []
-        configuration.httpPorts = [:]
+        (configuration.httpPorts, configuration.portsBalancedByConnection) = ([:], [])
         configuration.log = nil
         configuration.calls = given.calls.filter { $0.target != given.workload }
         if configuration.calls.count < Limits.configurationListMaximum {

@@ -32,6 +32,7 @@ extension WorkloadSpec {
         configuration.placement = PlacementSettings()
         spec.compiled = configuration.encoded()
         spec.hasHTTPPorts = !configuration.httpPorts.isEmpty
+        spec.needsWideSyntax = configuration.needsWideSyntax
         spec.configuration = Array(YAMLText.file(configuration).utf8) + (former?.saltLine ?? [])
         spec.statedLaunchVersion = former?.launchVersion ?? restartHash(original)
         return spec

@@ -266,6 +266,9 @@ package struct HostPlacer: Sendable {
         isAlive(host, at: now) ? nil : knowledge.hosts[host].map { now - $0.heardAt }
     }
 
+    /// Whether other hosts are known, but no heartbeat has arrived from any of them.
+    package var hasHeardNobody: Bool { knowledge.hasHeardNobody }
+
     /// The hosts whose instances aren't replaced yet, because many hosts fell silent at once.
     package var heldHosts: [String] { knowledge.held.keys.sorted() }
 

@@ -48,7 +48,9 @@ extension HostStatus {
         package static let httpGeneration: UInt64 = 2
         /// The host lists and ends one-off runs.
         package static let runsGeneration: UInt64 = 3
-        package static let currentGeneration: UInt64 = runsGeneration
+        /// The host's sidecars mark forwarded outside clients, and read `WorkloadConfiguration.needsWideSyntax`.
+        package static let originsGeneration: UInt64 = 4
+        package static let currentGeneration: UInt64 = originsGeneration
 
         package init() {}
 

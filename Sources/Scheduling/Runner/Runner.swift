@@ -44,6 +44,7 @@ final class Runner {
     var gateway: GatewayReconciler
     let leases: LeaseEnforcer
     let admission: VolumeAdmission
+    var startupHold = StartupHold()
     let carriedVolumes: CarriedVolumes
     let strandedChanges: StrandedChanges
     let prefetcher: ImagePrefetcher
@@ -193,7 +194,7 @@ final class Runner {
             monitor.next(placing, isQuiescent: quiescence.isQuiescent, at: now), hostAgent.next(at: now),
             placing?.leases.next, gateway.nextCheckAt,
             launchWatcher.next, recovery.next, shutdown.next(at: now),
-            admission.next, clock.next(for: supervisor, at: now),
+            admission.next, startupHold.end, clock.next(for: supervisor, at: now),
         ]
         return times.compactMap { $0 }.min()
     }

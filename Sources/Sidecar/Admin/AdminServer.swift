@@ -203,6 +203,7 @@ extension WorkloadConfiguration {
                 if let declared = httpProtocol(of: port) {
                     $0.member("http", declared.rawValue)
                     $0.member("to", programPort(of: port).port)
+                    if balancesByConnection(port) { $0.member("balance", "connection") }
                 }
             }
         }

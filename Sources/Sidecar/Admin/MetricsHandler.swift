@@ -198,6 +198,10 @@ struct MetricsHandler {
             "mesh_http_retries_total", .counter, "Requests that this caller has sent a second time.",
             http.retries)
         text.single(
+            "mesh_http_queue_timeouts_total", .counter,
+            "HTTP/2 requests that have waited too long for the program.",
+            http.expiredCount)
+        text.single(
             "mesh_http_restarts_total", .counter, "Exits of the HTTP process since this sidecar started.",
             http.restarts)
         Self.writeUsage(of: http.processID, prefix: "mesh_http", title: "the HTTP process", to: &text)

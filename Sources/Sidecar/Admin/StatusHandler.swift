@@ -31,6 +31,7 @@ struct StatusHandler {
                 json.member(declared == .http ? "http" : "grpc", strings: ports.map(\.description))
             }
             json.member("enforces_request_rules", true)
+            json.member("knows_origins", true)
             json.member("peers", array: status.peers) { writer, peer in
                 writer.object { self.write(peer, to: &$0) }
             }

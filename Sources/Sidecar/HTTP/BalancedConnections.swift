@@ -2,6 +2,7 @@ import Identity
 import Primitives
 import SidecarLogic
 import SidecarProtocol
+import SystemIO
 import Transport
 import Workloads
 
@@ -11,6 +12,7 @@ final class BalancedConnections {
     private unowned let service: HTTPService
     private var streams: [FlowHandle: (id: StreamID, link: HTTPLink)] = [:]
     private var handles: [StreamID: FlowHandle] = [:]
+    private var records = TokenBucket(burst: Limits.requestRecordsMaximum, perSecond: 10)
 
     init(_ driver: Driver, _ service: HTTPService) {
         self.driver = driver
@@ -47,6 +49,11 @@ final class BalancedConnections {
         }
         router.insertUpstream(flow)
         driver.feed(.balancing(.upstreamRequested(flow.handle, connection: parent, preferred: preferred)))
+    }
+
+    func recordExpiry(of request: String, _ reason: String, on connection: StreamID) {
+        guard let id = handles[connection], records.take(at: .current()) else { return }
+        driver.feed(.balancing(.requestExpired(connection: id, request: request, reason: reason)))
     }
 
     func contains(_ id: FlowHandle) -> Bool { streams[id] != nil }

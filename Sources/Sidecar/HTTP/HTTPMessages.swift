@@ -50,9 +50,11 @@ enum HTTPReport: Equatable {
     case summary(RequestSummary, route: Int)
     /// The number of retries since the last such report.
     case retried(UInt64)
+    /// A request has waited too long in this process. At the caller, the connection's stream is given.
+    case expired(connection: UInt32?, request: String, reason: String)
 
     /// Raised with any change of these messages. After an upgrade, a restarted process may be newer than its sidecar.
-    static let version: UInt64 = 2
+    static let version: UInt64 = 3
 }
 
 // MARK: - Encoding
@@ -111,6 +113,8 @@ extension HTTPReport {
             case .summary(let summary, let route): [.number(8), summary.item, .number(route)]
             case .retried(let count): [.number(9), .unsigned(count)]
             case .released(let connection): [.number(10), .number(connection)]
+            case .expired(let connection, let request, let reason):
+                [.number(11), connection.map { .number($0) } ?? .null, .text(request), .text(reason)]
             }
         return CBOR.array(items).encoded()
     }
@@ -142,6 +146,11 @@ extension HTTPReport {
         case 8: self = try .summary(RequestSummary(fields.item(0)), route: fields.integer(1))
         case 9: self = try .retried(fields.unsigned(0))
         case 10: self = try .released(fields.integer(0))
+        case 11:
+            self = try .expired(
+                connection: fields[0] == .null ? nil : fields.integer(0),
+                request: fields.text(1, maximum: maximum),
+                reason: fields.text(2, maximum: maximum))
         default: throw fields.refusal()
         }
     }
@@ -159,11 +168,12 @@ extension RequestGrant {
                 restrictions.map {
                     .array([.bool($0.isEnforced), .array($0.denied.map(\.item)), $0.allowed?.item ?? .null])
                 }),
+            outsideRules.map { .texts($0.map(\.description)) } ?? .null,
         ])
     }
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
-        let fields = try CBORFields(array: item, of: "grant", count: 3)
+        let fields = try CBORFields(array: item, of: "grant", count: 4)
         let rules: [RequestRule]? =
             fields[1] == .null ? nil : try fields.texts(1) { try RequestRule(parsing: $0) }
         let restrictions: [RequestRestriction] = try fields.list(2) { item in
@@ -172,7 +182,10 @@ extension RequestGrant {
                 isEnforced: row.bool(0), denied: row.array(1).map(RequestRestriction.Rule.init),
                 allowed: row.unlessNull(2, as: RequestRestriction.Rule.init))
         }
-        try self.init(caller: fields.text(0), rules: rules, restrictions: restrictions)
+        let outsideRules: [RequestRule]? =
+            fields[3] == .null ? nil : try fields.texts(3) { try RequestRule(parsing: $0) }
+        try self.init(
+            caller: fields.text(0), rules: rules, outsideRules: outsideRules, restrictions: restrictions)
     }
 }
 

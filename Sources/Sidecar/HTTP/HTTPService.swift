@@ -28,6 +28,7 @@ final class HTTPService: HTTPChannelDelegate {
     private(set) var processID: pid_t?
     private(set) var restarts: Int = 0
     private(set) var retries: UInt64 = 0
+    private(set) var expiredCount: UInt64 = 0
 
     private let driver: Driver
     private var channel: HTTPChannel?
@@ -131,6 +132,9 @@ final class HTTPService: HTTPChannelDelegate {
         case .released(let connection): balanced.release(StreamID(number: connection))
         case .summary(let summary, let route): driver.feed(.balancing(.summary(summary, route: route)))
         case .retried(let count): retries &+= count
+        case .expired(let connection, let request, let reason):
+            expiredCount += 1
+            if let connection { balanced.recordExpiry(of: request, reason, on: StreamID(number: connection)) }
         }
     }
 

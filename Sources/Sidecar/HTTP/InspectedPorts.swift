@@ -8,11 +8,6 @@ import Workloads
 
 /// Routes each connection to the program's HTTP ports through the HTTP process, and keeps that process's grants current.
 final class InspectedPorts {
-    private struct Subject: Hashable {
-        let peer: PolicySubject
-        let port: ServicePort
-    }
-
     /// Nil until the workload's network exists.
     private(set) var pairs: LoopbackPairs?
     private(set) var metrics = RequestMetrics()
@@ -21,8 +16,8 @@ final class InspectedPorts {
     private let driver: Driver
     private unowned let service: HTTPService
     /// The grants that the current process has, by their numbers.
-    private var grants: [(subject: Subject, grant: RequestGrant)] = []
-    private var numbers: [Subject: Int] = [:]
+    private var grants: [(subject: RequestSubject, grant: RequestGrant)] = []
+    private var numbers: [RequestSubject: Int] = [:]
     private var grantsEpoch: DecisionEpoch?
 
     init(_ driver: Driver, _ service: HTTPService) {
@@ -69,7 +64,7 @@ final class InspectedPorts {
             }
             guard
                 let (link, caller) = inspect(
-                    program, .published(number), Subject(peer: .outside, port: port), from: client)
+                    program, .published(number), RequestSubject(peer: .outside, port: port), from: client)
             else { return Socket.abort(socket) }
             sockets.add(socket, of: .published(number), isProgram: false, to: link, caller)
         }
@@ -78,11 +73,13 @@ final class InspectedPorts {
     private func inspect(_ program: Int32, of flow: FlowHandle) -> (link: HTTPLink, caller: StreamID)? {
         guard let origin = driver.core.origin(of: flow) else { return refuse([program]) }
         return inspect(
-            program, .flow(flow.number), Subject(peer: origin.peer, port: origin.port), from: origin.source)
+            program, .flow(flow.number), origin.subject, from: origin.source)
     }
 
     /// Returns the stream for the caller's bytes. Resets the socket and returns nil if the process is down.
-    private func inspect(_ program: Int32, _ id: HTTPConnectionID, _ subject: Subject, from source: Endpoint)
+    private func inspect(
+        _ program: Int32, _ id: HTTPConnectionID, _ subject: RequestSubject, from source: Endpoint
+    )
         -> (link: HTTPLink, caller: StreamID)?
     {
         guard let link = service.link else {
@@ -111,8 +108,8 @@ final class InspectedPorts {
 
     // MARK: Grants
 
-    private func grant(for subject: Subject) -> RequestGrant {
-        driver.core.grant(for: subject.peer, port: subject.port, at: .current())
+    private func grant(for subject: RequestSubject) -> RequestGrant {
+        driver.core.grant(for: subject, at: .current())
     }
 
     /// Sends the grants that a new decision epoch has changed. The channel's order makes them apply to all later bytes.
@@ -141,7 +138,7 @@ final class InspectedPorts {
         throws(HTTPFrame.Malformed)
     {
         guard grants.indices.contains(origin.grant) else { throw HTTPFrame.Malformed() }
-        let subject: Subject = grants[origin.grant].subject
+        let subject: RequestSubject = grants[origin.grant].subject
         let refused = RefusedRequest(
             peer: subject.peer.workload, source: origin.source, port: subject.port, request: request,
             refusal: refusal, isEnforced: isEnforced)

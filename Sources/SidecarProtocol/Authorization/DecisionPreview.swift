@@ -78,10 +78,12 @@ package enum DecisionPreview {
     }
 
     /// The requests that a caller may send to an HTTP port.
-    package static func requests(_ own: End, from caller: PolicySubject, port: ServicePort, at now: Now)
+    package static func requests(
+        _ own: End, from caller: PolicySubject, isMarkedOutside: Bool = false, port: ServicePort, at now: Now
+    )
         -> RequestGrant
     {
-        own.authorizer(at: now).grant(for: caller, port: port, at: now)
+        own.authorizer(at: now).grant(for: caller, isMarkedOutside: isMarkedOutside, port: port, at: now)
     }
 
     /// Whether clients from outside may come in by a line of `publish`.

@@ -10,31 +10,46 @@ package struct RequestGrant: Hashable, Sendable {
     package let caller: String
     /// Nil for any request.
     package let rules: [RequestRule]?
+    /// The rules for `outside/clients`, if another workload forwards such a client. A request has to pass both lists.
+    package let outsideRules: [RequestRule]?
     /// The rules of each policy in force that restricts this caller.
     package let restrictions: [RequestRestriction]
 
-    package init(caller: String, rules: [RequestRule]?, restrictions: [RequestRestriction] = []) {
+    package init(
+        caller: String, rules: [RequestRule]?, outsideRules: [RequestRule]? = nil,
+        restrictions: [RequestRestriction] = []
+    ) {
         self.caller = caller
         self.rules = rules
+        self.outsideRules = outsideRules
         self.restrictions = restrictions
     }
 
     package init(
-        for peer: WorkloadName, at port: ServicePort, of configuration: WorkloadConfiguration,
-        restrictions: [RequestRestriction] = []
+        for peer: WorkloadName, isMarkedOutside: Bool = false, at port: ServicePort,
+        of configuration: WorkloadConfiguration, restrictions: [RequestRestriction] = []
     ) {
+        let way = WayIn(from: peer, to: configuration.workload, isMarkedOutside: isMarkedOutside)
         self.init(
-            caller: "\(peer.isOutsideClient(of: configuration.workload) ? .outsideClients : peer)",
-            rules: configuration.requestRules(for: peer, at: port), restrictions: restrictions)
+            caller: "\(way.isOutside ? .outsideClients : peer)",
+            rules: configuration.requestRules(for: peer, at: port),
+            outsideRules: way == .forwarder
+                ? configuration.requestRules(for: .outsideClients, at: port) : nil,
+            restrictions: restrictions)
     }
 
+    /// Whether `accepts` restricts this caller.
+    package var hasRules: Bool { rules != nil || outsideRules != nil }
+
     package func decide(_ method: String, _ target: [UInt8]) -> RequestDecision {
-        guard rules != nil || !restrictions.isEmpty else { return .allowed(rule: RequestDecision.anyRule) }
+        guard hasRules || !restrictions.isEmpty else { return .allowed(rule: RequestDecision.anyRule) }
         guard let path = RequestPath(target: target) else {
-            return rules != nil || restrictions.contains(where: \.isEnforced)
+            return hasRules || restrictions.contains(where: \.isEnforced)
                 ? .refused(.ambiguousPath)
                 : .allowed(rule: RequestDecision.anyRule, objection: .ambiguousPath)
         }
+        let outsideRule: RequestRule? = outsideRules?.first { $0.allows(method, path) }
+        guard outsideRules == nil || outsideRule != nil else { return .refused(.noOutsideRule) }
         let rule: RequestRule? = rules?.first { $0.allows(method, path) }
         guard rules == nil || rule != nil else { return .refused(.noRule) }
         var objection: RequestRefusal?
@@ -43,7 +58,9 @@ package struct RequestGrant: Hashable, Sendable {
             if restriction.isEnforced { return .refused(refusal) }
             objection = refusal
         }
-        return .allowed(rule: rule?.description ?? RequestDecision.anyRule, objection: objection)
+        return .allowed(
+            rule: outsideRule?.description ?? rule?.description ?? RequestDecision.anyRule,
+            objection: objection)
     }
 }
 
@@ -74,38 +91,66 @@ package struct RequestRestriction: Hashable, Sendable {
 
     fileprivate func refusal(of method: String, _ path: RequestPath) -> RequestRefusal? {
         guard let readings = denied.isEmpty ? [] : path.looseReadings else { return .ambiguousPath }
-        for rule in denied where rule.requests.contains(where: { $0.denies(method, looseReadings: readings) })
-        { return .policy(rule.name) }
+        let isHidden: Bool = !denied.isEmpty && path.hasHiddenSegments
+        for rule in denied
+        where rule.requests.contains(where: {
+            $0.denies(method, looseReadings: readings, hasHiddenSegments: isHidden)
+        }) {
+            return .policy(rule.name)
+        }
         guard let allowed, !allowed.requests.contains(where: { $0.allows(method, path) }) else { return nil }
         return .policy(allowed.name)
     }
 }
 
 extension Authorizer {
-    package func grant(for peer: PolicySubject, port: ServicePort, at now: Now) -> RequestGrant {
+    /// - Parameter isMarkedOutside: the peer has stated that the flow carries an outside client.
+    package func grant(for peer: PolicySubject, isMarkedOutside: Bool, port: ServicePort, at now: Now)
+        -> RequestGrant
+    {
         var restrictions: [RequestRestriction] = []
         if let policy, let standing {
+            let way = WayIn(from: peer.workload, to: configuration.workload, isMarkedOutside: isMarkedOutside)
             // The policy knows a workload's own published port by the program's port.
-            let named: ServicePort =
-                peer.workload == .outsideClients ? configuration.programPort(of: port) : port
-            var question: PolicyQuestion = .flow(from: peer, to: standing.subject, named)
-            // A denial must also hold on the other ports that lead to the same port of the program.
-            let target: ServicePort = configuration.programPort(of: port)
-            let aliases: [ServicePort] = ([target] + configuration.targets.keys).filter {
-                $0 != named && configuration.programPort(of: $0) == target
+            let named: ServicePort = way == .ownPort ? configuration.programPort(of: port) : port
+            let question: PolicyQuestion = withAliases(.flow(from: peer, to: standing.subject, named))
+            // No rule about the workload in between lifts the request rules that name outside clients.
+            let entered: [PolicySubject] =
+                !way.isOutside || way == .ownPort
+                ? [] : [standing.subject] + (way == .forwarder ? [peer] : [])
+            let entries: [PolicyQuestion] = entered.map {
+                withAliases(PolicyQuestion(from: .outside, to: $0, port: port))
             }
-            for name in [question] + question.beside {
-                for alias in aliases {
-                    var other = PolicyQuestion(from: name.from, to: name.to, port: alias)
-                    other.mayAllow = false
-                    question.beside.append(other)
+            let time: PolicyTime = policy.time(at: now)
+            for each in policy.policies {
+                let found: [RequestRestriction?] =
+                    [each.requestRestriction(question, at: time)]
+                    + entries.map { each.requestRestriction($0, at: time, needsRule: false) }
+                for case let restriction? in found where !restrictions.contains(restriction) {
+                    restrictions.append(restriction)
                 }
             }
-            restrictions = policy.policies.compactMap {
-                $0.requestRestriction(question, at: policy.time(at: now))
+        }
+        return RequestGrant(
+            for: peer.workload, isMarkedOutside: isMarkedOutside, at: port, of: configuration,
+            restrictions: restrictions)
+    }
+
+    /// A denial must also hold on the other ports that lead to the same port of the program.
+    private func withAliases(_ question: PolicyQuestion) -> PolicyQuestion {
+        var result: PolicyQuestion = question
+        let target: ServicePort = configuration.programPort(of: question.port)
+        let aliases: [ServicePort] = ([target] + configuration.targets.keys).filter {
+            $0 != question.port && configuration.programPort(of: $0) == target
+        }
+        for name in [question] + question.beside {
+            for alias in aliases {
+                var other = PolicyQuestion(from: name.from, to: name.to, port: alias)
+                other.mayAllow = false
+                result.beside.append(other)
             }
         }
-        return RequestGrant(for: peer.workload, at: port, of: configuration, restrictions: restrictions)
+        return result
     }
 }
 
@@ -122,20 +167,32 @@ package enum RequestDecision: Hashable, Sendable {
 
 package enum RequestRefusal: Hashable, Sendable {
     case noRule
+    /// The rules for `outside/clients` refuse a client that another workload has forwarded.
+    case noOutsideRule
     case ambiguousPath
     case policy(String)
+    /// mesh has answered in place of the program, for this reason, whatever the rules are.
+    case failure(String)
+
+    private static let failurePrefix: String = "http: "
 
     /// The rule's name in records, which makes it part of that format.
     package var rule: String {
         switch self {
         case .noRule: "no request rule in accepts"
+        case .noOutsideRule: "no request rule for outside/clients in accepts"
         case .ambiguousPath: "ambiguous request path"
         case .policy(let name): name
+        case .failure(let reason): Self.failurePrefix + reason
         }
     }
 
     package init(rule: String) {
-        self = [.noRule, .ambiguousPath].first { $0.rule == rule } ?? .policy(rule)
+        if rule.hasPrefix(Self.failurePrefix) {
+            self = .failure(String(rule.dropFirst(Self.failurePrefix.count)))
+        } else {
+            self = [.noRule, .noOutsideRule, .ambiguousPath].first { $0.rule == rule } ?? .policy(rule)
+        }
     }
 }
 

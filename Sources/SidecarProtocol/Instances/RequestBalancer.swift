@@ -21,10 +21,19 @@ package struct RequestBalancer {
 
     package enum Result { case succeeded, failed, cancelled }
 
+    package enum Need {
+        case request
+        /// The first instance of a connection: the one that has the fewest.
+        case newConnection
+        /// A request of a connection that would have to give up one of these instances for another.
+        case requestNear([LinkID], connections: Int)
+    }
+
     private struct Member {
         var state: RequestRoute.State
         var candidate: InstanceChoice.Candidate
         var turn: UInt64 = 0
+        var connectionCount: Int = 0
         /// A slow instance is skipped until then, and can recover with its next answer.
         var slowUntil = MonotonicTime(nanoseconds: 0)
         /// In nanoseconds. It falls with one fast answer, and rises only with many slow answers in a row.
@@ -73,17 +82,32 @@ package struct RequestBalancer {
         members.contains { $0.state == .open && $0.candidate.link != link }
     }
 
+    package var openCount: Int { members.count { $0.state == .open } }
+
+    package mutating func moveConnection(from old: LinkID?, to new: LinkID?) {
+        // An instance that has left the route and returned doesn't know its earlier connections.
+        if let index = index(of: old), members[index].connectionCount > 0 {
+            members[index].connectionCount -= 1
+        }
+        if let index = index(of: new) { members[index].connectionCount += 1 }
+    }
+
     // MARK: Choosing
 
     /// Returns nil if no instance is open.
-    package mutating func choose(avoiding avoided: LinkID? = nil, at now: MonotonicTime) -> LinkID? {
+    package mutating func choose(
+        for need: Need = .request, avoiding avoided: LinkID? = nil, at now: MonotonicTime
+    ) -> LinkID? {
         if members.count == 1 { return hasOpenInstance(besides: avoided) ? members[0].candidate.link : nil }
         var eligible: [InstanceChoice.Candidate] = InstanceChoice.healthy(
             members.compactMap { $0.state == .open && $0.candidate.link != avoided ? $0.candidate : nil },
             at: now)
         if let shares { eligible = InstanceChoice.ofVersion(eligible, shares, spread.next()) }
         let trial: Int? = eligible.first { $0.experience.wantsTrial(at: now) }.flatMap { index(of: $0.link) }
-        guard let chosen = trial ?? next(among: eligible.compactMap { index(of: $0.link) }, at: now) else {
+        guard
+            let chosen = trial
+                ?? choose(for: need, among: eligible.compactMap { index(of: $0.link) }, at: now)
+        else {
             return nil
         }
         sequence += 1
@@ -91,7 +115,29 @@ package struct RequestBalancer {
         return members[chosen].candidate.link
     }
 
-    private func next(among eligible: [Int], at now: MonotonicTime) -> Int? {
+    private func choose(for need: Need, among eligible: [Int], at now: MonotonicTime) -> Int? {
+        guard case .requestNear(let links, let connections) = need else {
+            guard case .newConnection = need else { return next(among: eligible, at: now) }
+            return next(among: eligible, byConnections: true, at: now)
+        }
+        guard let due = next(among: eligible, at: now) else { return nil }
+        let own: [Int] = eligible.filter {
+            links.contains(members[$0].candidate.link) && now >= members[$0].slowUntil
+                && members[$0].candidate.locality <= members[due].candidate.locality
+        }
+        guard let staying = own.min(by: { members[$0].turn < members[$1].turn }) else {
+            return next(among: eligible, byConnections: true, at: now)
+        }
+        // An instance that has been idle for eight rounds of all connections has only idle ones, or none. A request takes two numbers.
+        let isStarved: Bool =
+            members[due].load == 0 && sequence - members[due].turn > 16 * UInt64(connections)
+        return isStarved ? due : staying
+    }
+
+    private func next(among eligible: [Int], byConnections: Bool = false, at now: MonotonicTime) -> Int? {
+        func rank(_ index: Int) -> (Int, UInt64) {
+            (byConnections ? members[index].connectionCount : 0, members[index].turn)
+        }
         guard
             let idlest = eligible.min(by: {
                 (members[$0].load, members[$0].turn) < (members[$1].load, members[$1].turn)
@@ -106,7 +152,7 @@ package struct RequestBalancer {
                 members[$0].load <= 2 * least + 8
                     && now >= members[$0].slowUntil
             }
-            if let next = ready.min(by: { members[$0].turn < members[$1].turn }) { return next }
+            if let next = ready.min(by: { rank($0) < rank($1) }) { return next }
         }
         return idlest
     }

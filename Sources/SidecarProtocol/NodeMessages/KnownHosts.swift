@@ -31,6 +31,7 @@ package struct KnownHosts: Sendable {
             known.readsSealedOrders = seen.readsSealedOrders
             known.acceptsGuests = seen.acceptsGuests
             known.enforcesRequestRules = seen.enforcesRequestRules
+            known.readsWideSyntax = seen.readsWideSyntax
         }
         hosts[seen.name] = known
         return known != before
@@ -93,7 +94,7 @@ extension KnownHost {
         guard !names.isEmpty, let parts = item.asArray else { return item }
         var rights: [CBOR] = [.bool(readsSealedOrders), .texts(names.map(\.description))]
         if acceptsGuests || enforcesRequestRules { rights.append(.bool(acceptsGuests)) }
-        if enforcesRequestRules { rights.append(.bool(true)) }
+        if enforcesRequestRules { rights += [.bool(true)] + (readsWideSyntax ? [.bool(true)] : []) }
         return .array(Array(parts.prefix(9)) + [.unsigned(0), .bool(false)] + rights)
     }
 
@@ -114,6 +115,7 @@ extension KnownHost {
         readsSealedOrders = fields.isTrue(11)
         acceptsGuests = fields.isTrue(13)
         enforcesRequestRules = fields.isTrue(14)
+        readsWideSyntax = fields.isTrue(15)
         names = patterns.compactMap { try? IdentityPattern(parsing: $0, namespace: "", trustDomain: nil) }
     }
 
@@ -128,6 +130,7 @@ extension KnownHost {
 extension Announcement {
     package static let acceptsGuests: UInt64 = 1
     package static let enforcesRequestRules: UInt64 = 2
+    package static let readsWideSyntax: UInt64 = 4
 }
 
 extension Limits {

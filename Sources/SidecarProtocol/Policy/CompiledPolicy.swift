@@ -111,7 +111,11 @@ package struct CompiledPolicy: Sendable {
     }
 
     /// The restrictions on the requests of an allowed flow; nil if there are none.
-    package func requestRestriction(_ question: PolicyQuestion, at time: PolicyTime) -> RequestRestriction? {
+    ///
+    /// - Parameter needsRule: false for a second name of the flow, which restricts only if a request rule mentions it.
+    package func requestRestriction(_ question: PolicyQuestion, at time: PolicyTime, needsRule: Bool = true)
+        -> RequestRestriction?
+    {
         var restriction = RequestRestriction(isEnforced: document.mode == .enforce)
         var allowed: [RequestRule] = []
         for (index, rule) in document.requestRules.enumerated()
@@ -126,7 +130,7 @@ package struct CompiledPolicy: Sendable {
             }
         }
         // A flow that no rule allows has its own audit record.
-        if document.unmatched == .deny, restriction.isEnforced || !allowed.isEmpty,
+        if document.unmatched == .deny, needsRule && restriction.isEnforced || !allowed.isEmpty,
             allowingRule(question, time) == nil
         {
             restriction.allowed = .init(name: name(Remedy.unmatchedRequest), requests: allowed)

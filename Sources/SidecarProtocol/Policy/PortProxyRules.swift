@@ -135,8 +135,6 @@ extension PolicyQuestion {
         guard let way = configuration.way(of: publication) else { return entry }
         var question = PolicyQuestion(
             from: outside, to: PolicySubject(way.callee), port: ServicePort(way.target, port.protocol))
-        // The callee can apply the request rules for outside clients only if it knows that this workload stands for them.
-        if !own.workload.isOutsideClient(of: way.callee) { question.isInspected = false }
         // Rules that name a port proxy hold for the gateway that has taken its place.
         let portRelay = PolicyQuestion(from: outside, to: PolicySubject(way.callee.portRelay), port: port)
         question.beside = [own.workload == .gateway ? portRelay : entry]
@@ -157,6 +155,18 @@ extension Authorizer {
             return named
         }
         return decide(question, onTopOf: named, at: now)
+    }
+
+    /// The policy's refusal, if any, to forward an outside client to an instance that has stated this about its port. The
+    /// policy's request rules for outside clients hold only if that instance inspects requests, and knows their origin.
+    package func refusal(toForward line: Publication, to port: Verdicts.Port, at now: Now) -> Decision? {
+        guard policy != nil, port.http == nil || !port.knowsOrigins, let standing,
+            var question = PolicyQuestion.entry(line, of: configuration, standing.subject)
+        else { return nil }
+        question.isInspected = false
+        let decision: Decision = decide(question, onTopOf: .allow(""), at: now)
+        guard !decision.isAllowed else { return nil }
+        return port.http == nil || decision.reason != .policy ? decision : .deny(Remedy.unknownOrigin)
     }
 }
 

@@ -67,6 +67,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             description =
                 "start \(destination.name), with --name \(destination.name)"
                 + (port == 0 ? "" : " --serve \(refusal.served)") + " --accept \(caller)"
+        case Remedy.unknownOrigin: description = "run mesh upgrade on the host of \(destination.name)"
         case Remedy.notReached: description = "see mesh ping \(destination.name) for the cause"
         case Remedy.down: description = "see the output of \(destination.name): nothing listens there"
         default:
@@ -77,21 +78,24 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    fileprivate init(
+    fileprivate init?(
         _ refusal: RequestRefusal, of request: String, from peer: WorkloadName, to callee: WorkloadName
     ) {
-        let caller: String = Remedy.spell(
-            peer.isOutsideClient(of: callee) ? .outsideClients : peer, from: callee)
-        description =
-            switch refusal {
-            case .ambiguousPath:
-                "send the path without . or .. segments, #, %00, invalid escapes, or %2F after ;"
-            case .policy: Remedy.changePolicy
+        let way = WayIn(from: peer, to: callee, isMarkedOutside: refusal == .noOutsideRule)
+        let caller: String = Remedy.spell(way.isOutside ? .outsideClients : peer, from: callee)
+        switch refusal {
+        // The reason itself says what is wrong.
+        case .failure: return nil
+        case .ambiguousPath:
+            description = "send the path without . or .. segments, #, %00, invalid escapes, or %2F after ;"
+        case .policy: description = Remedy.changePolicy
+        case .noRule, .noOutsideRule:
             // The path is the client's text, and must not turn into a suggested wildcard.
-            case .noRule where request.contains(where: "*\\$".contains):
-                "add a rule for this path to the requests of \(caller) in the accepts of \(callee.name)"
-            case .noRule: "add {from: \(caller), requests: [\"\(request)\"]} to the accepts of \(callee.name)"
-            }
+            description =
+                request.contains(where: "*\\$".contains)
+                ? "add a rule for this path to the requests of \(caller) in the accepts of \(callee.name)"
+                : "add {from: \(caller), requests: [\"\(request)\"]} to the accepts of \(callee.name)"
+        }
     }
 
     /// - Parameter lines: each flag without its dashes, and its value.
@@ -190,6 +194,8 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
     static let unmatchedRequest: String = "no rule allows this request"
     private static let changePolicy: String =
         "a workload's config cannot override the policy; change that policy rule, and run mesh policy apply"
+    static let unknownOrigin: String =
+        "the callee's release can't apply the policy's request rules to forwarded outside clients"
     package static let notServed = "callee doesn't serve this port"
     package static let notRunning = "callee isn't running"
     package static let notReached = "callee isn't reached"

@@ -11,7 +11,7 @@ package struct FlowOpen: Hashable, Sendable {
     package var sourcePort: UInt16
     /// The caller's connection itself will follow, in place of its bytes.
     package var lendsSocket: Bool
-    /// The client outside the mesh for which a gateway asks.
+    /// Set if the flow carries a client from outside the mesh. The program sees that address only if a gateway states it.
     package var client: Endpoint?
 
     package init(port: ServicePort, sourcePort: UInt16, lendsSocket: Bool = false, client: Endpoint? = nil) {
@@ -60,6 +60,9 @@ package struct Verdicts: Hashable, Sendable {
         package var isStarting: Bool
         /// Nil for a port whose requests aren't inspected.
         package var http: HTTPProtocol?
+        /// Whether the callee applies the rules for outside clients to every flow that names a client.
+        package var knowsOrigins: Bool = false
+        package var balancesByConnection: Bool = false
 
         package init(
             port: ServicePort, verdict: Verdict, rule: String, isStarting: Bool = false,
@@ -323,7 +326,12 @@ extension Verdicts.Port {
             .unsigned(UInt64(verdict.rawValue)), .text(rule.cut),
         ]
         if isStarting || http != nil { row.append(.bool(isStarting)) }
-        if let http { row.append(.text(http.rawValue)) }
+        // Earlier releases balance every HTTP port by request, so they must take this one for a plain port.
+        if let name = http.map({ CBOR.text($0.rawValue) }) {
+            row +=
+                balancesByConnection
+                ? [.null, .bool(knowsOrigins), name] : [name] + (knowsOrigins ? [.bool(true)] : [])
+        }
         return .array(row)
     }
 
@@ -341,7 +349,9 @@ extension Verdicts.Port {
             port: ServicePort(port, known),
             verdict: UInt8(exactly: raw).flatMap(Verdicts.Verdict.init) ?? .deny, rule: rule.cut,
             isStarting: fields.isTrue(4),
-            http: known == .tcp ? fields[5]?.asText.flatMap(HTTPProtocol.init) : nil)
+            http: known == .tcp ? (fields[7] ?? fields[5])?.asText.flatMap(HTTPProtocol.init) : nil)
+        knowsOrigins = http != nil && fields.isTrue(6)
+        balancesByConnection = http != nil && fields[7] != nil
     }
 }
 

@@ -72,7 +72,7 @@ def check_refusals(scene: Scene) -> None:
         (head("POST /secret"), "403", "grpc 7"),
         (head("POST /read-only"), "403", "grpc 7"),
         *((head(f"POST /open/{path}"), "400", "grpc 13") for path in ("../secret", "%2e", "%00", "#", "%zz")),
-        (head("BREW /open/"), "400", "grpc 13"),
+        (head("get /open/"), "400", "grpc 13"),
         (head("POST /open/", *[("a", "b")] * 257), "431", "grpc 8"),
     ):
         with about(repr(fields).encode()):

@@ -219,7 +219,9 @@ def check_refused_large_request(scene: Scene) -> None:
 
 @mesh_only
 def check_program_stream_limit(scene: Scene) -> None:
+    """The client learns the limit. If it exceeds the limit all the same, its requests wait for their turn."""
     link = Link(scene, {MAX_STREAMS: 1})
+    equal(link.client.settings[MAX_STREAMS], 1)
     link.exchange()
     clients = [link.client.open(head(f"GET /open/{number}")) for number in range(10)]
     for waiting in clients:

@@ -84,13 +84,15 @@ def check_request_framing(scene: Scene) -> None:
         client, program, head = scene.begin(request(f"{method} /open/", "Content-Length: 4") + b"body")
         equal(head.values("content-length"), ["4"])
         program.expect(b"body")
-        passes(program, client, OK)
+        program.send(OK)
+        equal(client.status(), 200)
 
         client, program, head = scene.begin(request(f"{method} /open/", "Transfer-Encoding: Chunked"))
         equal(head.tokens("transfer-encoding"), {"chunked"})
         client.send(chunk(b"body") + LAST_CHUNK)
         equal(program.chunked_body(), (b"body", []))
-        passes(program, client, OK)
+        program.send(OK)
+        equal(client.status(), 200)
 
 
 def check_version_1_0(scene: Scene) -> None:

@@ -12,7 +12,7 @@ MALFORMED = [
     b"GET /open/\r\n\r\n",
     b"GET /open/ HTTP/1.1\nHost: server\n\n",
     *(request(version=version) for version in ("0.9", "1.2", "2.0")),
-    *(request(start) for start in ("CONNECT server:80", "CONNECT /open/", "BREW /open/", "get /open/")),
+    *(request(start) for start in ("CONNECT server:80", "CONNECT /open/", "Get /open/", "get /open/")),
     *(request(f"GET /open/{path}") for path in (".", "../open/", "%2e%2E/", "%00", "#", "%", "%zz", "a b")),
     *(
         request("POST /open/", *fields) + LAST_CHUNK
@@ -164,12 +164,13 @@ def check_hop_by_hop(scene: Scene) -> None:
 
 @mesh_only
 def check_get_with_body_is_last(scene: Scene) -> None:
-    for method in ("GET", "HEAD", "DELETE", "OPTIONS", "TRACE"):
+    for method in ("GET", "HEAD", "DELETE", "OPTIONS", "TRACE", "LIST"):
         message = request(f"{method} /open/", "Connection: keep-alive", "Content-Length: 4") + b"body"
         client, program, head = scene.begin(message + request())
         equal(head.tokens("connection"), {"close"})
         program.expect(b"body")
-        passes(program, client, b"HTTP/1.1 204 No Content\r\n\r\n")
+        program.send(b"HTTP/1.1 204 No Content\r\n\r\n")
+        client.expect(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
         program.offer(OK)
         equal(client.rest()[0], b"")
         client.close()

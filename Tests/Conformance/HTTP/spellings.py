@@ -4,7 +4,7 @@ import random
 from typing import NamedTuple
 from urllib.parse import quote
 
-RULES = ["GET /public/*", "GET /open.txt", "* /café/*"]
+RULES = ["GET /public/*", "GET /open.txt", "* /café/*", "GET /shop/*/info.txt", "GET /shop/*/items/*"]
 ALLOWED = (
     "/open.txt",
     "/public/page.txt",
@@ -15,6 +15,8 @@ ALLOWED = (
     "/public/100%.txt",
     "/public/a+b..c.txt",
     "/café/menu.txt",
+    "/shop/7/info.txt",
+    "/shop/a b/items/page.txt",
 )
 DENIED = (
     "/secret.txt",
@@ -25,13 +27,20 @@ DENIED = (
     "/public2/page.txt",
     "/Public/page.txt",
     "/open.txt.bak",
+    "/shop/info.txt",
+    "/shop/7/8/info.txt",
+    "/shop/7/card.txt",
+    "/shop/items/page.txt",
     # These match a rule only in the decoded reading.
     "/open.txt;x",
     "/public;x/page.txt",
     "/public\\page.txt",
 )
 
-STARTS = (["public"], ["public"], ["public", "deep"], ["public", "none"], ["open.txt"], ["caf%C3%A9"], ["secret"], [])
+STARTS = (
+    *(["public"], ["public"], ["public"], ["public", "deep"], ["public", "none"], ["open.txt"], ["caf%C3%A9"]),
+    *(["secret"], ["shop", "a%20b", "items"], [], []),
+)
 PARENTS = (
     *("%2e%2e", ".%2E", "%2e.", "..;", "..;x=1", "%2e%2e;", "..%3b", ";/..", ".;.", "...", "....", "%252e%252e"),
     *("%%32%65%%32%65", "%c0%ae%c0%ae", "\xc0\xae\xc0\xae", "%u002e%u002e", "%ef%bc%8e%ef%bc%8e", "%e2%80%a5"),
@@ -59,13 +68,19 @@ class Site(NamedTuple):
 BY_ACCEPTS = Site(ALLOWED, DENIED, STARTS)
 # A deny rule has to recognize every spelling of a page's own path, so most of these targets don't climb.
 BY_POLICY = Site(
-    ("/open.txt", "/public/page.txt", "/public/a b.txt", "/public/100%.txt", "/café/menu.txt", "/secret2/page.txt"),
-    (*DENIED[:4], "/open.txt.bak", "/public/deep/page.txt", "/public/日本語.txt", "/public/a+b..c.txt", "/Été/a b.txt"),
+    (
+        *("/open.txt", "/public/page.txt", "/public/a b.txt", "/public/100%.txt", "/café/menu.txt"),
+        *("/secret2/page.txt", "/shop/7/info.txt", "/shop/card.txt", "/shop/7/8/card.txt"),
+    ),
+    (
+        *(*DENIED[:4], "/open.txt.bak", "/public/deep/page.txt", "/public/日本語.txt", "/public/a+b..c.txt"),
+        *("/Été/a b.txt", "/shop/7/card.txt", "/shop/a b/card.txt"),
+    ),
     STARTS + ([],) * 24,
 )
 DENY_RULES = [
     *("GET /secret.txt", "* /secret/*", "GET /index.html", "GET /", "GET /open.txt.bak", "GET /public/deep/*"),
-    *("GET /public/日本語.txt", "GET /public/a+b..c.txt", "* /Été/*"),
+    *("GET /public/日本語.txt", "GET /public/a+b..c.txt", "* /Été/*", "GET /shop/*/card.txt"),
 ]
 
 

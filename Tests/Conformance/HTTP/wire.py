@@ -92,7 +92,7 @@ class End:
         return b"".join(iter(self.chunk, b"")), self.fields()
 
     def status(self) -> int:
-        """Reads one of mesh's own responses."""
+        """Reads a response that has a length."""
         head = self.head()
         length = int(head.values("content-length")[0])
         equal(len(self.reader.read(length)), length)

@@ -26,6 +26,7 @@ def disk_older(_):
     def is_current():
         (denied, _), (withdrawn, _) = way.send("GET /items/admin/7 -m 2", "GET /events/ends -m 2")
         expect(denied != 200, "the restored host has served a request that the policy denies")
+        expect(withdrawn != 200, "the restored host has served a request whose rule was withdrawn")
         return denied == withdrawn == 403
 
     with separate(2) as domain:

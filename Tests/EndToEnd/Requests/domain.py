@@ -133,7 +133,7 @@ class Domain(EmptyDomain):
     def apply_project(self, rules):
         keys = {
             "hosts": ["h2"], "serves": [HTTP], "site": "api.test",
-            "accepts": ["admin", *restricted("client", "web", OUTSIDE, rules=rules)]}
+            "accepts": ["admin", "edge", *restricted("client", "web", OUTSIDE, rules=rules)]}
         api = {"image": "origin", "command": ["/bin/origin"], "ports": ["8000:8080"], "x-mesh": keys}
         self.apply(write("shop/compose.yaml", {"services": {"api": api}}))
 
@@ -150,8 +150,11 @@ class Domain(EmptyDomain):
         """Every way into shop/api."""
         machine, launch = self.beside
         start("guest", f"{launch} --call api:8080 --publish 127.0.0.2:8080:api:8080")
+        edge = "--name shop/edge --join --call api:8080 --publish 8070:api:8080"
+        start("edge", f"{self.other.prefix} mesh-launch {edge}")
         hosts = self.other, self.home
         ways = [way for host in hosts for way in (peer(host, "api"), published(host, 8000), site(host))]
+        ways.append(published(self.other, 8070))
         ways.append(Way("the guest", machine.prefix, "http://127.0.0.2:8080", "shop/web"))
         return [way.wait() for way in ways]
 

@@ -66,14 +66,15 @@ def policy_allow(domain):
 
 
 def policy_sites_caller(domain):
-    """A site's requests are restricted by its own allow rule, or by a deny for outside/clients, as the guide says."""
+    """A site's requests are restricted by its own allow rule, and by each request rule for outside/clients."""
     ways = [site(host).wait() for host in domain.hosts]
     rules = [
         {"from": OUTSIDE, "to": "mesh/sites"}, {"from": "mesh/sites", "to": "shop/api"},
         {"from": OUTSIDE, "to": "shop/api", "requests": ["GET /items/*"]}]
     wide = [{"allow": rule} for rule in rules]
     narrow = [wide[0], {"allow": {**rules[1], "requests": ["GET /items/*"]}}]
-    for signed, status in ((wide, 200), (narrow, 403), ([*wide, deny("POST /orders", **{"from": OUTSIDE})], 403)):
+    denying = [*wide[:2], deny("POST /orders", **{"from": OUTSIDE})]
+    for signed, status in ((wide[:2], 200), (wide, 403), (narrow, 403), (denying, 403)):
         with policy(domain, *signed, unmatched="deny"):
             for way in ways:
                 way.expect({"GET /items/7": 200, "POST /orders": status})

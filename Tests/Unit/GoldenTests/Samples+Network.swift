@@ -183,6 +183,10 @@ extension Samples {
             $0.ports = [.init(port: ServicePort(80, .tcp), verdict: .allow, rule: "r", http: .grpc)]
         }
         try addFrames("verdicts-with-http", .verdicts, [.verdicts(inspected)])
+        let knowing = with(inspected) { $0.ports[0].knowsOrigins = true }
+        try addFrames(
+            "verdicts-with-origins", .verdicts,
+            [knowing, with(knowing) { $0.ports[0].balancesByConnection = true }].map(ControlFrame.verdicts))
         try addFrames(
             "calls", .calls,
             [.calls(.anyPort), .calls(.ports([80])), .ask(.anyPort, 1), .ask(.ports([80]), 1)])

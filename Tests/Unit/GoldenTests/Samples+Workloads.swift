@@ -26,6 +26,10 @@ extension Samples {
         inspected.accepts = [try .init(parsing: "client=GET /items/*", namespace: "shop", trustDomain: nil)]
         try add("config-with-request-rules", [inspected])
         try add("spec-with-http-ports", [with(given.specs()[0]) { $0.hasHTTPPorts = true }])
+        try add(
+            "config-balanced-by-connection",
+            [with(inspected) { $0.portsBalancedByConnection = Set($0.serves) }])
+        try add("spec-with-wide-syntax", [with(given.specs()[0]) { $0.needsWideSyntax = true }])
         let project = ProjectIdentity(
             namespace: "n101", name: "current", writtenName: "101", followsLinks: true)
         try add("project-identity", [project], item: \.item, read: ProjectIdentity.init)

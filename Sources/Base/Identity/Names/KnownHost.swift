@@ -25,6 +25,8 @@ package struct KnownHost: Hashable, Sendable {
     package var acceptsGuests = false
     /// Whether its release knows the policy's request rules. This is stored only in the node's file, too.
     package var enforcesRequestRules: Bool = false
+    /// Whether it also reads their wildcard segments and extension methods. This is stored in the same way.
+    package var readsWideSyntax: Bool = false
 
     /// Seconds by which its clock was ahead of this host's when it last told it; 0 for less than two.
     package var clockAhead: Int64 = 0

@@ -109,7 +109,8 @@ extension ConfigurationKey {
             `{port: 80, to: 8080}`), callers connect to 80 and the program listens on 8080. A range, \
             `50000-50100/udp`, exposes the ports in it that the program has open. On `8080/http`, or \
             `{port: 8080, protocol: http}`, mesh [authorizes, measures and balances each \
-            request](../guides/http.md), and likewise on `grpc`; changing which ports are `http` requires a restart.
+            request](../guides/http.md), and likewise on `grpc`; changing which ports are `http` requires a restart. \
+            `8080/http,balance=connection`, or `balance: connection`, keeps each connection at one instance.
             """, none: "auto", value: { .text($0.description) },
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "any" ? .any : try ServicePort(parsing: text)

@@ -11,12 +11,6 @@ package enum HTTPProtocol: String, Sendable {
 extension WorkloadName {
     /// The name of all clients outside the mesh.
     package static let outsideClients: WorkloadName = try! WorkloadName(namespace: "outside", name: "clients")
-
-    /// Whether this caller stands for outside clients of `callee`.
-    package func isOutsideClient(of callee: WorkloadName) -> Bool {
-        self == .outsideClients
-            || isOfMesh && (self == .gateway || self == .sites || self == callee.portRelay)
-    }
 }
 
 extension WorkloadConfiguration {
@@ -30,6 +24,32 @@ extension WorkloadConfiguration {
     }
 
     package func isHTTP(_ port: ServicePort) -> Bool { httpProtocol(of: port) != nil }
+
+    /// Whether callers keep each connection to this HTTP port at one instance.
+    package func balancesByConnection(_ port: ServicePort) -> Bool {
+        portsBalancedByConnection.contains { programPort(of: $0) == programPort(of: port) }
+    }
+
+    /// Whether releases up to fbf1f80b can't read this config, although they know HTTP ports.
+    package var needsWideSyntax: Bool {
+        !portsBalancedByConnection.isEmpty
+            || accepts.contains { $0.requests.contains(where: \.needsWideSyntax) }
+    }
+
+    /// Reads the value of `balance` for a port of `serves`.
+    package mutating func setBalancing(_ text: String, of port: ServicePort) throws(ConfigurationError) {
+        guard httpPorts[port] != nil else {
+            throw ConfigurationError(
+                "port \(port.port) has balance, but is not declared as http or grpc",
+                fix: "remove balance: other ports are always balanced by connection")
+        }
+        switch text.lowercased() {
+        case "connection": portsBalancedByConnection.insert(port)
+        case "request": portsBalancedByConnection.remove(port)
+        default:
+            throw ConfigurationError("\"\(text)\" is not a way to balance", fix: "use request or connection")
+        }
+    }
 
     /// The declared HTTP port that leads to this port of the program.
     package func httpPort(leadingTo target: UInt16) -> ServicePort? {
@@ -50,7 +70,7 @@ extension WorkloadConfiguration {
     /// The requests that a caller may send to an HTTP port; nil for any request.
     package func requestRules(for caller: WorkloadName, at port: ServicePort) -> [RequestRule]? {
         guard caller != workload else { return nil }
-        guard caller.isOutsideClient(of: workload) else {
+        guard WayIn(from: caller, to: workload, isMarkedOutside: false).isOutside else {
             let entries: [Accept] = accepts.filter { admits(caller, to: port, by: $0) }
             return entries.contains { $0.requests.isEmpty } ? nil : entries.flatMap(\.requests)
         }
@@ -166,7 +186,8 @@ extension WorkloadConfiguration {
     func row(of port: ServicePort) -> CBOR {
         .array(
             [.unsigned(UInt64(port.port)), .unsigned(UInt64(port.protocol.rawValue))]
-                + (httpPorts[port].map { [.text($0.rawValue)] } ?? []))
+                + (httpPorts[port].map { [.text($0.rawValue)] } ?? [])
+                + (portsBalancedByConnection.contains(port) ? [.bool(true)] : []))
     }
 
     mutating func addServedPort(row item: CBOR) throws(CBORError) {
@@ -176,8 +197,9 @@ extension WorkloadConfiguration {
         serves.append(served)
         guard row.count > 2 else { return }
         try row.require(
-            row.count == 3 && served.protocol == .tcp && served != .any)
+            (row.count == 3 || row.count == 4 && row.isTrue(3)) && served.protocol == .tcp && served != .any)
         httpPorts[served] = try row.choice(2) as HTTPProtocol
+        if row.count == 4 { portsBalancedByConnection.insert(served) }
     }
 }
 

@@ -71,6 +71,28 @@ package struct RequestPath: Hashable, Sendable {
             }
     }
 
+    /// Whether servers disagree on the number of this path's segments.
+    package var hasHiddenSegments: Bool {
+        let segments: [ArraySlice<UInt8>] = raw.dropFirst().split(
+            separator: Self.slash, omittingEmptySubsequences: false)
+        return !segments.dropLast(raw.last == Self.slash ? 1 : 0).allSatisfy(Self.isPlainSegment)
+    }
+
+    /// Whether text between two slashes is one segment for every server: it isn't blank, and has no separator or parameter.
+    static func isPlainSegment(_ segment: ArraySlice<UInt8>) -> Bool {
+        var (rest, isBlank): (ArraySlice<UInt8>, Bool) = (segment, true)
+        while var byte = rest.popFirst() {
+            if byte == percent, let high = rest.first.flatMap(Hex.value),
+                let low = rest.dropFirst().first.flatMap(Hex.value)
+            {
+                (byte, rest) = (high << 4 | low, rest.dropFirst(2))
+            }
+            guard !isSeparator(byte), byte != UInt8(ascii: ";") else { return false }
+            isBlank = isBlank && (isWhitespace(byte) || byte == 0xC2)
+        }
+        return !isBlank
+    }
+
     /// Whether a backslash or an escaped separator follows a semicolon in one segment.
     private var hasSeparatorInParameter: Bool {
         var isInParameter: Bool = false

@@ -1,6 +1,6 @@
 import Primitives
 
-/// A method and a path that a caller may request: `POST /orders`, or `GET /items/*`.
+/// A method and a path that a caller may request: `POST /orders`, `GET /items/*`, or `GET /orders/*/items`.
 package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
     package let description: String
     /// Nil for any method.
@@ -8,16 +8,13 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
     private let path: RequestPath
     private let loosePath: [UInt8]
     private let isPrefix: Bool
+    /// Whether a segment before the end of the path is `*`.
+    private let hasSegmentWildcard: Bool
 
-    /// The methods that SwiftNIO's parser accepts, except CONNECT.
-    package static let methods: [String] = [
-        "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE", "QUERY", "COPY", "LOCK", "MKCOL",
-        "MOVE",
-        "PROPFIND", "PROPPATCH", "SEARCH", "UNLOCK", "BIND", "REBIND", "UNBIND", "ACL", "REPORT",
-        "MKACTIVITY", "CHECKOUT",
-        "MERGE", "M-SEARCH", "NOTIFY", "SUBSCRIBE", "UNSUBSCRIBE", "PURGE", "MKCALENDAR", "LINK", "UNLINK",
-        "SOURCE",
-    ]
+    /// Whether releases up to fbf1f80b refuse this rule.
+    package var needsWideSyntax: Bool {
+        hasSegmentWildcard || method.map(RequestMethod.extensions.contains) == true
+    }
 
     package init(parsing text: String) throws(ConfigurationError) {
         func error(_ problem: String, fix: String) -> ConfigurationError {
@@ -33,14 +30,20 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
                 fix: "write \"GET /items/*\", with * for any method and %20 for a space in the path")
         }
         let name: String = words[0].uppercased()
-        guard name == "*" || Self.methods.contains(name) else {
+        guard name == "*" || RequestMethod.common.contains(name) || RequestMethod.extensions.contains(name)
+        else {
             throw error(
                 "has an unsupported method", fix: "use one method such as GET or POST, or * for any method")
         }
         isPrefix = words[1].hasSuffix("/*")
         let target: [UInt8] = words[1].utf8.dropLast(isPrefix ? 1 : 0).map { $0 }
-        guard !target.contains(where: "*{}".utf8.contains) else {
-            throw error("has an unsupported wildcard", fix: "write an exact path, or end the path with /*")
+        let segments: [ArraySlice<UInt8>] = target.split(separator: PathPattern.slash)
+        hasSegmentWildcard = segments.contains([PathPattern.star])
+        guard segments.allSatisfy({ $0 == [PathPattern.star] || !$0.contains(where: "*{}".utf8.contains) })
+        else {
+            throw error(
+                "has an unsupported wildcard",
+                fix: "use * for one whole segment, as in /orders/*/items, or end the path with /*")
         }
         guard !target.contains(UInt8(ascii: "?")) else {
             throw error("has a query", fix: "remove it, because rules match only the path")
@@ -50,6 +53,11 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
                 "can never match",
                 fix: "remove . and .. segments, #, control characters and invalid % escapes")
         }
+        // An escaped star would turn into a wildcard in the decoded reading.
+        guard
+            !hasSegmentWildcard
+                || !path.hasHiddenSegments && PathPattern.haveSameStars(path.raw, path.normalized)
+        else { throw error("has a wildcard beside %2A, %2F, \\, ; or //", fix: "write the plain path") }
         self.path = path
         loosePath = path.loose
         method = name == "*" ? nil : name
@@ -58,14 +66,25 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
 
     package func allows(_ method: String, _ request: RequestPath) -> Bool {
         guard self.method ?? method == method else { return false }
+        if hasSegmentWildcard {
+            return PathPattern.matches(request.raw, path.raw, isPrefix: isPrefix)
+                && PathPattern.matches(request.normalized, path.normalized, isPrefix: isPrefix)
+        }
         guard isPrefix else { return request == path }
         return request.raw.starts(with: path.raw) && request.normalized.starts(with: path.normalized)
     }
 
     /// Matches as a deny rule. `GET` covers `HEAD`, because servers run the same handler for both.
-    package func denies(_ method: String, looseReadings: [[UInt8]]) -> Bool {
+    ///
+    /// - Parameter hasHiddenSegments: that property of the request's path.
+    package func denies(_ method: String, looseReadings: [[UInt8]], hasHiddenSegments: Bool = false) -> Bool {
         guard self.method ?? method == method || self.method == "GET" && method == "HEAD" else {
             return false
+        }
+        if hasSegmentWildcard {
+            return looseReadings.contains {
+                PathPattern.covers($0, loosePath, isPrefix: isPrefix, spansSegments: hasHiddenSegments)
+            }
         }
         return looseReadings.contains { isPrefix ? $0.starts(with: loosePath) : $0 == loosePath }
     }

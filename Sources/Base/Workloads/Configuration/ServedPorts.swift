@@ -25,7 +25,8 @@ extension WorkloadConfiguration {
         if let last = network.lastPorts[port] { return .text("\(port.port)-\(last)/\(port.protocol)") }
         let target = targets[port].map { [("to", ConfigurationValue.text("\($0)"))] } ?? []
         return .fields(
-            [("port", .text("\(port.port)"))] + target + [("protocol", .text(protocolName(of: port)))])
+            [("port", .text("\(port.port)"))] + target + [("protocol", .text(protocolName(of: port)))]
+                + (portsBalancedByConnection.contains(port) ? [("balance", .text("connection"))] : []))
     }
 
     /// Whether its own name leads to other instances, as for `mesh run`. A server's own name leads to itself.
@@ -51,7 +52,8 @@ extension ConfigurationKey {
         let plain = self
         return ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
-            read: { (spelling, names, configuration) throws(ConfigurationError) in
+            read: { (entry, names, configuration) throws(ConfigurationError) in
+                let (spelling, balancing): (String, String?) = ConfigurationKey.splitBalancing(entry)
                 var text: String = spelling
                 if let slash = spelling.lastIndex(of: "/"),
                     let declared = HTTPProtocol(rawValue: spelling[slash...].dropFirst().lowercased())
@@ -66,6 +68,10 @@ extension ConfigurationKey {
                     let port: UInt16 = try ConfigurationGrammar.port(
                         String(text.prefix { $0 != ":" && $0 != "/" }))
                     configuration.httpPorts[ServicePort(port, .tcp)] = declared
+                }
+                if let balancing {
+                    let number: UInt16 = try ConfigurationGrammar.port(String(text.prefix(while: \.isNumber)))
+                    try configuration.setBalancing(balancing, of: ServicePort(number, .tcp))
                 }
                 guard let colon = text.firstIndex(of: ":") else {
                     let number = text.prefix { $0 != "/" }
@@ -88,12 +94,14 @@ extension ConfigurationKey {
             value: { configuration in .list(configuration.serves.map(configuration.spelledPort)) },
             differs: {
                 plain.differs($0, $1) || $0.targets != $1.targets || $0.httpPorts != $1.httpPorts
+                    || $0.portsBalancedByConnection != $1.portsBalancedByConnection
                     || $0.network.lastPorts != $1.network.lastPorts
             },
             copy: {
                 plain.copy($0, &$1)
                 $1.targets = $0.targets
                 $1.httpPorts = $0.httpPorts
+                $1.portsBalancedByConnection = $0.portsBalancedByConnection
                 $1.network.lastPorts = $0.network.lastPorts
             },
             extend: {
@@ -104,8 +112,17 @@ extension ConfigurationKey {
                 }
                 // A flag without a protocol must not turn off the inspection of a program that trusts Mesh-Caller.
                 $1.httpPorts.merge($0.httpPorts) { _, flag in flag }
+                $1.portsBalancedByConnection.subtract($0.httpPorts.keys)
+                $1.portsBalancedByConnection.formUnion($0.portsBalancedByConnection)
                 plain.extend($0, &$1)
             })
+    }
+
+    /// Separates `8080/http,balance=connection` into the port and the option's value.
+    private static func splitBalancing(_ entry: String) -> (String, String?) {
+        let parts: [Substring] = entry.split(separator: ",", maxSplits: 1)
+        guard parts.count == 2, parts[1].hasPrefix("balance=") else { return (entry, nil) }
+        return (String(parts[0]), String(parts[1].dropFirst("balance=".count)))
     }
 }
 

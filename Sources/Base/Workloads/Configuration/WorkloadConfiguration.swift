@@ -101,6 +101,8 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var targets: [ServicePort: UInt16] = [:]
     /// The ports of `serves` that are declared as `http` or `grpc`.
     package var httpPorts: [ServicePort: HTTPProtocol] = [:]
+    /// Those of them that have `balance: connection`.
+    package var portsBalancedByConnection: Set<ServicePort> = []
     package var accepts: [Accept]
     package var calls: [Call]
     package var egress: [Egress]

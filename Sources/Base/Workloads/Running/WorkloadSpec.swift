@@ -53,6 +53,10 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var hasHTTPPorts: Bool = false
     /// `hasHTTPPorts` is encoded as this impossible path, so that hosts of earlier releases decline the workload and say why.
     package static let httpPortsPath: String = "/dev/null/support for http ports (needs mesh upgrade)"
+    /// See `WorkloadConfiguration.needsWideSyntax`. It is encoded in the same way.
+    package var needsWideSyntax: Bool = false
+    package static let wideSyntaxPath: String =
+        "/dev/null/support for balance, wildcard segments and extension methods (needs mesh upgrade)"
     /// Volumes that are one small file, and travel with the spec.
     package var files: [CarriedFile] = []
     /// The config in its canonical form, which spares the host that runs it a process; empty where it is to be made there.
@@ -163,7 +167,9 @@ extension WorkloadSpec {
         fields.known[Key.composeOrigin] = composeOrigin?.item
         if !fileOrigins.isEmpty { fields.known[Key.fileOrigins] = .array(fileOrigins.map(\.item)) }
         if !labels.isEmpty { fields.known[Key.labels] = .texts(labels) }
-        let required: [String] = paths + (hasHTTPPorts ? [Self.httpPortsPath] : [])
+        let required: [String] =
+            paths + (hasHTTPPorts ? [Self.httpPortsPath] : [])
+            + (needsWideSyntax ? [Self.wideSyntaxPath] : [])
         if !required.isEmpty { fields.known[Key.paths] = .texts(required) }
         if !files.isEmpty { fields.known[Key.files] = .array(files.map(\.item)) }
         if schedule != Schedule() { fields.known[Key.schedule] = schedule.item }
@@ -229,7 +235,8 @@ extension WorkloadSpec {
             if fields.has(Key.labels) { labels = try fields.texts(Key.labels, "labels") }
             if fields.has(Key.paths) { paths = try fields.texts(Key.paths, "paths") }
             hasHTTPPorts = paths.contains(Self.httpPortsPath)
-            paths.removeAll { $0 == Self.httpPortsPath }
+            needsWideSyntax = paths.contains(Self.wideSyntaxPath)
+            paths.removeAll { $0 == Self.httpPortsPath || $0 == Self.wideSyntaxPath }
             files = try fields.optionalArray(Key.files, "files").map(CarriedFile.init)
             published = try fields.optionalArray(Key.published, "published").map(Publication.init)
             for index in try fields.optionalArray(Key.ownHostPorts, "published").compactMap(\.asUnsigned)

@@ -21,6 +21,7 @@ extension SidecarCore {
         case state(BalancerState)
         case upstreamRequested(FlowHandle, connection: FlowHandle, preferred: LinkID?)
         case summary(RequestSummary, route: Int)
+        case requestExpired(connection: FlowHandle, request: String, reason: String)
     }
 
     package enum BalancingEffect: Equatable {
@@ -56,6 +57,8 @@ extension SidecarCore {
         case .upstreamRequested(let id, let connection, let preferred):
             openUpstream(id, for: connection, preferred: preferred)
         case .summary(let summary, let route): add(summary, route: route)
+        case .requestExpired(let connection, let request, let reason):
+            recordExpiry(of: request, reason, on: connection)
         }
     }
 
@@ -73,7 +76,7 @@ extension SidecarCore {
     /// Takes over a flow that is about to start on `link`, if its requests can be balanced.
     mutating func balance(_ id: FlowHandle, _ flow: Flow, on link: LinkID) -> Bool {
         guard balancing.state != .unavailable, flow.route.connection == nil,
-            let verdict = verdict(flow.port, on: link), verdict.http != nil,
+            let verdict = verdict(flow.port, on: link), verdict.http != nil, !verdict.balancesByConnection,
             verdict.verdict == .allow, flow.publication.map({ $0.header == .none }) ?? true, !isDraining
         else { return false }
         guard balancing.state == .running else {

@@ -49,7 +49,8 @@ extension SidecarCore {
     /// Authorizes an outbound flow and requests it from the instance at the other end of `link`.
     mutating func start(_ id: FlowHandle, on link: LinkID) {
         guard let flow = flows[id] else { return }
-        let decision = decide(flow.direction, flow.workload, flow.port, on: link)
+        let decision: Decision =
+            refusalToForward(flow, on: link) ?? decide(flow.direction, flow.workload, flow.port, on: link)
         flows.change(id) { ($0.link, $0.rule) = (link, decision.rule) }
         guard !isUnrecordable else { return cut(id, .unrecorded, notifyPeer: false) }
         guard let permit = authorizer.permit(for: decision) else {
@@ -61,7 +62,7 @@ extension SidecarCore {
         // Set even for a callee's only instance, so that a new one is preferred to it at once.
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
         var open = FlowOpen(port: flow.port, sourcePort: flow.source.port)
-        if flow.publication != nil, configuration.workload == .gateway { open.client = flow.source }
+        if flow.publication != nil, way(of: flow).isOutside { open.client = flow.source }
         let isIdle = isIdle(link)
         expectReply(of: link)
         guard isIdle || hasOtherInstances(flow.workload) else {
@@ -134,7 +135,7 @@ extension SidecarCore {
             direction: .inbound, workload: peer.workload, port: open.port, source: source,
             destination: Endpoint(own, open.port.port), phase: .opening, link: link, stream: stream,
             permit: permit, since: now.monotonic)
-        flow.rule = decision.rule
+        (flow.rule, flow.isMarkedOutside) = (decision.rule, open.client != nil)
         flow.id = flowID(of: stream, on: link)
         flows[id] = flow
         links.change(link) { $0.flows[stream] = id }
@@ -320,6 +321,18 @@ extension SidecarCore {
         }
     }
 
+    private func way(of flow: Flow) -> WayIn {
+        WayIn(of: configuration, to: flow.workload, by: flow.publication)
+    }
+
+    private func refusalToForward(_ flow: Flow, on link: LinkID) -> Decision? {
+        guard let line = flow.publication, way(of: flow) == .forwarder,
+            let stated = verdict(flow.port, on: link),
+            stated.verdict != .deny
+        else { return nil }
+        return authorizer.refusal(toForward: line, to: stated, at: now)
+    }
+
     /// Reauthorizes all live flows: confirms the permits that are still allowed, and cuts the other flows.
     mutating func redecide() {
         var decisions: [DecisionKey: Decision] = [:]
@@ -328,8 +341,9 @@ extension SidecarCore {
         for (id, flow) in flows {
             guard let permit = flow.permit, let link = flow.link else { continue }
             let key = DecisionKey(direction: flow.direction, port: flow.port, link: link)
-            let decision = decisions[key] ?? decide(flow.direction, flow.workload, flow.port, on: link)
-            decisions[key] = decision
+            let shared = decisions[key] ?? decide(flow.direction, flow.workload, flow.port, on: link)
+            decisions[key] = shared
+            let decision: Decision = refusalToForward(flow, on: link) ?? shared
             if decision.isAllowed {
                 permit.confirm()
                 if decision.rule != flow.rule { rules[id] = decision.rule }

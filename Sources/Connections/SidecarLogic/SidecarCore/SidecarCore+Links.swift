@@ -308,10 +308,13 @@ extension SidecarCore {
             let decision = authorizer.mayServe(peer, port: port, at: now)
             let isDown = isWithheld || isLeaving || downPorts.contains(port)
             let verdict: Verdicts.Verdict = decision.isAllowed ? (isDown ? .down : .allow) : .deny
-            return Verdicts.Port(
+            var stated = Verdicts.Port(
                 port: port, verdict: verdict, rule: decision.rule,
                 isStarting: verdict == .allow ? startingPorts[port] != nil : verdict == .down && isLeaving,
                 http: verdict == .deny ? nil : configuration.httpProtocol(of: port))
+            stated.knowsOrigins = stated.http != nil
+            stated.balancesByConnection = stated.http != nil && configuration.balancesByConnection(port)
+            return stated
         }
         let load = load(reportedOn: link)
         let question = link.question.flatMap { $0.isSeen ? $0.number : nil }

@@ -5,19 +5,55 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
+/// The facts about a connection that decide which requests it may carry.
+package struct RequestSubject: Hashable {
+    package let peer: PolicySubject
+    package let isMarkedOutside: Bool
+    /// The served port.
+    package let port: ServicePort
+
+    package init(peer: PolicySubject, isMarkedOutside: Bool = false, port: ServicePort) {
+        self.peer = peer
+        self.isMarkedOutside = isMarkedOutside
+        self.port = port
+    }
+}
+
 extension SidecarCore {
     /// The caller of an inbound flow, and the served port that it has dialled.
-    package func origin(of id: FlowHandle) -> (peer: PolicySubject, source: Endpoint, port: ServicePort)? {
+    package func origin(of id: FlowHandle) -> (subject: RequestSubject, source: Endpoint)? {
         guard let flow = flows[id], let link = flow.link, var peer = links[link]?.peer?.subject else {
             return nil
         }
         // No rule matches these, so all instances of one version share a grant.
         (peer.instance, peer.serial, peer.guestTokenID, peer.issuerKeyID) = (nil, nil, nil, [])
-        return (peer, flow.source, flow.port)
+        return (
+            RequestSubject(peer: peer, isMarkedOutside: flow.isMarkedOutside, port: flow.port), flow.source
+        )
     }
 
-    package func grant(for peer: PolicySubject, port: ServicePort, at now: Now) -> RequestGrant {
-        authorizer.grant(for: peer, port: port, at: now)
+    package func grant(for subject: RequestSubject, at now: Now) -> RequestGrant {
+        authorizer.grant(
+            for: subject.peer, isMarkedOutside: subject.isMarkedOutside, port: subject.port, at: now)
+    }
+
+    /// Records a request that has waited too long at its caller, and so never reached the callee's sidecar.
+    mutating func recordExpiry(of request: String, _ reason: String, on connection: FlowHandle) {
+        guard let credential, let flow = balancing.connections[connection] else { return }
+        let own = credential.certificate
+        let callee = SPIFFEIdentity(trustDomain: own.trustDomain, subject: .workload(flow.workload))
+        let name: String = MeshNames.spell(flow.workload, namespace: configuration.workload.namespace)
+        let record = FlowRecord(
+            time: now.wall, event: .denied, flow: nil, direction: .outbound, port: flow.port,
+            source: FlowRecord.End(
+                identity: own.subjectText, version: own.workloadVersion, endpoint: flow.source),
+            destination: FlowRecord.End(identity: "\(callee)", version: "", endpoint: flow.destination),
+            isAllowed: false, rule: RequestRefusal.failure(reason).rule,
+            head: policyHead ?? credential.policyHead,
+            decisionEpoch: decisionEpoch.number, bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0,
+            reason: .limit,
+            attempt: FlowRecord.Attempt("\(request) at \(name):\(flow.port.port)", request: request))
+        effects.append(.record(record))
     }
 
     /// - Parameter id: the request's flow, which may have ended; nil for a client of the workload's own published port.
@@ -30,6 +66,7 @@ extension SidecarCore {
         }
         let name: String = MeshNames.spell(
             configuration.workload, namespace: configuration.workload.namespace)
+        let reason: CloseReason = if case .failure = refused.refusal { .protocolError } else { .policy }
         let record = FlowRecord(
             time: now.wall, event: refused.isEnforced ? .denied : .minute, flow: nil, direction: .inbound,
             port: refused.port,
@@ -43,7 +80,7 @@ extension SidecarCore {
                 ? refused.refusal.rule : "request \(refused.request) (audit: \(refused.refusal.rule))",
             head: policyHead ?? credential.policyHead,
             decisionEpoch: decisionEpoch.number, bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0,
-            reason: refused.isEnforced ? .policy : nil,
+            reason: refused.isEnforced ? reason : nil,
             attempt: FlowRecord.Attempt(
                 "\(refused.request) at \(name):\(refused.port.port)", request: refused.request))
         effects.append(.record(record))

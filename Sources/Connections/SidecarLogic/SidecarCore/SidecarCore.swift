@@ -481,5 +481,7 @@ extension SidecarCore {
         var route = FlowRoute()
         /// The `publish` entry that the client connected through, or nil for the program's own flows.
         var publication: Publication?
+        /// For an inbound flow, whether the caller has marked it as that of an outside client.
+        var isMarkedOutside: Bool = false
     }
 }

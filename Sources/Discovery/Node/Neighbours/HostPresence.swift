@@ -127,7 +127,8 @@ final class HostPresence {
             versions: Preamble.versions)
         announcement.extensions[KnownHost.versionKey] = Array(Release.version.utf8)
         announcement.extensions[KnownHost.sealsKey] = [1]
-        announcement.capabilities = Announcement.acceptsGuests | Announcement.enforcesRequestRules
+        announcement.capabilities =
+            Announcement.acceptsGuests | Announcement.enforcesRequestRules | Announcement.readsWideSyntax
         announcement.extensions[HostTopics.key] = topics.bytes
         announcement.extensions[KnownHost.missedKey] = missed.isEmpty ? nil : missed
         announcement.extensions[KnownHost.operatingKey] = keyIDs.isEmpty ? nil : keyIDs.flatMap { $0 }

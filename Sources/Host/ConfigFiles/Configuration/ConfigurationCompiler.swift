@@ -240,6 +240,12 @@ package struct ConfigurationCompiler {
             let (port, target, http) = try servicePort(pairs, line: item.line)
             configuration.serves.append(port)
             if let http { configuration.httpPorts[port] = http }
+            for (key, value) in pairs where try text(key, "a key") == "balance" {
+                let choice: String = try text(value, "balance")
+                try value.checked { () throws(ConfigurationError) in
+                    try configuration.setBalancing(choice, of: port)
+                }
+            }
             if let target, target != port.port { configuration.targets[port] = target }
         case (.callers, .mapping(let pairs)) where !item.isNameAndPort:
             configuration.accepts.append(try accept(pairs, line: item.line, names))

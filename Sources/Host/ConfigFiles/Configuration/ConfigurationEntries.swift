@@ -8,7 +8,8 @@ extension ConfigurationCompiler {
     static func servicePort(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
     ) throws(ConfigurationProblem) -> (port: ServicePort, target: UInt16?, http: HTTPProtocol?) {
-        var values = try uniqueKeys(pairs, known: ["port", "to", "protocol"], what: "an entry of serves")
+        var values = try uniqueKeys(
+            pairs, known: ["port", "to", "protocol", "balance"], what: "an entry of serves")
         var target: UInt16?
         if let led = values.removeValue(forKey: "to") {
             let number = try self.text(led, "to")
@@ -39,8 +40,9 @@ extension ConfigurationCompiler {
     static func portRange(_ pairs: [(key: YAMLValue, value: YAMLValue)]) throws(ConfigurationProblem)
         -> String?
     {
-        let values = try uniqueKeys(pairs, known: ["port", "to", "protocol"], what: "an entry of serves")
-        guard values["to"] == nil, let port = values["port"] else { return nil }
+        let values = try uniqueKeys(
+            pairs, known: ["port", "to", "protocol", "balance"], what: "an entry of serves")
+        guard values["to"] == nil, values["balance"] == nil, let port = values["port"] else { return nil }
         let range = try text(port, "port")
         guard range.split(separator: "-").count == 2 else { return nil }
         guard let named = values["protocol"] else { return range }

@@ -11,7 +11,11 @@ extension HostAnswer {
     package var wording: String { verdictWording + (pressure.map { "; \($0.wording)" } ?? "") }
 
     private var refusalWording: String? {
-        refusal?.reason.hasPrefix(WorkloadSpec.httpPortsPath) == true
+        if refusal?.reason.hasPrefix(WorkloadSpec.wideSyntaxPath) == true {
+            return
+                "its release doesn't support balance, wildcard segments or extension methods (see mesh upgrade)"
+        }
+        return refusal?.reason.hasPrefix(WorkloadSpec.httpPortsPath) == true
             ? "its release doesn't support http ports (see mesh upgrade)" : refusal?.reason
     }
 

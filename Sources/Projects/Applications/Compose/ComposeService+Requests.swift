@@ -5,7 +5,7 @@ import Workloads
 extension ComposeService {
     static func entryTexts(_ value: ComposeValue, of key: ConfigurationKey) throws(FileNote) -> [String] {
         let known: [String] =
-            key.form == .ports ? ["port", "to", "protocol"] : ["from", "ports", "requests"]
+            key.form == .ports ? ["port", "to", "protocol", "balance"] : ["from", "ports", "requests"]
         func isEntry(_ item: ComposeValue) -> Bool { item.entries.contains { known.contains($0.key) } }
         guard value.items.contains(where: isEntry) else {
             return try value.strings(key.name, joint: key.joint)
@@ -41,6 +41,7 @@ extension ComposeService {
         var text: String = ""
         if let target = try fields["to"]?.string("to") { text += ":" + target }
         if let name = try fields["protocol"]?.string("protocol") { text += "/" + name }
+        if let choice = try fields["balance"]?.string("balance") { text += ",balance=" + choice }
         return text
     }
 

@@ -100,7 +100,7 @@ struct Rollout {
         var change = SpecChange(from: old, before, to: workload)
         if draft.defect == .restartsUnchanged, change == .none { change = .restart(["its config"]) }
         var spec: WorkloadSpec = workload.spec(continuing: change.needsStart ? nil : old)
-        try draft.refuseUnenforcedRules(of: spec, in: scope)
+        try draft.refuseUnenforcedRules(of: spec, after: specs(in: scope), in: scope)
         // `init` and the addresses are no part of the version, so the salt makes the new one.
         let needsSalt: Bool =
             old.map { $0.isProcessOne != spec.isProcessOne || spec.hasOtherAddresses(than: $0) } ?? false

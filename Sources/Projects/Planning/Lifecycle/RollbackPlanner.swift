@@ -25,7 +25,7 @@ struct RollbackPlanner {
             draft.formerOrder(of: later.workload, in: scope)?.spec.map { ($0, later) }
         }
         let earlier: [WorkloadSpec] = try returning(versions)
-        for spec in earlier { try draft.refuseUnenforcedRules(of: spec, in: scope) }
+        for spec in earlier { try draft.refuseUnenforcedRules(of: spec, after: earlier, in: scope) }
         let changed = Set(earlier.map(\.workload))
         for name in current.map(\.workload) where !changed.contains(name) {
             let text: String = "was never changed"

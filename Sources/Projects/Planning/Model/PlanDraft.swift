@@ -50,10 +50,14 @@ final class PlanDraft {
         subject(of: name, in: scope)?.spec
     }
 
+    /// The names of all orders after the operations so far.
+    func names(in scope: OrderScope) -> [WorkloadName] {
+        Set((facts[scope]?.orders ?? [:]).keys).union((planned[scope] ?? [:]).keys).sorted()
+    }
+
     /// The specs with volumes of the domain's orders, after the operations so far.
     var domainSpecs: [WorkloadSpec] {
-        let names = Set((facts.domain?.orders ?? [:]).keys).union((planned[.domain] ?? [:]).keys)
-        return names.sorted().compactMap { spec(of: $0, in: .domain) }.filter { !$0.volumes.isEmpty }
+        names(in: .domain).compactMap { spec(of: $0, in: .domain) }.filter { !$0.volumes.isEmpty }
     }
 
     /// The keys of `ProjectGroups` once these specs have replaced the domain's.
@@ -107,19 +111,6 @@ final class PlanDraft {
             throw .invalid(
                 "\(slot) runs on \(status.host), whose earlier release can't kill it or change its stop timeout; nothing was changed",
                 fix: "stop it without --timeout, or see mesh upgrade")
-        }
-    }
-
-    /// A runner of an earlier release can't read a config with HTTP ports, and would keep its instance running without the new rules.
-    func refuseUnenforcedRules(of spec: WorkloadSpec, in scope: OrderScope) throws(PlanRefusal) {
-        guard spec.hasHTTPPorts else { return }
-        for status in facts[scope]?.view.hosts.map(\.hostStatus) ?? []
-        where status.details.generation < HostStatus.Details.httpGeneration
-            && status.assignments.keys.contains(where: { $0.workload == spec.workload })
-        {
-            throw .invalid(
-                "\(spec.workload) runs on \(scope == .host ? "this host" : status.host), whose earlier release can't enforce the rules of http ports; nothing was changed",
-                fix: "run mesh upgrade, or first stop the workload or move it to another host")
         }
     }
 

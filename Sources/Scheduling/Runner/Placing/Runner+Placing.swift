@@ -42,6 +42,7 @@ extension Runner {
             // A job that has just moved here may already have run.
             if hasActed { syncRuns(at: moment) }
             supervisor.held = own.placer.held.union(placing?.placer.held ?? [])
+            supervisor.held.formUnion(startupHold.blockedSlots(supervisor, placing, at: now))
             let blocked: [Slot] =
                 admission.blockedSlots(supervisor, at: moment)
                 + leases.blockedSlots(supervisor, placing, at: now)

@@ -11,23 +11,30 @@ struct ForwardedRequest {
     private(set) var expectsContinue: Bool = false
     private(set) var isWebSocket: Bool = false
     private(set) var keepsAlive: Bool = false
+    /// Whether mesh ends the connection after this request, although the client expects it to stay open.
+    private(set) var isCutShort: Bool = false
     /// The lowercased options of `Connection`.
     private var options: Set<String> = []
     /// The role of each header.
     private let roles: [FieldRole]
 
-    /// Some servers ignore the body of these requests, and would read it as the next request.
-    static let bodilessMethods: [String] = ["GET", "HEAD", "DELETE", "OPTIONS", "TRACE"]
+    struct Ambiguity: Error {
+        let reason: String
+    }
 
-    /// Returns nil for a request that servers could read in different ways.
-    init?(_ reader: HTTPReader) {
+    /// Throws for a request that servers could read in different ways.
+    init(_ reader: HTTPReader) throws(Ambiguity) {
         method = reader.method
         roles = reader.fields.map(reader.role)
         isChunked = reader.isChunked
         hasBody = isChunked || reader.contentLength > 0
-        guard reader.isHTTP1, RequestRule.methods.contains(method), reader.contentLength <= Int64.max,
-            reader.target.allSatisfy({ $0 > 0x20 && $0 != 0x7F })
-        else { return nil }
+        guard reader.isHTTP1 else { throw Ambiguity(reason: "its version isn't HTTP/1.0 or HTTP/1.1") }
+        guard reader.contentLength <= Int64.max else {
+            throw Ambiguity(reason: "its Content-Length is too large")
+        }
+        guard reader.target.allSatisfy({ $0 > 0x20 && $0 != 0x7F }) else {
+            throw Ambiguity(reason: "its target has a control character")
+        }
         var (hosts, framings): (Int, Int) = (0, 0)
         for (field, role) in zip(reader.fields, roles) {
             switch role {
@@ -35,19 +42,27 @@ struct ForwardedRequest {
             case .contentLength: framings += 1
             case .transferEncoding:
                 framings += 1
-                guard isChunked, reader.isHTTP11, reader.tokens(of: field) == ["chunked"] else { return nil }
+                guard isChunked, reader.isHTTP11, reader.tokens(of: field) == ["chunked"] else {
+                    throw Ambiguity(
+                        reason: "its Transfer-Encoding isn't chunked alone, or its version is HTTP/1.0")
+                }
             case .connection: options.formUnion(reader.tokens(of: field))
             case .upgrade: isWebSocket = isWebSocket || reader.tokens(of: field).contains("websocket")
             case .expect: expectsContinue = true
-            case .invalid: return nil
+            case .invalid: throw Ambiguity(reason: "a header has a space before its colon")
             case .removed, .other: break
             }
         }
-        guard hosts <= 1, framings <= 1 else { return nil }
+        guard hosts <= 1, framings <= 1 else {
+            throw Ambiguity(
+                reason: "it has several \(hosts > 1 ? "Host" : "Content-Length or Transfer-Encoding") headers"
+            )
+        }
         isWebSocket = isWebSocket && options.contains("upgrade") && !hasBody
-        keepsAlive =
+        let wantsKeepAlive: Bool =
             !options.contains("close") && (reader.isHTTP11 || options.contains("keep-alive"))
-            && !(hasBody && Self.bodilessMethods.contains(method))
+        isCutShort = wantsKeepAlive && hasBody && RequestMethod.mayIgnoreBody(method)
+        keepsAlive = wantsKeepAlive && !isCutShort
     }
 
     func writeHead(_ reader: HTTPReader, caller: String, to output: inout ByteBuffer) {

@@ -9,6 +9,7 @@
 import NIOCore
 import Primitives
 import SidecarProtocol
+import Workloads
 
 final class HTTP1Balancer: HTTPRelay {
     private enum Phase { case head, body, complete }
@@ -16,7 +17,7 @@ final class HTTP1Balancer: HTTPRelay {
     private let pool: UpstreamPool
     private let caller: HTTPPipe
     private let requests = HTTPReader(.requestBoundaries)
-    private let responses = HTTPReader(.responses)
+    private let responses = ResponseReader()
     /// Nil between requests.
     private var upstream: Upstream?
     private var ticket: RequestBalancer.Ticket?
@@ -36,7 +37,7 @@ final class HTTP1Balancer: HTTPRelay {
 
     // The callee enforces rules and timeouts, and all waiting bytes are in the pipes.
     func adopt(_ grant: RequestGrant) {}
-    var deadline: MonotonicTime? { nil }
+    var deadline: MonotonicTime? { pool.spareDeadline }
     var heldByteCount: Int { 0 }
 
     func run(at now: MonotonicTime) -> Bool {
@@ -95,13 +96,13 @@ final class HTTP1Balancer: HTTPRelay {
             (request, isHeadRequest) = (.body, method == "HEAD")
             // The callee closes the connection after such a request.
             keepsAlive =
-                requests.keepsAlive && !(hasBody && ForwardedRequest.bodilessMethods.contains(method))
+                requests.keepsAlive && !(hasBody && RequestMethod.mayIgnoreBody(method))
             isRepeatable =
                 isRepeatable && (isHeadRequest || method == "GET") && !hasBody
             event = requests.read(&input)
         }
         if event == .end { request = .complete } else if event != .needsInput { isTunnel = true }
-        if upstream == nil { chooseUpstream(isRepeatable: isRepeatable && request == .complete) }
+        if upstream == nil { chooseUpstream() }
         let consumed = UnsafeRawBufferPointer(rebasing: all[..<(all.count - input.count)])
         upstream?.pipe.write(consumed)
         if isRepeatable { replay.writeBytes(consumed) }
@@ -112,21 +113,21 @@ final class HTTP1Balancer: HTTPRelay {
         var event: HTTPReader.Event = responses.read(&input)
         if event == .head {
             let status: Int = responses.status
-            if status < 200 || isHeadRequest { responses.skipBody() }
+            if isHeadRequest { responses.skipBody() }
             if status >= 200 || status == 101 {
                 pool.settle(&ticket, status < 500 ? .succeeded : .failed)
                 response = .body
-                isTunnel = status == 101 || !keepsAlive || !responses.keepsAlive
+                isTunnel = status == 101 || !keepsAlive || !responses.keepsAlive || responses.mayHaveLateChunk
             }
             event = responses.read(&input)
         }
         if event == .end, response == .body { response = .complete }
-        if event == .malformed || event == .oversized { isTunnel = true }
+        if event == .malformed { isTunnel = true }
         caller.write(UnsafeRawBufferPointer(rebasing: all[..<(all.count - input.count)]))
     }
 
-    private func chooseUpstream(isRepeatable: Bool) {
-        let choice = pool.choose(insteadOf: upstream, isRepeatable: isRepeatable)
+    private func chooseUpstream() {
+        let choice = pool.choose(insteadOf: upstream)
         (upstream, ticket) = (choice?.upstream, choice?.ticket)
         upstream?.isInUse = true
     }
@@ -141,7 +142,7 @@ final class HTTP1Balancer: HTTPRelay {
         pool.remove(failed)
         pool.countRetry()
         isRepeatable = false
-        chooseUpstream(isRepeatable: false)
+        chooseUpstream()
         upstream?.pipe.write(&replay)
     }
 }

@@ -32,7 +32,7 @@ final class HTTPExchange {
 
     private var grant: RequestGrant
     private let requests = HTTPReader(.requests)
-    private let responses = HTTPReader(.responses)
+    private let responses = ResponseReader()
     private var requestState: RequestState = .head
     private var responseState: ResponseState = .idle
     private var request: ForwardedRequest?
@@ -44,6 +44,8 @@ final class HTTPExchange {
     /// An incomplete response head is held back, so that mesh can still respond in its place.
     private var responseHead = ByteBuffer()
     private var hasCallerEnded: Bool = false
+    /// The bytes that may still follow the last response. See `ResponseReader.mayHaveLateChunk`.
+    private var lateChunk: ArraySlice<UInt8> = []
 
     init(_ grant: RequestGrant) { self.grant = grant }
 
@@ -98,7 +100,7 @@ final class HTTPExchange {
                 if requestState == .body { request?.writeEnd(requests, to: &toProgram) }
                 requestState = .complete
                 if responseState == .idle { finishRequest() }
-            case .malformed: fail(.malformed)
+            case .malformed: fail(.malformed(requests.problem))
             case .oversized: fail(.oversized)
             }
         }
@@ -106,7 +108,8 @@ final class HTTPExchange {
 
     private func startRequest(at now: MonotonicTime) {
         headStartedAt = nil
-        guard let request = ForwardedRequest(requests) else { return fail(.malformed) }
+        let request: ForwardedRequest
+        do { request = try ForwardedRequest(requests) } catch { return fail(.malformed(error.reason)) }
         self.request = request
         keepsAlive = request.keepsAlive
         isAwaitingContinue = request.expectsContinue && request.hasBody
@@ -141,10 +144,11 @@ final class HTTPExchange {
 
     func receiveFromProgram(_ bytes: UnsafeRawBufferPointer, at now: MonotonicTime) {
         var input: UnsafeRawBufferPointer = bytes
+        passLateChunk(&input)
         while responseState == .head || responseState == .body {
             let before: UnsafeRawBufferPointer = input
             let event: HTTPReader.Event = responses.read(&input)
-            guard event != .malformed, event != .oversized else { return fail(.badResponse) }
+            guard event != .malformed else { return fail(.badResponse(responses.problem)) }
             let consumed = UnsafeRawBufferPointer(rebasing: before[..<(before.count - input.count)])
             if responseState == .body {
                 toCaller.writeBytes(consumed)
@@ -154,6 +158,7 @@ final class HTTPExchange {
             if event == .needsInput { return }
             if event == .head { startResponse(at: now) } else if responseState == .body { finishResponse() }
         }
+        passLateChunk(&input)
         if responseState == .tunnel {
             toCaller.writeBytes(input)
         } else if !input.allSatisfy({ $0 == 0x0D || $0 == 0x0A }) {
@@ -164,14 +169,32 @@ final class HTTPExchange {
         readBacklog(at: now)
     }
 
+    private func passLateChunk(_ input: inout UnsafeRawBufferPointer) {
+        while !lateChunk.isEmpty, let byte = input.first {
+            guard lateChunk.popFirst() == byte else {
+                lateChunk = []
+                return
+            }
+            toCaller.writeInteger(byte)
+            input = UnsafeRawBufferPointer(rebasing: input[1...])
+        }
+    }
+
     private func startResponse(at now: MonotonicTime) {
         let status: Int = responses.status
-        guard responses.isHTTP1, status >= 100, status != 101 || request?.isWebSocket == true else {
-            return fail(.badResponse)
+        guard status != 101 || request?.isWebSocket == true else {
+            return fail(.badResponse("it switches protocols, although the request asked for no WebSocket"))
+        }
+        if request?.method == "HEAD" { responses.skipBody() }
+        if status >= 200, request?.isCutShort == true, responses.keepsAlive,
+            let line = responseHead.readSlice(length: responses.statusLineEnd)
+        {
+            // The client would otherwise send its next request into the closed connection.
+            toCaller.writeImmutableBuffer(line)
+            toCaller.writeStaticString("Connection: close\r\n")
         }
         toCaller.writeBuffer(&responseHead)
         responseHead.compact()
-        if status < 200 || request?.method == "HEAD" { responses.skipBody() }
         if status == 100 { isAwaitingContinue = false }
         guard status >= 200 || status == 101 else { return }
         events.append(.counted(rule: rule, RequestOutcome(status: status), latency: now - forwardedAt))
@@ -185,6 +208,7 @@ final class HTTPExchange {
 
     private func finishResponse() {
         responseState = .idle
+        if responses.mayHaveLateChunk { lateChunk = Array("0\r\n\r\n".utf8)[...] }
         if requestState == .complete {
             finishRequest()
         } else if isAwaitingContinue {
@@ -250,6 +274,10 @@ final class HTTPExchange {
 
     /// Ends the connection. A side that has part of a message gets a reset, so that it can't take that part for the whole.
     private func fail(_ response: LocalResponse) {
+        if let failure = response.failure {
+            events.append(
+                RequestEvent(failure, of: requests.method, requests.isTargetComplete ? requests.target : []))
+        }
         keepsAlive = false
         let isForwarded: Bool = requestState != .head && requestState != .discardedBody
         if requestState == .head || responseState == .head {

@@ -1,17 +1,19 @@
-// Reads HTTP/1 messages with SwiftNIO's parser, llhttp.
+// Reads HTTP/1 requests, and the chunked bodies of responses, with SwiftNIO's parser, llhttp.
 //
 // NIOHTTP1's `HTTPDecoder` wraps the same parser, but doesn't suit a transparent proxy: it replaces header bytes that aren't
 // UTF-8, drops reason phrases, can't pause between pipelined requests, and doesn't report where a message ends.
 
 import CNIOLLHTTP
 import Primitives
+import Workloads
 
 final class HTTPReader {
     enum Kind {
         case requests
         /// Requests that are forwarded as they arrive, so that their fields and bodies aren't collected.
         case requestBoundaries
-        case responses
+        /// See `ResponseReader`.
+        case chunkedBodies
     }
 
     enum Event {
@@ -39,11 +41,17 @@ final class HTTPReader {
     /// Whether a message has started, and its head is incomplete.
     private(set) var isInHead: Bool = false
 
+    /// Empty until the whole method has arrived.
+    private(set) var method: String = ""
+    /// The cause of `.malformed`.
+    private(set) var problem: String = ""
+    private(set) var isTargetComplete: Bool = true
+
+    private var methodBytes: [UInt8] = []
     private let kind: Kind
     private let parser: UnsafeMutablePointer<llhttp_t> = .allocate(capacity: 1)
     private var event: Event = .needsInput
     private var nameEnd: Int = 0
-    private var isTargetComplete: Bool = true
     /// The bytes that the head may still have; nil after the head.
     private var headRoom: Int?
 
@@ -56,19 +64,12 @@ final class HTTPReader {
 
     // MARK: The current message
 
-    var method: String {
-        String(cString: c_nio_llhttp_method_name(llhttp_method_t(UInt32(parser.pointee.method))))
-    }
-    var status: Int { Int(parser.pointee.status_code) }
     var isHTTP1: Bool { parser.pointee.http_major == 1 }
     var isHTTP11: Bool { isHTTP1 && parser.pointee.http_minor == 1 }
     var isChunked: Bool { UInt32(parser.pointee.flags) & F_CHUNKED.rawValue != 0 }
     /// Valid directly after `.head`.
     var contentLength: UInt64 { parser.pointee.content_length }
     var keepsAlive: Bool { c_nio_llhttp_should_keep_alive(parser) != 0 }
-
-    /// Declares, after `.head`, that the response has no body regardless of its headers.
-    func skipBody() { parser.pointee.flags |= UInt16(F_SKIPBODY.rawValue) }
 
     // MARK: Reading
 
@@ -84,6 +85,7 @@ final class HTTPReader {
         }
         event = .needsInput
         if !body.isEmpty { body.removeAll(keepingCapacity: body.capacity <= 16) }
+        if kind != .chunkedBodies, method.isEmpty, !readMethod(&input) { return event }
         // llhttp rejects bytes above 127 in a target, but curl sends them and servers accept them. It gets a letter in their place.
         while !isTargetComplete, let index = Self.firstHighByte(inLineOf: input) {
             parse(&input, atMost: index)
@@ -94,7 +96,7 @@ final class HTTPReader {
                 parse(&letter)
             }
             // The parser may report the end of the target only at the following byte, which then wasn't part of it.
-            if isTargetComplete { event = .malformed }
+            if isTargetComplete { fail("the request line has a byte above 127 after its target") }
             guard event == .needsInput else { return event }
             target[target.count - 1] = input[0]
             input = UnsafeRawBufferPointer(rebasing: input[1...])
@@ -102,6 +104,48 @@ final class HTTPReader {
         parse(&input)
         return event
     }
+
+    /// llhttp knows only a fixed list of methods, none of which changes a request's framing. It gets GET in place of each.
+    ///
+    /// - Returns: whether the method is complete.
+    private func readMethod(_ input: inout UnsafeRawBufferPointer) -> Bool {
+        var index: Int = 0
+        while methodBytes.isEmpty, index < input.count, input[index] == 0x0D || input[index] == 0x0A {
+            index += 1
+        }
+        while index < input.count, RequestMethod.allows(input[index]),
+            methodBytes.count <= RequestMethod.bytesMaximum
+        {
+            methodBytes.append(input[index])
+            index += 1
+        }
+        input = UnsafeRawBufferPointer(rebasing: input[index...])
+        isInHead = !methodBytes.isEmpty
+        headRoom? -= index
+        guard headRoom ?? 0 > 0 else {
+            event = .oversized
+            return false
+        }
+        guard let next = input.first else { return false }
+        let name = String(decoding: methodBytes, as: UTF8.self)
+        guard next == UInt8(ascii: " "), RequestMethod.isValid(name) else {
+            fail(
+                methodBytes.isEmpty && next == 0x16
+                    ? "it starts with a TLS handshake, but this port accepts HTTP without TLS"
+                    : "its method is CONNECT, or isn't a word in capital letters")
+            return false
+        }
+        method = name
+        execute("GET")
+        return true
+    }
+
+    /// Gives llhttp text that isn't part of the input.
+    private func execute(_ text: StaticString) {
+        _ = c_nio_llhttp_execute_swift(parser, text.utf8Start, text.utf8CodeUnitCount)
+    }
+
+    private func fail(_ reason: String) { (event, problem) = (.malformed, reason) }
 
     private static func firstHighByte(inLineOf input: UnsafeRawBufferPointer) -> Int? {
         input.drop { $0 == 0x0D || $0 == 0x0A }.firstIndex { $0 >= 0x80 || $0 == 0x0A }.flatMap {
@@ -118,7 +162,9 @@ final class HTTPReader {
             headRoom? -= count
             if headRoom == 0 { event = .oversized }
         case HPE_PAUSED: count = UnsafeRawPointer(c_nio_llhttp_get_error_pos(parser)) - start
-        default: if event != .oversized { event = .malformed }
+        default:
+            guard event != .oversized else { break }
+            fail(c_nio_llhttp_get_error_reason(parser).map { String(cString: $0) } ?? "a syntax error")
         }
         input = UnsafeRawBufferPointer(start: start + count, count: input.count - count)
     }
@@ -130,19 +176,19 @@ final class HTTPReader {
             c_nio_llhttp_init(
                 parser, HTTP_REQUEST, kind == .requests ? Self.requestSettings : Self.boundarySettings)
             headRoom = Limits.requestHeadBytesMaximum
-            isTargetComplete = false
+            (isTargetComplete, method) = (false, "")
+            methodBytes.removeAll(keepingCapacity: true)
             target.removeAll(keepingCapacity: target.capacity <= 4_096)
             removeFields()
-        case .responses:
-            c_nio_llhttp_init(parser, HTTP_RESPONSE, Self.responseSettings)
-            headRoom = Limits.responseHeadBytesMaximum
+        case .chunkedBodies:
+            c_nio_llhttp_init(parser, HTTP_RESPONSE, Self.bodySettings)
             // Clients tolerate these mistakes, so programs that make them must keep working.
             c_nio_llhttp_set_lenient_headers(parser, 1)
-            c_nio_llhttp_set_lenient_chunked_length(parser, 1)
             c_nio_llhttp_set_lenient_optional_cr_before_lf(parser, 1)
             c_nio_llhttp_set_lenient_spaces_after_chunk_size(parser, 1)
         }
         parser.pointee.data = Unmanaged.passUnretained(self).toOpaque()
+        if kind == .chunkedBodies { execute("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n") }
     }
 
     private func removeFields() {
@@ -185,19 +231,15 @@ final class HTTPReader {
         .requests)
     private nonisolated(unsafe) static let boundarySettings: UnsafePointer<llhttp_settings_t> = makeSettings(
         .requestBoundaries)
-    private nonisolated(unsafe) static let responseSettings: UnsafePointer<llhttp_settings_t> = makeSettings(
-        .responses)
+    private nonisolated(unsafe) static let bodySettings: UnsafePointer<llhttp_settings_t> = makeSettings(
+        .chunkedBodies)
 
     private static func makeSettings(_ kind: Kind) -> UnsafePointer<llhttp_settings_t> {
         let settings: UnsafeMutablePointer<llhttp_settings_t> = .allocate(capacity: 1)
         c_nio_llhttp_settings_init(settings)
-        settings.pointee.on_headers_complete = { HTTPReader.of($0).pause(at: .head) }
         settings.pointee.on_message_complete = { HTTPReader.of($0).pause(at: .end) }
-        guard kind != .responses else { return UnsafePointer(settings) }
-        settings.pointee.on_message_begin = {
-            HTTPReader.of($0).isInHead = true
-            return 0
-        }
+        guard kind != .chunkedBodies else { return UnsafePointer(settings) }
+        settings.pointee.on_headers_complete = { HTTPReader.of($0).pause(at: .head) }
         // llhttp also accepts the protocols RTSP and ICE.
         settings.pointee.on_protocol = {
             UnsafeRawBufferPointer(start: $1, count: $2).allSatisfy {

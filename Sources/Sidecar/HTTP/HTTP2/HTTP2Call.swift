@@ -52,9 +52,17 @@ final class HTTP2Call {
         }
     }
 
-    var isValid: Bool {
-        isOriginValid && RequestRule.methods.contains(method) && target.allSatisfy { $0 > 0x20 && $0 != 0x7F }
+    /// Why the request can't be forwarded; nil if it can.
+    var problem: String? {
+        guard isOriginValid else { return "its scheme or authority has one of / \\ ? #" }
+        guard RequestMethod.isValid(method) else {
+            return "its method is CONNECT, or isn't a word in capital letters"
+        }
+        let isPlain: Bool =
+            target.allSatisfy { $0 > 0x20 && $0 != 0x7F }
             && (target.first == UInt8(ascii: "/") || target == [UInt8(ascii: "*")])
+        return isPlain
+            ? nil : "its path doesn't start with /, isn't UTF-8, or has a space or a control character"
     }
 
     /// Whether the request may be sent again although a program may have processed it.
@@ -76,6 +84,17 @@ extension HPACKHeaders {
         return fields
     }
 
+    /// SwiftNIO replaces bytes that aren't UTF-8 with U+FFFD, and keeps no trace of them.
+    var hasReplacedBytes: Bool {
+        contains { field in
+            var value: String = field.value
+            return value.withUTF8 { $0.contains(0xEF) } && value.unicodeScalars.contains("\u{FFFD}")
+        }
+    }
+
+    static let replacedBytesProblem: String =
+        "a header's value isn't UTF-8, which mesh can't forward over HTTP/2"
+
     /// The class of the gRPC status in these fields, if they have one.
     var grpcOutcome: RequestOutcome? {
         // The server's errors are UNKNOWN, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE and DATA_LOSS.
@@ -89,10 +108,10 @@ extension LocalResponse {
     var grpcTrailers: HPACKHeaders {
         let status: String =
             switch self {
-            case .refused(.noRule, _), .refused(.policy, _): "7"
             case .oversized: "8"
             case .refused(.ambiguousPath, _), .malformed, .timeout: "13"
-            case .badResponse, .unavailable: "14"
+            case .refused: "7"
+            case .badResponse, .unavailable, .expired: "14"
             }
         return [
             "grpc-status": status,

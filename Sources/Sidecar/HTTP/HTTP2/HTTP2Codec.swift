@@ -123,6 +123,27 @@ final class HTTP2Codec {
         output.writeMultipleIntegers(Int32(lastStream), UInt32(code.networkCode))
     }
 
+    /// Bypasses SwiftNIO, which doesn't see a client's pings as such.
+    func sendPing(_ data: HTTP2PingData, isAnswer: Bool) {
+        HTTP2FrameAdapter.writeHeader(
+            .ping, length: 8, flags: isAnswer ? HTTP2FrameAdapter.acknowledgement : 0, to: &output)
+        // As a collection, the data lacks its last byte.
+        output.writeInteger(data.integer)
+    }
+
+    /// Tells a client how many streams it may open. SwiftNIO keeps its own limit, so that a client that hasn't heard yet doesn't
+    /// lose its connection.
+    ///
+    /// - Parameter isFirst: `output` still starts with the server's first SETTINGS frame, whose first value this is.
+    func announce(streamsMaximum: Int, isFirst: Bool) {
+        guard !isFirst else {
+            output.setInteger(UInt32(streamsMaximum), at: output.readerIndex + 11)
+            return
+        }
+        HTTP2FrameAdapter.writeHeader(.settings, length: 6, to: &output)
+        output.writeMultipleIntegers(UInt16(3), UInt32(streamsMaximum))
+    }
+
     /// Must be called before the codec is released, because the channel and its pipeline refer to each other.
     func close() {
         failure = failure ?? .noError

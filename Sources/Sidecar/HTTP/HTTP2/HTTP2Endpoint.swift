@@ -30,6 +30,7 @@ final class HTTP2Stream {
     fileprivate var hasSentEnd: Bool = false
     fileprivate var stopsInputAfterEnd: Bool = false
     fileprivate var isQueued: Bool = false
+    fileprivate var openedAt = MonotonicTime(nanoseconds: 0)
     fileprivate var needsWindow: Bool = false
 
     fileprivate init(_ id: HTTP2StreamID) { self.id = id }
@@ -54,9 +55,15 @@ final class HTTP2Endpoint {
         case closed(HTTP2Stream, Closure)
         /// SwiftNIO has refused a request or the connection.
         case invalid
+        /// A client asks whether its server is alive.
+        case ping(HTTP2PingData)
     }
 
     private(set) var streams: [HTTP2StreamID: HTTP2Stream] = [:]
+    /// Whether this client waits for the answer to a ping.
+    private(set) var isProbing: Bool = false
+    /// The stream limit that this server has announced. Before that it sends nothing, as a program that isn't there.
+    private(set) var announcedMaximum: Int?
     private var isLost: Bool = false
 
     private let pipe: HTTPPipe
@@ -69,7 +76,7 @@ final class HTTP2Endpoint {
     private var receiving: [HTTP2Stream] = []
     private var hasReceivedBytes: Bool = false
     /// Nil until the peer's settings arrive. No request is sent before, because an HTTP/1 server might find another request in it.
-    private var streamsMaximum: Int?
+    private(set) var streamsMaximum: Int?
     private var lastStream: HTTP2StreamID = .rootStream
     /// The last stream of a GOAWAY that this server has sent, or this client has received.
     private var goAway: (lastStream: HTTP2StreamID, code: HTTP2ErrorCode)?
@@ -86,6 +93,7 @@ final class HTTP2Endpoint {
     }
 
     var isIdle: Bool { streams.isEmpty && unstarted.isEmpty && events.isEmpty }
+    var hasFailed: Bool { codec.failure != nil }
     var isClosing: Bool { isLost || goAway != nil }
     var takesStreams: Bool { !isClosing && Int32(lastStream) < 1 << 30 }
     var unsentByteCount: Int { streams.values.reduce(0) { $0 + $1.unsentByteCount } }
@@ -158,6 +166,8 @@ final class HTTP2Endpoint {
         case .settings(.settings(let settings)):
             streamsMaximum =
                 settings.last { $0.parameter == .maxConcurrentStreams }?.value ?? streamsMaximum
+        case .ping(let data, let isAnswer) where isAnswer:
+            if isServer { events.append(.ping(data)) } else { isProbing = false }
         case .goAway(let last, let code, _) where !isServer:
             goAway = (last, code)
             while let stream = unstarted.popFirst() { close(stream, .unprocessed) }
@@ -187,9 +197,33 @@ final class HTTP2Endpoint {
 
     // MARK: Sending
 
-    func open(_ headers: HPACKHeaders, isEnd: Bool) -> HTTP2Stream {
+    func announce(streamsMaximum: Int) {
+        let maximum: Int = min(streamsMaximum, Limits.http2StreamsMaximum)
+        guard maximum != announcedMaximum else { return }
+        codec.announce(streamsMaximum: maximum, isFirst: announcedMaximum == nil)
+        announcedMaximum = maximum
+    }
+
+    func probe() {
+        guard !isProbing, !isLost else { return }
+        isProbing = true
+        codec.sendPing(HTTP2PingData(), isAnswer: false)
+    }
+
+    func answerPing(_ data: HTTP2PingData) { codec.sendPing(data, isAnswer: true) }
+
+    /// The request that has waited longest to be sent, with the end of its wait.
+    var oldestUnstarted: (stream: HTTP2Stream, deadline: MonotonicTime, isAtLimit: Bool)? {
+        guard let stream = unstarted.first else { return nil }
+        let isAtLimit: Bool = streamsMaximum.map { streams.count >= $0 } ?? false
+        return (
+            stream, stream.openedAt + (isAtLimit ? Limits.http2LimitWait : Limits.http2ProgramWait), isAtLimit
+        )
+    }
+
+    func open(_ headers: HPACKHeaders, isEnd: Bool, at now: MonotonicTime) -> HTTP2Stream {
         let stream = HTTP2Stream(.rootStream)
-        stream.head = (headers, isEnd)
+        (stream.head, stream.openedAt) = ((headers, isEnd), now)
         unstarted.append(stream)
         return stream
     }
@@ -271,8 +305,10 @@ final class HTTP2Endpoint {
         }
         if streamsMaximum != nil, !isLost { codec.widenConnectionWindow() }
         handleCodecEvents()
-        pipe.write(&codec.output)
+        writeOutput()
     }
+
+    private func writeOutput() { if !isServer || announcedMaximum != nil { pipe.write(&codec.output) } }
 
     // MARK: Ending
 
@@ -310,15 +346,30 @@ final class HTTP2Endpoint {
     }
 
     private func lose() {
-        isLost = true
+        (isLost, isProbing) = (true, false)
         for stream in streams.values.sorted(by: { $0.id < $1.id }) { close(stream, .connectionLost) }
         while let stream = unstarted.popFirst() {
             close(stream, isNotHTTP2 ? .notHTTP2 : .unprocessed)
         }
     }
 
-    func close() {
-        pipe.write(&codec.output)
+    /// Resets the connection without a word.
+    func abandon() {
+        lose()
+        events.removeAll()
+        pipe.reset()
         codec.close()
     }
+
+    func close() {
+        writeOutput()
+        codec.close()
+    }
+}
+
+extension Limits {
+    /// How long a request waits for a stream, if its client has exceeded the program's limit.
+    static let http2LimitWait: MonotonicTime.Duration = .seconds(10)
+    /// How long a request waits for a program that hasn't sent its settings, or that doesn't read.
+    static let http2ProgramWait: MonotonicTime.Duration = .seconds(60)
 }

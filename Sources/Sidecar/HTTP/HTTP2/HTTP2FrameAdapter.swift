@@ -1,10 +1,11 @@
-// Works around the cases in which SwiftNIO is stricter than common HTTP/2 peers. The adapter reads only frame headers.
+// Works around the cases in which SwiftNIO doesn't suit a proxy, or is stricter than common HTTP/2 peers. The adapter reads only frame headers.
 //
 //   - SwiftNIO opens at most 100 streams if a server sets no limit. The adapter adds a higher default to the first SETTINGS frame.
 //   - SwiftNIO applies its own limits only after the peer acknowledges them. The adapter inserts that acknowledgement early.
 //   - SwiftNIO can't send headers that exceed one frame. The adapter raises SwiftNIO's frame size, and splits the headers itself.
 //   - gRPC resets calls that it never started, which SwiftNIO treats as a connection error. The adapter drops those resets.
 //   - gRPC may send a status twice, which is also a connection error. The adapter moves the duplicate to an ignored stream.
+//   - SwiftNIO answers pings itself. The adapter marks a client's pings as answers, which SwiftNIO only passes on.
 
 import NIOCore
 import Primitives
@@ -14,6 +15,7 @@ struct HTTP2FrameAdapter {
         case headers = 1
         case reset = 3
         case settings = 4
+        case ping = 6
         case goAway = 7
         case continuation = 9
     }
@@ -22,7 +24,7 @@ struct HTTP2FrameAdapter {
     static let payloadBytesMaximum: Int = 16_384
 
     private static let headerBytes: Int = 9
-    private static let acknowledgement: UInt8 = 1
+    static let acknowledgement: UInt8 = 1
     private static let endStream: UInt8 = 1
     private static let endHeaders: UInt8 = 4
 
@@ -34,7 +36,6 @@ struct HTTP2FrameAdapter {
     /// The bytes to insert after the current payload.
     private var suffix: ByteBuffer?
     private var hasSettings: Bool = false
-    private var hasAcknowledgement: Bool = false
     private var lastStream: UInt32 = 0
     /// The streams that a server has ended recently, in two generations.
     private var ended: (new: Set<UInt32>, old: Set<UInt32>) = ([], [])
@@ -95,12 +96,15 @@ struct HTTP2FrameAdapter {
     private mutating func startFrame(
         _ word: UInt32, flags: UInt8, stream: UInt32, in output: inout ByteBuffer
     ) {
+        var flags: UInt8 = flags
         (remaining, isDropping) = (Int(word >> 8), false)
         switch Kind(rawValue: UInt8(truncatingIfNeeded: word)) {
         case .headers: lastStream = max(lastStream, stream)
         case .reset: isDropping = isServer && stream > lastStream
-        case .settings where flags & Self.acknowledgement != 0:
-            (isDropping, hasAcknowledgement) = (!hasAcknowledgement, true)
+        case .ping where isServer:
+            (isDropping, flags) = (flags & Self.acknowledgement != 0, Self.acknowledgement)
+        // SwiftNIO has had the acknowledgement of its own settings, and doesn't know of later ones.
+        case .settings where flags & Self.acknowledgement != 0: isDropping = true
         case .settings where remaining <= Self.payloadBytesMaximum:
             // The last value of a setting wins. 3 is MAX_CONCURRENT_STREAMS, and 5 is MAX_FRAME_SIZE.
             Self.writeHeader(

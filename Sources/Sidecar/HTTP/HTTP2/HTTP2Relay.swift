@@ -1,4 +1,7 @@
 // Relays HTTP/2 stream for stream. At the callee it checks each request, and at the caller it chooses an instance for each.
+//
+// The caller gets no SETTINGS before the program has sent its own, and then gets the program's stream limit. A client therefore
+// sees a missing or full server as it would without mesh, and waits or opens another connection.
 
 import NIOCore
 import NIOHPACK
@@ -16,7 +19,16 @@ final class HTTP2Relay: HTTPRelay {
     private var now = MonotonicTime(nanoseconds: 0)
 
     /// Set if the program doesn't speak HTTP/2. Requests get an error response until this time.
-    private(set) var deadline: MonotonicTime?
+    private var wrongVersionUntil: MonotonicTime?
+    private var pings = HTTP2Pings()
+    private var restartCount: Int = 0
+
+    var deadline: MonotonicTime? {
+        pool.upstreams.reduce(wrongVersionUntil) { .earlier($0, $1.endpoint?.oldestUnstarted?.deadline) }
+    }
+
+    private static let wrongVersion: LocalResponse = .badResponse(
+        "it isn't HTTP/2; if the program uses another protocol, serve the port as tcp")
 
     /// How often a request moves before any byte of it is sent.
     private static let movesMaximum: Int = 3
@@ -25,6 +37,7 @@ final class HTTP2Relay: HTTPRelay {
         self.pool = pool
         self.inspection = inspection
         caller = HTTP2Endpoint(.server, pipe: pool.caller)
+        pool.isMultiplexed = true
     }
 
     var heldByteCount: Int {
@@ -43,14 +56,20 @@ final class HTTP2Relay: HTTPRelay {
         repeat {
             for upstream in pool.upstreams {
                 while let event = endpoint(of: upstream).nextEvent() { handleResponse(event) }
-                if inspection != nil, upstream.endpoint?.isNotHTTP2 == true { deadline = now + .seconds(10) }
+                if inspection != nil, upstream.endpoint?.isNotHTTP2 == true {
+                    wrongVersionUntil = now + .seconds(10)
+                }
                 if pool.isStranded(upstream) { repeatRequests(on: upstream) }
             }
             while let event = caller.nextEvent() { handleRequest(event) }
-            caller.sendQueued()
             for upstream in pool.upstreams { upstream.endpoint?.sendQueued() }
+            for upstream in pool.upstreams { expireRequests(on: upstream) }
+            caller.sendQueued()
+            announceLimit()
             for upstream in pool.upstreams { upstream.endpoint?.flush() }
             pool.closeUnused()
+            guard caller.announcedMaximum != nil || findsProgram() else { return endWithoutProgram() }
+            pings.answer(to: caller, pool)
             if !takesRequests { caller.refuseNewStreams(including: declined) }
             while let stream = declined.popLast() { caller.reset(stream, .refusedStream) }
             caller.flush()
@@ -60,20 +79,72 @@ final class HTTP2Relay: HTTPRelay {
         return false
     }
 
+    // MARK: The program's presence
+
+    private func announceLimit() {
+        let limit: Int? = pool.upstreams.reduce(nil) { least, upstream in
+            upstream.endpoint?.streamsMaximum.map { min($0, least ?? $0) } ?? least
+        }
+        // A client has to be able to read mesh's own errors.
+        let hasError: Bool = caller.announcedMaximum == nil && (wrongVersionUntil != nil || caller.hasFailed)
+        if let limit = limit ?? (hasError ? Limits.http2StreamsMaximum : nil) {
+            caller.announce(streamsMaximum: limit)
+        }
+    }
+
+    /// Tries another instance if the first has left before it spoke.
+    private func findsProgram() -> Bool {
+        guard declined.isEmpty else { return false }
+        guard pool.upstreams.isEmpty else { return true }
+        guard pool.route != nil, !pool.isExpired, restartCount < Self.movesMaximum else { return false }
+        restartCount += 1
+        endpoint(of: pool.restart()).flush()
+        return true
+    }
+
+    /// Ends a connection whose program has never spoken, in the way that the program's own port would.
+    private func endWithoutProgram() -> Bool {
+        for stream in caller.streams.values { if let call = stream.call.take() { detach(call) } }
+        caller.abandon()
+        return false
+    }
+
+    private func expireRequests(on upstream: Upstream) {
+        while let (stream, deadline, isAtLimit) = upstream.endpoint?.oldestUnstarted, deadline <= now,
+            let call = stream.call
+        {
+            let reason: String =
+                isAtLimit
+                ? "the program's limit of \(upstream.endpoint?.streamsMaximum ?? 0) streams stayed reached for "
+                    + "\(Limits.http2LimitWait.milliseconds / 1_000) s"
+                : "the program didn't take the request within \(Limits.http2ProgramWait.milliseconds / 1_000) s"
+            pool.reportExpiry(of: RequestEvent.text(call.method, call.target), reason)
+            if caller.announcedMaximum == nil { caller.announce(streamsMaximum: Limits.http2StreamsMaximum) }
+            fail(call, .expired(reason))
+        }
+    }
+
     // MARK: Requests
 
     private var takesRequests: Bool {
         guard inspection != nil else { return !pool.isExpired }
-        return deadline.map { now < $0 } ?? (pool.upstreams.first?.endpoint?.takesStreams == true)
+        return wrongVersionUntil.map { now < $0 } ?? (pool.upstreams.first?.endpoint?.takesStreams == true)
     }
 
     private func handleRequest(_ event: HTTP2Endpoint.Event) {
         switch event {
-        case .invalid: inspection?.report(.counted(rule: RequestDecision.noRule, .invalid, latency: nil))
+        case .ping(let data): pings.receive(data, from: caller, pool, at: now)
+        case .invalid:
+            inspection?.report(
+                RequestEvent(.failure("invalid request: it breaks the rules of HTTP/2"), of: "", []))
+            inspection?.report(.counted(rule: RequestDecision.noRule, .invalid, latency: nil))
         case .headers(let stream, let fields, let isEnd):
             guard let call = stream.call else { return start(stream, fields, isEnd: isEnd) }
             guard inspection != nil else { return forward(ByteBuffer(), ending: .trailers(fields), of: call) }
             guard fields.count <= Limits.requestFieldsMaximum else { return fail(call, .oversized) }
+            guard !fields.hasReplacedBytes else {
+                return fail(call, .malformed(HPACKHeaders.replacedBytesProblem))
+            }
             forward(ByteBuffer(), ending: .trailers(fields.forwarded(from: nil)), of: call)
         case .data(let stream, let bytes, let isEnd):
             if let call = stream.call { forward(bytes, ending: isEnd ? .plain : nil, of: call) }
@@ -93,7 +164,9 @@ final class HTTP2Relay: HTTPRelay {
             call.replay = request
             return send(request, of: call)
         }
-        guard call.isValid else { return fail(call, .malformed) }
+        if let problem = call.problem ?? (fields.hasReplacedBytes ? HPACKHeaders.replacedBytesProblem : nil) {
+            return fail(call, .malformed(problem))
+        }
         guard fields.count <= Limits.requestFieldsMaximum else { return fail(call, .oversized) }
         switch inspection.grant.decide(call.method, call.target) {
         case .refused(let refusal): refuse(call, refusal, inspection)
@@ -109,12 +182,11 @@ final class HTTP2Relay: HTTPRelay {
     }
 
     private func send(_ request: HTTP2Call.Replay, of call: HTTP2Call, insteadOf failed: Upstream? = nil) {
-        // A server announces the end of an idle connection with GOAWAY, so any request survives it.
-        guard let (upstream, ticket) = pool.choose(insteadOf: failed, isRepeatable: true) else {
-            return deadline == nil ? decline(call) : fail(call, .badResponse)
+        guard let (upstream, ticket) = pool.choose(insteadOf: failed) else {
+            return wrongVersionUntil == nil ? decline(call) : fail(call, Self.wrongVersion)
         }
         let endpoint: HTTP2Endpoint = endpoint(of: upstream)
-        let stream: HTTP2Stream = endpoint.open(request.headers, isEnd: request.isBodiless)
+        let stream: HTTP2Stream = endpoint.open(request.headers, isEnd: request.isBodiless, at: now)
         (call.upstream, call.ticket, call.stream.counterpart) = (upstream, ticket, stream)
         (stream.call, stream.counterpart) = (call, call.stream)
         if failed != nil { endpoint.send(request.body, ending: request.ending, on: stream) }
@@ -142,10 +214,13 @@ final class HTTP2Relay: HTTPRelay {
 
     private func handleResponse(_ event: HTTP2Endpoint.Event) {
         switch event {
-        case .invalid: break
+        case .invalid, .ping: break
         case .headers(let stream, let fields, let isEnd):
             guard let call = stream.call else { return }
-            call.replay = nil
+            (call.replay, pings.heardAt) = (nil, now)
+            guard inspection == nil || !fields.hasReplacedBytes else {
+                return fail(call, .badResponse(HPACKHeaders.replacedBytesProblem))
+            }
             if call.response != nil {
                 caller.send(ByteBuffer(), ending: .trailers(fields), on: call.stream)
             } else {
@@ -159,6 +234,7 @@ final class HTTP2Relay: HTTPRelay {
             if isEnd || !call.isGRPC { noteAnswer(to: call, isEnd: isEnd) }
         case .data(let stream, let bytes, let isEnd):
             guard let call = stream.call else { return }
+            pings.heardAt = now
             caller.send(bytes, ending: isEnd ? .plain : nil, on: call.stream)
             noteAnswer(to: call, isEnd: isEnd)
         case .closed(let stream, let closure):
@@ -197,7 +273,9 @@ final class HTTP2Relay: HTTPRelay {
         switch closure {
         case .unprocessed where call.response == nil: decline(call)
         case .reset(let code): caller.reset(call.stream, code, afterData: true)
-        case .notHTTP2: fail(call, .badResponse)
+        case .notHTTP2:
+            if caller.announcedMaximum == nil { caller.announce(streamsMaximum: Limits.http2StreamsMaximum) }
+            fail(call, Self.wrongVersion)
         case .unprocessed, .connectionLost, .finished:
             if call.isGRPC {
                 fail(call, .unavailable)
@@ -246,6 +324,9 @@ final class HTTP2Relay: HTTPRelay {
     private func fail(_ call: HTTP2Call, _ response: LocalResponse) {
         let stream: HTTP2Stream = call.stream
         detach(call)
+        if let failure = response.failure {
+            inspection?.report(RequestEvent(failure, of: call.method, call.target))
+        }
         count(call, response.outcome)
         defer { call.isResponseComplete = true }
         if call.response != nil || call.isResponseComplete {

@@ -9,7 +9,12 @@ enum RequestEvent: Equatable {
 
     init(_ refusal: RequestRefusal, of method: String, _ target: [UInt8], isEnforced: Bool = true) {
         self = .refused(
-            request: "\(method) \(RequestPath.printable(target))", refusal, isEnforced: isEnforced)
+            request: RequestEvent.text(method, target), refusal, isEnforced: isEnforced)
+    }
+
+    /// The request as records show it. An invalid method may be any text, and is left out.
+    static func text(_ method: String, _ target: [UInt8]) -> String {
+        "\(RequestMethod.isValid(method) ? method : "?") \(RequestPath.printable(target))"
     }
 }
 

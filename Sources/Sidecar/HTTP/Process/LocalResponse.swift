@@ -5,25 +5,29 @@ import SidecarProtocol
 /// A response that mesh sends in place of the program.
 enum LocalResponse {
     case refused(RequestRefusal, caller: String)
-    case malformed
+    /// The reasons are fixed texts, which go to the client and into a record.
+    case malformed(String)
     case timeout
     case oversized
-    case badResponse
+    case badResponse(String)
+    /// The request has waited too long for the program.
+    case expired(String)
     /// The connection to the program ended before its response did.
     case unavailable
 
     var outcome: RequestOutcome {
         switch self {
-        case .refused(.noRule, _), .refused(.policy, _): .denied
-        case .unavailable: .aborted
+        case .unavailable, .expired: .aborted
         case .refused(.ambiguousPath, _), .malformed, .timeout, .oversized: .invalid
+        case .refused: .denied
         case .badResponse: .serverError
         }
     }
 
     var content: (status: String, text: String) {
         switch self {
-        case .refused(.noRule, let caller):
+        case .refused(.noRule, let caller), .refused(.noOutsideRule, let caller),
+            .refused(.failure, let caller):
             ("403 Forbidden", "no rule allows this request from \(caller); see mesh why")
         case .refused(.policy, let caller):
             ("403 Forbidden", "the policy does not allow this request from \(caller); see mesh why")
@@ -33,11 +37,8 @@ enum LocalResponse {
                 "400 Bad Request",
                 "the path must start with /, and have no . or .. segment, #, %00, invalid escape, or %2F after ;"
             )
-        case .malformed:
-            (
-                "400 Bad Request",
-                "the request is malformed or ambiguous; this port accepts HTTP/1 and HTTP/2 without TLS"
-            )
+        case .expired(let reason): ("503 Service Unavailable", reason)
+        case .malformed(let reason): ("400 Bad Request", "invalid request: \(reason)")
         case .timeout:
             (
                 "408 Request Timeout",
@@ -48,11 +49,15 @@ enum LocalResponse {
                 "431 Request Header Fields Too Large",
                 "headers and trailers are limited to \(Limits.requestHeadBytesMaximum) bytes and \(Limits.requestFieldsMaximum) fields"
             )
-        case .badResponse:
-            (
-                "502 Bad Gateway",
-                "the program's response is not valid in the request's HTTP version; if it uses another protocol, serve the port as tcp"
-            )
+        case .badResponse(let reason): ("502 Bad Gateway", "invalid response from the program: \(reason)")
+        }
+    }
+
+    /// The record of this response; nil if the rules have caused it, and have their own record, or if the program has left.
+    var failure: RequestRefusal? {
+        switch self {
+        case .refused, .unavailable: nil
+        case .malformed, .timeout, .oversized, .badResponse, .expired: .failure(content.text)
         }
     }
 

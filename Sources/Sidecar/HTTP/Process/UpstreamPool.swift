@@ -1,5 +1,9 @@
 // The connections that carry one caller's requests onwards: at the callee the one to the program, and at the caller one for each
 // instance in use. They are never shared between callers, so they keep the caller's address and end with its connection.
+//
+// An HTTP/1 connection occupies a worker of many servers, also while it is idle. A caller's connection therefore has one upstream,
+// and stays with its instance while that is a fair choice. Only a caller with fewer connections than the callee has instances
+// keeps spare upstreams, so that its requests still take turns.
 
 import Identity
 import Primitives
@@ -8,8 +12,13 @@ import SidecarProtocol
 /// The balancer that all connections to one port of a callee share.
 final class BalancedRoute {
     var balancer: RequestBalancer
+    fileprivate var connectionCount: Int = 0
+    /// The HTTP/1 upstreams beyond the first of each connection.
+    fileprivate var spareCount: Int = 0
 
     init(_ route: RequestRoute) { balancer = RequestBalancer(route) }
+
+    fileprivate var sparesMaximum: Int { connectionCount < balancer.openCount ? balancer.openCount - 1 : 0 }
 }
 
 final class Upstream {
@@ -19,6 +28,8 @@ final class Upstream {
     /// Whether an HTTP/1 request is in progress.
     var isInUse: Bool = false
     fileprivate var requestCount: Int = 0
+    /// The instance at which the balancer counts this upstream.
+    fileprivate var countedLink: LinkID?
     fileprivate var usedAt = MonotonicTime(nanoseconds: 0)
 
     fileprivate init(_ pipe: HTTPPipe) { self.pipe = pipe }
@@ -35,7 +46,9 @@ final class UpstreamPool {
     let caller: HTTPPipe
     /// Nil at the callee.
     let route: BalancedRoute?
-    private(set) var upstreams: [Upstream] = []
+    private(set) var upstreams: [Upstream] = [] { didSet { countSpares() } }
+    /// Set for HTTP/2, whose connections keep an upstream to each instance.
+    var isMultiplexed: Bool = false
     /// When the caller's connection ends, because it has no upstream left.
     private(set) var deadline: MonotonicTime?
 
@@ -43,8 +56,9 @@ final class UpstreamPool {
     /// The upstream of the previous request, or the one that waits for the first request.
     private var latest: Upstream?
     private var wasLastReset: Bool = false
+    private var spareCount: Int = 0
 
-    /// A server may be closing a connection that has been idle for this long.
+    /// A spare upstream ends after this much idle time. The client doesn't know its age, and so can't avoid the server's timeout.
     private static let staleAge: MonotonicTime.Duration = .seconds(1)
     /// How long the caller's connection outlasts an upstream that the program has closed, and one whose instance has left.
     private static let closedTimeout: MonotonicTime.Duration = .seconds(2)
@@ -56,16 +70,34 @@ final class UpstreamPool {
         self.worker = worker
         latest = program.map(Upstream.init)
         upstreams = latest.map { [$0] } ?? []
+        route?.connectionCount += 1
+    }
+
+    private func countSpares() {
+        let count: Int = isMultiplexed ? 0 : max(0, upstreams.count - 1)
+        route?.spareCount += count - spareCount
+        spareCount = count
+    }
+
+    private func count(_ upstream: Upstream, at link: LinkID?) {
+        guard upstream.countedLink != link else { return }
+        route?.balancer.moveConnection(from: upstream.countedLink, to: link)
+        upstream.countedLink = link
     }
 
     /// Connects before the first request, so that the program's refusals and timeouts apply as they do without balancing.
-    func start() {
-        if latest == nil { latest = open(preferring: route?.balancer.choose(at: worker.now)) }
+    func start() { if latest == nil { _ = restart() } }
+
+    func restart() -> Upstream {
+        let upstream: Upstream = open(preferring: route?.balancer.choose(for: .newConnection, at: worker.now))
+        latest = upstream
+        return upstream
     }
 
     private func open(preferring link: LinkID?) -> Upstream {
         let upstream = Upstream(worker.openUpstream(for: caller, preferred: link))
         upstreams.append(upstream)
+        count(upstream, at: link)
         deadline = nil
         return upstream
     }
@@ -73,11 +105,7 @@ final class UpstreamPool {
     // MARK: Requests
 
     /// Returns the upstream for a request; nil if the program's connection takes no more requests.
-    ///
-    /// - Parameter isRepeatable: whether the request survives a server that is just closing the connection.
-    func choose(insteadOf failed: Upstream? = nil, isRepeatable: Bool) -> (
-        upstream: Upstream, ticket: RequestBalancer.Ticket?
-    )? {
+    func choose(insteadOf failed: Upstream? = nil) -> (upstream: Upstream, ticket: RequestBalancer.Ticket?)? {
         guard let route else { return upstreams.first(where: \.takesRequests).map { ($0, nil) } }
         let now: MonotonicTime = worker.now
         var (link, found): (LinkID?, Upstream?)
@@ -86,25 +114,38 @@ final class UpstreamPool {
         {
             found = latest
         } else {
-            link = route.balancer.choose(avoiding: failed?.pipe.link, at: now)
+            if spareCount > 0 { closeUnused() }
+            let mayAdd: Bool = isMultiplexed || route.spareCount < route.sparesMaximum
+            let need: RequestBalancer.Need =
+                mayAdd
+                ? .request
+                : .requestNear(
+                    upstreams.compactMap { isUsable($0) ? $0.pipe.link : nil },
+                    connections: route.connectionCount)
+            link = route.balancer.choose(for: need, avoiding: failed?.pipe.link, at: now)
             found = upstreams.last { (link == nil || $0.pipe.link == link) && isUsable($0) }
-        }
-        // A client avoids its server's idle timeout only on the connection that it has used last.
-        if let stale = found, !isRepeatable, link != nil, stale !== latest,
-            now - stale.usedAt >= Self.staleAge
-        {
-            remove(stale)
-            found = nil
+            if found == nil, !mayAdd, let oldest = upstreams.min(by: { $0.usedAt < $1.usedAt }) {
+                remove(oldest)
+            }
         }
         let upstream: Upstream = found ?? open(preferring: link)
+        count(upstream, at: upstream.pipe.link)
         upstream.requestCount += 1
         upstream.usedAt = now
         latest = upstream
         return (upstream, route.balancer.start(on: upstream.pipe.link, at: now))
     }
 
+    /// The upstream that represents the program while no request is in progress.
+    var current: Upstream? { upstreams.first { $0 === latest } ?? upstreams.last }
+
     func settle(_ ticket: inout RequestBalancer.Ticket?, _ result: RequestBalancer.Result) {
         if let ticket = ticket.take() { route?.balancer.finish(ticket, result, at: worker.now) }
+    }
+
+    /// - Parameter request: as records show it.
+    func reportExpiry(of request: String, _ reason: String) {
+        worker.send(.expired(connection: route == nil ? nil : caller.id, request: request, reason: reason))
     }
 
     func countRetry() { worker.retries += 1 }
@@ -136,7 +177,7 @@ final class UpstreamPool {
     /// Closes the idle upstreams that get no more requests. An instance that is being replaced waits for this.
     func closeUnused() {
         for upstream in upstreams where upstream.isIdle {
-            if !isUsable(upstream)
+            if !isUsable(upstream) || isSurplus(upstream)
                 || upstreams.last(where: { $0.pipe.link == upstream.pipe.link }) !== upstream
             {
                 remove(upstream)
@@ -144,7 +185,18 @@ final class UpstreamPool {
         }
     }
 
+    private func isSurplus(_ upstream: Upstream) -> Bool {
+        guard spareCount > 0, upstream !== latest, let route else { return false }
+        return worker.now - upstream.usedAt >= Self.staleAge || route.spareCount > route.sparesMaximum
+    }
+
+    /// When `closeUnused` has a spare upstream to close.
+    var spareDeadline: MonotonicTime? {
+        spareCount == 0 ? nil : upstreams.compactMap { $0 === latest ? nil : $0.usedAt + Self.staleAge }.min()
+    }
+
     func remove(_ upstream: Upstream) {
+        count(upstream, at: nil)
         upstreams.removeAll { $0 === upstream }
         wasLastReset = upstream.pipe.isReset
         upstream.endpoint.take()?.close()
@@ -174,6 +226,7 @@ final class UpstreamPool {
             remove(upstream)
         }
         caller.close()
+        route?.connectionCount -= 1
         if route != nil { worker.send(.released(caller.id)) }
     }
 }

@@ -71,7 +71,7 @@ struct HTTP1BalancerTests {
         #expect(harness.ended == [2] && harness.instances[4] == 0 && harness.takeText(of: 4) == Self.post)
     }
 
-    @Test("a POST avoids a connection that has been idle for longer than its client knows")
+    @Test("a spare connection ends after a second, because its client cannot avoid its idle timeout")
     func staleConnection() {
         let harness = WorkerHarness(instances: [1, 2])
         for stream in [2, 4, 6] as [UInt32] {
@@ -79,7 +79,31 @@ struct HTTP1BalancerTests {
             harness.write(Self.ok.utf8, on: stream)
             harness.wait(seconds: 1)
         }
-        #expect(harness.instances == [2: 1, 4: 2, 6: 1] && harness.ended == [2])
+        #expect(harness.instances == [2: 1, 4: 2, 6: 1] && harness.ended == [2, 4])
+    }
+
+    @Test(
+        "many connections hold one upstream each, evenly spread, and a single busy one still visits every instance"
+    )
+    func connectionCount() {
+        let harness = WorkerHarness(instances: [1, 2, 3])
+        let callers: [UInt32] = (0..<18).map { 2 * $0 + 1 }
+        for caller in callers.dropFirst() { harness.command(.balance(caller, route: 1)) }
+        func exchange(on caller: UInt32) -> UInt64? {
+            harness.write(Self.get.utf8, on: caller)
+            guard let upstream = harness.output.keys.first(where: { $0 % 2 == 0 }) else { return nil }
+            harness.write(Self.ok.utf8, on: upstream)
+            harness.output = [:]
+            return harness.instances[upstream]
+        }
+        for _ in 0..<50 { for caller in callers { _ = exchange(on: caller) } }
+        #expect(
+            harness.instances.count == 18
+                && [1, 2, 3].allSatisfy { link in harness.instances.count { $1 == link } == 6 })
+        #expect(Set((0..<600).map { _ in exchange(on: 1) }) == [1, 2, 3])
+        #expect(harness.instances.count - harness.ended.count == 18 && harness.ended.count < 10)
+        for caller in callers.dropFirst() { harness.deliver(.reset(caller, .workloadReset)) }
+        #expect(harness.finish())
     }
 
     @Test("the program's idle timeout still ends the caller's connection")

@@ -15,13 +15,15 @@ private final class Peer {
     private(set) var bodies: [HTTP2StreamID: Int] = [:]
     private(set) var resets: [HTTP2StreamID: HTTP2ErrorCode] = [:]
     private(set) var written: [UInt8] = []
+    /// The stream limits that the other end has announced, and the pings or their answers that have arrived.
+    private(set) var limits: [Int] = []
+    private(set) var pings: [HTTP2PingData] = []
     private let harness: WorkerHarness
     private let id: UInt32
 
-    init(_ harness: WorkerHarness, _ id: UInt32) {
+    init(_ harness: WorkerHarness, _ id: UInt32, limit: Int? = nil) {
         (self.harness, self.id, codec) = (harness, id, HTTP2Codec(id == 1 ? .client : .server))
-        exchange()
-        codec.widenConnectionWindow()
+        if let limit { codec.announce(streamsMaximum: limit, isFirst: true) }
         exchange()
     }
 
@@ -34,8 +36,18 @@ private final class Peer {
             harness.write(codec.output.readableBytesView, on: id)
             codec.output.clear()
         } while harness.output[id] != nil
+        let isFirst = limits.isEmpty
+        defer {
+            if isFirst, !limits.isEmpty {
+                codec.widenConnectionWindow()
+                exchange()
+            }
+        }
         for case .received(let frame) in codec.events {
             switch frame.payload {
+            case .settings(.settings(let settings)):
+                limits += settings.last { $0.parameter == .maxConcurrentStreams }.map { [$0.value] } ?? []
+            case .ping(let data, _): pings.append(data)
             case .headers(let content): fields[frame.streamID, default: [:]].add(contentsOf: content.headers)
             case .data(let content): bodies[frame.streamID, default: 0] += content.data.readableBytes
             case .rstStream(let code): resets[frame.streamID] = code
@@ -53,6 +65,7 @@ private final class Peer {
     }
 
     func call(_ path: String, authority: String = "h", bytes: Int = 5, on stream: HTTP2StreamID) {
+        if limits.isEmpty { exchange() }
         let headers: HPACKHeaders = [
             ":method": "POST", ":scheme": "http", ":path": path, ":authority": authority,
             "content-type": "application/grpc",
@@ -111,6 +124,70 @@ struct HTTP2RelayTests {
         client.call(path, on: 3)
         server.exchange()
         #expect(server.fields[1]?[":path"] == [path])
+    }
+
+    @Test(
+        "a client gets no settings before the program has sent its own, and then the program's limit",
+        arguments: [2, 3] as [UInt32])
+    func limit(upstream: UInt32) {
+        let harness = upstream == 2 ? WorkerHarness(instances: [1]) : WorkerHarness(rules: ["POST /*"])
+        let client = Peer(harness, 1)
+        #expect(client.limits == [])
+        let server = Peer(harness, upstream, limit: 250)
+        client.exchange()
+        server.codec.announce(streamsMaximum: 7, isFirst: false)
+        server.exchange()
+        client.exchange()
+        #expect(client.limits == [250, 7] && harness.finish())
+    }
+
+    @Test("a client whose program never speaks is reset without settings", arguments: [2, 3] as [UInt32])
+    func missingProgram(upstream: UInt32) {
+        let harness = upstream == 2 ? WorkerHarness(instances: [1]) : WorkerHarness(rules: ["POST /*"])
+        let client = Peer(harness, 1)
+        harness.deliver(.reset(upstream, .workloadRefused))
+        client.exchange()
+        #expect(client.limits == [] && harness.resets.contains(1) && harness.finish())
+    }
+
+    @Test(
+        "a request beyond the program's limit ends at its deadline, with a report",
+        arguments: [2, 3] as [UInt32])
+    func deadline(upstream: UInt32) {
+        let harness = upstream == 2 ? WorkerHarness(instances: [1]) : WorkerHarness(rules: ["POST /*"])
+        let client = Peer(harness, 1)
+        for stream in [1, 3] as [HTTP2StreamID] { client.call("/a", on: stream) }
+        let server = Peer(harness, upstream, limit: 1)
+        harness.wait(seconds: 9)
+        #expect(client.status(of: 3) == nil)
+        harness.wait(seconds: 1)
+        #expect(client.status(of: 3) == "14" && client.status(of: 1) == nil && server.fields.count == 1)
+        #expect(harness.reports.count { if case .expired(_, "POST /a", _) = $0 { true } else { false } } == 1)
+    }
+
+    @Test("a ping is answered only by a program that is alive", arguments: [2, 3] as [UInt32])
+    func pings(upstream: UInt32) {
+        let harness = upstream == 2 ? WorkerHarness(instances: [1]) : WorkerHarness(rules: ["POST /*"])
+        let (client, server) = (Peer(harness, 1), Peer(harness, upstream))
+        func ping(_ number: UInt64) {
+            client.codec.sendPing(HTTP2PingData(withInteger: number), isAnswer: false)
+            client.exchange()
+            server.exchange()
+        }
+        client.call("/watch", on: 1)
+        server.exchange()
+        server.send([":status": "200"], on: 1)
+        ping(1)
+        #expect(
+            client.pings.map(\.integer) == [1] && server.pings == [],
+            "recent data shows that the program is alive")
+        harness.wait(seconds: 1)
+        ping(2)
+        #expect(client.pings.count == 1 && server.pings.count == 1)
+        server.codec.sendPing(server.pings[0], isAnswer: true)
+        server.exchange()
+        client.exchange()
+        #expect(client.pings.map(\.integer) == [1, 2])
     }
 
     @Test("a stalled stream is held back at its sender, and the others continue")

@@ -67,7 +67,9 @@ struct HTTPExchangeTests {
                 == "POST /ok/1 HTTP/1.1|Transfer-Encoding: chunked|Mesh-Caller: a/b|Empty: ||1|x|0|Sum: 1||")
     }
 
-    @Test("every method of the rules passes the parser", arguments: RequestRule.methods)
+    @Test(
+        "every method in capital letters passes the parser",
+        arguments: RequestMethod.common.union(["LIST", "X_1"]))
     func methods(_ method: String) {
         let exchange = HTTPExchange(RequestGrant(caller: "a/b", rules: nil))
         exchange.ask("\(method) /../é HTTP/1.1||")
@@ -94,6 +96,10 @@ struct HTTPExchangeTests {
             "HTTP/1.1 200|Transfer-Encoding: chunked||1;a|x|0|Sum: 1||",
             "HTTP/1.1 200 OK\nContent-Length: 1\n\nx",
             "HTTP/1.1 200 OK|Folded: a| b|Content-Length: 0||",
+            "HTTP/1.1  200 OK|Content-Length: 1|content-length: 1, 1||x",
+            "HTTP/1.1 200 OK|Origin : *|: a|a b: c|é: d|no colon|Content-Length: 0||",
+            "HTTP/1.1 204 None|Transfer-Encoding: chunked||0||",
+            "HTTP/1.1 204 None|Transfer-Encoding: chunked||",
         ], [1, .max])
     func responses(_ response: String, step: Int) {
         let exchange = HTTPExchange()
@@ -104,6 +110,37 @@ struct HTTPExchangeTests {
         #expect(
             exchange.returned == response + response && exchange.callerEnding == nil
                 && exchange.events.count == 2)
+    }
+
+    @Test(
+        "a response whose end is ambiguous becomes a 502, with a record of the reason",
+        arguments: [
+            "Content-Length: 1|Content-Length: 2", "Content-Length : 1", "Content-Length: 1| 2",
+            "Content-Length: x",
+        ],
+        [1, .max])
+    func ambiguousResponse(_ fields: String, step: Int) {
+        let exchange = HTTPExchange()
+        exchange.ask(Self.get)
+        exchange.answer("HTTP/1.1 200 OK|\(fields)||x", step: step)
+        #expect(exchange.statuses == ["502"])
+        guard case .refused("GET /ok/1", .failure(let reason), true)? = exchange.events.first else {
+            Issue.record("no record: \(exchange.events)")
+            return
+        }
+        #expect(reason.contains("Content-Length") && exchange.returned.contains(reason))
+    }
+
+    @Test(
+        "the client learns that mesh closes the connection after a body that the program may ignore",
+        arguments: ["GET", "FOO"])
+    func announcedClose(_ method: String) {
+        let exchange = HTTPExchange(RequestGrant(caller: "a/b", rules: nil))
+        exchange.ask("\(method) / HTTP/1.1|Content-Length: 1||x")
+        exchange.answer(Self.ok, step: 3)
+        #expect(
+            exchange.returned == "HTTP/1.1 200 Fine|Connection: close|content-length: 2||hi"
+                && exchange.isClosed)
     }
 
     @Test(
@@ -119,6 +156,10 @@ struct HTTPExchangeTests {
         let exchange = HTTPExchange()
         exchange.ask("POST /ok/1 HTTP/1.1|\(fields)||" + Self.get)
         #expect(exchange.statuses == ["400"] && exchange.forwarded == "" && exchange.isClosed)
+        #expect(
+            exchange.events.contains {
+                if case .refused("POST /ok/1", .failure, true) = $0 { true } else { false }
+            })
     }
 
     @Test("a high byte after the target is refused", arguments: ["GET /ok/1|é", "GET /ok/1 é"], [1, .max])

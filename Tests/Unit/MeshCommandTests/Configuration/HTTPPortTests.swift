@@ -47,12 +47,26 @@ struct HTTPPortTests {
         #expect(service.accepts == configuration.accepts && service.httpProgramPorts == [8080])
     }
 
+    @Test("balancing by connection has one meaning in all forms, and earlier releases must decline it")
+    func balancing() throws {
+        let configuration = try compile("serves: [{port: 80, protocol: http, balance: connection}]")
+        #expect(configuration.balancesByConnection(web) && configuration.needsWideSyntax)
+        #expect(try compile("serves: ['80/http,balance=connection']") == configuration)
+        #expect(try compile(file: YAMLText.file(configuration)) == configuration)
+        #expect(try WorkloadConfiguration(canonical: configuration.encoded()) == configuration)
+        #expect(try compile("serves: ['80/http,balance=request']") == compile("serves: [80/http]"))
+        for (rule, isWide) in [("GET /a/*", false), ("GET /*/a", true), ("LIST /a", true)] {
+            #expect(try compile(Self.serves, "accepts: ['client=\(rule)']").needsWideSyntax == isWide)
+        }
+    }
+
     @Test(
         "a mistake is refused with its cause, and never widens access",
         arguments: [
             ("requests: []", "empty"), ("requests: ", "requests"), ("request: ['GET /']", "no key"),
             ("requests: [/items]", "one method and one path"), ("requests: ['GTE /']", "unsupported method"),
-            ("requests: ['GET /a*']", "wildcard"), ("requests: ['GET /*/b']", "wildcard"),
+            ("requests: ['GET /a*']", "wildcard"), ("requests: ['GET /a*/b']", "wildcard"),
+            ("requests: ['GET /*/%2A']", "wildcard"),
             ("requests: ['GET /{id}']", "wildcard"),
             ("requests: ['GET /a?b']", "query"), ("requests: ['GET /a/../b']", "never match"),
             ("ports: [5432], requests: ['GET /']", "5432 is not declared as http"),
@@ -70,7 +84,8 @@ struct HTTPPortTests {
         "settings that can't be enforced are refused",
         arguments: [
             "accepts: ['client=GET /']", "serves: [80-90/http]", "serves: [any/http]",
-            "serves: [53/udp/http]",
+            "serves: [53/udp/http]", "serves: [{port: 80, balance: connection}]",
+            "serves: [{port: 80, protocol: http, balance: sticky}]",
             "serves: [{port: 80, protocol: https}]", "serves: [80/http]\npublish: ['81:80,proxy=v2']",
             "serves: [80/http]\naccepts: ['client=']",
         ])

@@ -26,6 +26,15 @@ struct RequestRuleTests {
                 "get  /café/*", ["/café/1", "/caf%C3%A9/1", "/caf%c3%a9/1"],
                 ["/cafe/1", "/%63af%C3%A9/1", "/caf%25C3%25A9/1"]
             ),
+            (
+                "GET /orders/*/items", ["/orders/7/items", "/orders/a%20b/items?x", "/orders/*/items"],
+                [
+                    "/orders/items", "/orders//items", "/orders/7/8/items", "/orders/7%2F8/items",
+                    "/orders/7/items/",
+                    "/orders/7\\8/items", "/orders/;x/items", "/orders/%20/items",
+                ]
+            ),
+            ("GET /*/a/*", ["/b/a/", "/b/a/c/d"], ["/a/", "/b/a", "/b/c/a/"]),
             ("* /a%2fb", ["/a%2Fb"], ["/a/b"]), ("GET /*", ["/", "//a"], ["*"]),
         ])
     func matching(_ rule: String, _ allowed: [String], _ denied: [String]) throws {
@@ -108,6 +117,30 @@ struct RequestRuleTests {
             #expect(isDenied(target), "\(target)")
         }
         #expect(inside > 300)
+    }
+
+    @Test("a wildcard segment allows no more, and denies no less, than some server reads as one segment")
+    func wildcardSegments() throws {
+        let rule = try RequestRule(parsing: "GET /a/*/b")
+        let parts = ["/", "x", "x", "b", "%2F", "\\", "%5c", ";", "%3B", "%20", ".", "%2e"]
+        var (numbers, allowed, inside) = (SeededNumbers(state: 103), 0, 0)
+        for _ in 0..<10_000 {
+            let target =
+                "/a/" + (0...numbers.below(4)).map { _ in parts[numbers.below(parts.count)] }.joined() + "/b"
+            guard let path = RequestPath(target: Array(target.utf8)) else { continue }
+            let segments = resolved(target, &numbers).filter { !$0.isEmpty }
+            let isInside = segments.count == 3 && segments.last == "b"
+            if rule.allows("GET", path) {
+                allowed += 1
+                #expect(isInside, "\(target)")
+            }
+            guard isInside, let readings = path.looseReadings else { continue }
+            inside += 1
+            #expect(
+                rule.denies("GET", looseReadings: readings, hasHiddenSegments: path.hasHiddenSegments),
+                "\(target)")
+        }
+        #expect(allowed > 1_000 && inside > allowed)
     }
 
     @Test("a damaged rule is refused or survives its own spelling, and a damaged path stays inside its rule")

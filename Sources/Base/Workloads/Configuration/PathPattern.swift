@@ -1,0 +1,42 @@
+/// Matches one reading of a request's path against that reading of a rule's path, in which a segment may be `*`.
+enum PathPattern {
+    static let slash: UInt8 = UInt8(ascii: "/")
+    static let star: UInt8 = UInt8(ascii: "*")
+
+    static func haveSameStars(_ one: [UInt8], _ other: [UInt8]) -> Bool {
+        one.count { $0 == star } == other.count { $0 == star }
+    }
+
+    /// For a rule that allows: a wildcard matches only text that every server takes for exactly one segment.
+    static func matches(_ path: [UInt8], _ pattern: [UInt8], isPrefix: Bool) -> Bool {
+        var rest: ArraySlice<UInt8> = path[...]
+        for byte in pattern {
+            guard byte == star else {
+                guard rest.popFirst() == byte else { return false }
+                continue
+            }
+            let segment: ArraySlice<UInt8> = rest.prefix { $0 != slash }
+            guard RequestPath.isPlainSegment(segment) else { return false }
+            rest = rest.dropFirst(segment.count)
+        }
+        return isPrefix || rest.isEmpty
+    }
+
+    /// For a rule that denies.
+    ///
+    /// - Parameter spansSegments: servers disagree on the path's segments, so a wildcard matches any number of them.
+    static func covers(_ path: [UInt8], _ pattern: [UInt8], isPrefix: Bool, spansSegments: Bool) -> Bool {
+        let segments: [ArraySlice<UInt8>] = path.split(separator: slash)
+        // An element is true if the pattern so far can end after that many segments.
+        var ends: [Bool] = [true] + segments.map { _ in false }
+        for wanted in pattern.split(separator: slash) {
+            guard let first = ends.firstIndex(of: true) else { return false }
+            if wanted == [star], spansSegments {
+                ends = ends.indices.map { $0 >= first }
+            } else {
+                ends = [false] + zip(ends, segments).map { $0 && (wanted == [star] || wanted == $1) }
+            }
+        }
+        return isPrefix ? ends.contains(true) : ends.last == true
+    }
+}

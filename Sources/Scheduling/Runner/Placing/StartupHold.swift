@@ -1,0 +1,38 @@
+// Delays the first start of the domain's servers after a boot. The disk may have been restored from an older backup, and its
+// orders would then admit callers and requests that have since been withdrawn.
+
+import Identity
+import Orders
+import Placement
+import Primitives
+import Workloads
+
+struct StartupHold {
+    /// The instances that the runner found on its disk; nil before the first decision.
+    private var slots: [Slot]?
+    /// When the hold ends; nil afterwards.
+    private(set) var end: MonotonicTime?
+
+    /// A host that can't reach the domain starts with the orders that it has.
+    private static let waitMaximum: MonotonicTime.Duration = .seconds(10)
+
+    mutating func blockedSlots(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime)
+        -> [Slot]
+    {
+        if slots == nil {
+            slots = supervisor.kept.values.filter {
+                $0.placement.scope == .domain && !$0.slot.workload.isOfMesh && !$0.isRunning
+                    && $0.spec.typed.map { $0.isServer || !$0.publish.isEmpty } != false
+            }.map(\.slot)
+            end = slots == [] ? nil : now + StartupHold.waitMaximum
+        }
+        guard let due = end else { return [] }
+        // Orders and heartbeats travel apart, so the orders get a moment after the first heartbeat.
+        if let placing, placing.isSynced(at: now), !placing.placer.hasHeardNobody {
+            end = min(due, placing.placer.others.isEmpty ? now : now + Limits.meetingDuration)
+        }
+        if let due = end, now < due { return slots ?? [] }
+        end = nil
+        return []
+    }
+}

@@ -1,0 +1,203 @@
+// Finds the ends of HTTP/1 responses, which are forwarded as they arrive.
+//
+// Clients accept many heads that llhttp refuses, such as those with a space before a colon. This reader therefore looks only at
+// the status and at the headers that decide the framing, and refuses a response only if clients could disagree on its end.
+
+import Primitives
+
+final class ResponseReader {
+    private enum State { case statusLine, fields, head, sized, chunked, untilClose, failed }
+
+    private(set) var status: Int = 0
+    /// The bytes of the head up to the end of its status line.
+    private(set) var statusLineEnd: Int = 0
+    private(set) var isChunked: Bool = false
+    /// The cause of `.malformed`.
+    private(set) var problem: String = ""
+
+    private var state: State = .statusLine
+    private var headByteCount: Int = 0
+    /// The start of a line that continues in the next input.
+    private var partialLine: [UInt8] = []
+    private var isHTTP11: Bool = false
+    private var length: UInt64?
+    private var hasEncoding: Bool = false
+    private var (saysClose, saysKeepAlive): (Bool, Bool) = (false, false)
+    /// Whether the previous header was one of the framing, which a folded line would continue.
+    private var isAfterFraming: Bool = false
+    private var hasBody: Bool = true
+    private lazy var chunks = HTTPReader(.chunkedBodies)
+
+    private static let version: [UInt8] = Array("HTTP/1.".utf8)
+
+    /// Valid from `.head` until the next response starts.
+    var keepsAlive: Bool {
+        (isHTTP11 || saysKeepAlive) && !saysClose && (!hasBody || isChunked || length != nil && !hasEncoding)
+    }
+
+    /// Some programs send the last chunk of a response that can have no body, and some clients wait for it.
+    var mayHaveLateChunk: Bool { isChunked && (status == 204 || status == 304) }
+
+    /// Declares, after `.head`, that the response has no body regardless of its headers.
+    func skipBody() { hasBody = false }
+
+    /// Consumes input up to the next event. After `.head` it must be called again, even without input. A failure is final.
+    func read(_ input: inout UnsafeRawBufferPointer) -> HTTPReader.Event {
+        switch state {
+        case .failed: return .malformed
+        case .statusLine, .fields: return readHead(&input)
+        case .head:
+            guard hasBody else { return finish() }
+            state = isChunked ? .chunked : hasEncoding || length == nil ? .untilClose : .sized
+            return read(&input)
+        case .sized:
+            let count = Int(min(UInt64(input.count), length ?? 0))
+            length? -= UInt64(count)
+            input = UnsafeRawBufferPointer(rebasing: input[count...])
+            return length == 0 ? finish() : .needsInput
+        case .chunked:
+            let event: HTTPReader.Event = chunks.read(&input)
+            return event == .end
+                ? finish() : event == .needsInput ? event : fail("its chunks are invalid: \(chunks.problem)")
+        case .untilClose:
+            input = UnsafeRawBufferPointer(rebasing: input[input.count...])
+            return .needsInput
+        }
+    }
+
+    private func finish() -> HTTPReader.Event {
+        (state, headByteCount) = (.statusLine, 0)
+        return .end
+    }
+
+    private func fail(_ reason: String) -> HTTPReader.Event {
+        (state, problem, partialLine) = (.failed, reason, [])
+        return .malformed
+    }
+
+    // MARK: The head
+
+    private func readHead(_ input: inout UnsafeRawBufferPointer) -> HTTPReader.Event {
+        while !input.isEmpty {
+            var end: Int = 0
+            while end < input.count, input[end] != 0x0A { end += 1 }
+            let isComplete: Bool = end < input.count
+            let part = UnsafeRawBufferPointer(rebasing: input[..<end])
+            let count: Int = isComplete ? end + 1 : end
+            headByteCount += count
+            guard headByteCount <= Limits.responseHeadBytesMaximum else {
+                return fail("its headers exceed \(Limits.responseHeadBytesMaximum) bytes")
+            }
+            input = UnsafeRawBufferPointer(rebasing: input[count...])
+            let event: HTTPReader.Event
+            if isComplete, partialLine.isEmpty {
+                event = readLine(part)
+            } else {
+                partialLine.append(contentsOf: part)
+                // The first bytes of another protocol may never have a line's end.
+                guard isComplete || state == .statusLine && !mayBeStatusLine else { return .needsInput }
+                event = exchange(&partialLine, with: []).withUnsafeBytes(readLine)
+            }
+            if event != .needsInput { return event }
+        }
+        return .needsInput
+    }
+
+    private var mayBeStatusLine: Bool {
+        partialLine == [0x0D] || Self.version.starts(with: partialLine.prefix(Self.version.count))
+    }
+
+    private func readLine(_ whole: UnsafeRawBufferPointer) -> HTTPReader.Event {
+        let line = UnsafeRawBufferPointer(rebasing: whole.dropLast(whole.last == 0x0D ? 1 : 0))
+        guard state == .fields else { return line.isEmpty ? .needsInput : readStatusLine(line) }
+        guard let first = line.first else {
+            state = .head
+            return .head
+        }
+        if first <= 0x20 {
+            return isAfterFraming
+                ? fail("Content-Length or Transfer-Encoding continues on another line") : .needsInput
+        }
+        isAfterFraming = false
+        guard first | 0x20 == UInt8(ascii: "c") || first | 0x20 == UInt8(ascii: "t"),
+            let colon = line.firstIndex(of: UInt8(ascii: ":"))
+        else { return .needsInput }
+        var nameEnd: Int = colon
+        while line[nameEnd - 1] <= 0x20 { nameEnd -= 1 }
+        return readField(line[..<nameEnd], line[(colon + 1)...], hasSpace: nameEnd < colon)
+    }
+
+    private func readStatusLine(_ line: UnsafeRawBufferPointer) -> HTTPReader.Event {
+        let rest: Slice<UnsafeRawBufferPointer> = line.dropFirst(Self.version.count + 1)
+        let code: Slice<UnsafeRawBufferPointer> = rest.drop { $0 <= 0x20 }.prefix { $0 > 0x20 }
+        guard line.starts(with: Self.version), rest.first ?? 0xFF <= 0x20, code.count == 3,
+            let number = Self.number(code), number >= 100
+        else {
+            return fail(
+                "it has no HTTP/1 status line; if the program uses another protocol, serve the port as tcp")
+        }
+        (state, status, statusLineEnd) = (.fields, Int(number), headByteCount)
+        isHTTP11 = line[Self.version.count] != UInt8(ascii: "0")
+        (length, hasEncoding, isChunked, isAfterFraming) = (nil, false, false, false)
+        (saysClose, saysKeepAlive, hasBody) = (false, false, status >= 200 && status != 204 && status != 304)
+        return .needsInput
+    }
+
+    private func readField(
+        _ name: Slice<UnsafeRawBufferPointer>, _ value: Slice<UnsafeRawBufferPointer>, hasSpace: Bool
+    ) -> HTTPReader.Event {
+        if Self.equals(name, "connection") {
+            Self.forEachToken(in: value) {
+                saysClose = saysClose || Self.equals($0, "close")
+                saysKeepAlive = saysKeepAlive || Self.equals($0, "keep-alive")
+            }
+            return .needsInput
+        }
+        let isLength: Bool = Self.equals(name, "content-length")
+        guard isLength || Self.equals(name, "transfer-encoding") else { return .needsInput }
+        guard !hasSpace else {
+            return fail("Content-Length or Transfer-Encoding has a space before its colon")
+        }
+        isAfterFraming = true
+        var (count, isValid): (Int, Bool) = (0, true)
+        Self.forEachToken(in: value) { token in
+            count += 1
+            if isLength {
+                let number: UInt64? = Self.number(token)
+                isValid = isValid && number != nil && number == length ?? number
+                length = number
+            } else {
+                (hasEncoding, isChunked) = (
+                    hasEncoding || !Self.equals(token, "identity"), Self.equals(token, "chunked")
+                )
+            }
+        }
+        return !isLength || isValid && count > 0 ? .needsInput : fail("its Content-Length isn't one number")
+    }
+
+    private static func forEachToken(
+        in value: Slice<UnsafeRawBufferPointer>, _ body: (Slice<UnsafeRawBufferPointer>) -> Void
+    ) {
+        var start: Int = value.startIndex
+        for index in value.startIndex...value.endIndex
+        where index == value.endIndex || value[index] <= 0x20 || value[index] == UInt8(ascii: ",") {
+            if start < index { body(value[start..<index]) }
+            start = index + 1
+        }
+    }
+
+    private static func number(_ digits: Slice<UnsafeRawBufferPointer>) -> UInt64? {
+        guard digits.count <= 19, digits.allSatisfy({ (0x30...0x39).contains($0) }) else { return nil }
+        return digits.reduce(0) { $0 * 10 + UInt64($1 - 0x30) }
+    }
+
+    /// - Parameter word: in lowercase.
+    private static func equals(_ text: Slice<UnsafeRawBufferPointer>, _ word: StaticString) -> Bool {
+        text.count == word.utf8CodeUnitCount
+            && text.indices.allSatisfy { index in
+                let byte: UInt8 = text[index]
+                return ((0x41...0x5A).contains(byte) ? byte | 0x20 : byte)
+                    == word.utf8Start[index - text.startIndex]
+            }
+    }
+}
