@@ -13,6 +13,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
+import exchanges
 import spellings
 from cases import Case
 from jobs import MODULES, Job
@@ -80,6 +81,9 @@ def main() -> int:
     if job.subject in MODULES:
         for route in job.routes:
             play_all(job, lab, route)
+    elif job.subject == "exchanges":
+        for route in job.routes:
+            attempt(route, "tcp", partial(exchanges.compare, lab, route, job.seed, job.count))
     else:
         site = spellings.BY_POLICY if job.has_policy else spellings.BY_ACCEPTS
         survey = Survey(lab, job.subject, site, spellings.generate(site, job.seed, job.count))

@@ -16,7 +16,7 @@ MODULES = {
     "grpc": ("grpc_calls",),
     "tools": ("h2_tools",),
 }
-SUBJECTS = (*MODULES, *SERVERS)
+SUBJECTS = (*MODULES, "exchanges", *SERVERS)
 ROUTES = tuple(f"{path}-{datapath}" for path in ("same", "publish", "hosts") for datapath in DATAPATHS)
 
 
@@ -33,7 +33,7 @@ class Job:
 
     def arguments(self, route: str, check: str) -> str:
         """The arguments of `run` that repeat one check."""
-        choice = f"--count {self.count} --seed {self.seed}" if self.subject in SERVERS else f"--checks {check}"
+        choice = f"--checks {check}" if self.subject in MODULES else f"--count {self.count} --seed {self.seed}"
         choice += " --policy" * self.has_policy
         return f"{self.subject} --routes {route} {choice}" + " --user" * self.is_user + " --long" * self.is_long
 
@@ -44,6 +44,7 @@ BRIEF = [
     Job("mappings", ["publish-veth"]),
     *(Job("streams", [route]) for route in ("publish-slirp", "same-veth", DIRECT)),
     Job("frames", ["same-veth"]),
+    Job("exchanges", ["same-veth", "publish-slirp"], count=300),
 ]
 LONG = [
     Job("timeouts", ["same-veth"]),
@@ -51,6 +52,7 @@ LONG = [
     *(Job(server, ["same-veth", "publish-slirp"]) for server in SERVERS),
     *(Job(server, ["same-slirp", "publish-veth"], count=3000, has_policy=True) for server in SERVERS),
     *(Job(subject, [route], is_long=True) for subject in ("frames", "grpc", "tools") for route in (DIRECT, *ROUTES)),
+    *(Job("exchanges", [route], count=2000, seed=seed) for seed, route in enumerate(ROUTES)),
     Job("grpc", ["same-slirp"], is_user=True, is_long=True),
     Job("streams", [DIRECT], is_long=True),
     *(Job("streams", [route], is_user, is_long=True) for is_user in (False, True) for route in ROUTES),

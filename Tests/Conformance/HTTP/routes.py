@@ -5,6 +5,7 @@ import itertools
 import json
 import socket
 import subprocess
+import threading
 from pathlib import Path
 
 from board import wait_for
@@ -22,6 +23,7 @@ class Workload:
 
     def __init__(self, lab: Lab, host: str, name: str, words: list[str], config: dict | None) -> None:
         self.name = name
+        self.asking = threading.Lock()
         self.file = lab.directory / f"{name}.yaml"
         if config:
             self.file.write_text(json.dumps({"mesh": 1, "workload": name, "command": words} | config))
@@ -32,8 +34,9 @@ class Workload:
             self.process = subprocess.Popen(lab.command(host, words), stdin=far, stdout=log, stderr=log)
 
     def make_socket(self, command: str) -> socket.socket:
-        self.control.send(command.encode())
-        answer, descriptors, _, _ = socket.recv_fds(self.control, 4096, 1)
+        with self.asking:
+            self.control.send(command.encode())
+            answer, descriptors, _, _ = socket.recv_fds(self.control, 4096, 1)
         if not descriptors:
             raise ConnectionError(f"{self.name}: {command}: {answer.decode() or 'the workload has ended'}")
         return socket.socket(fileno=descriptors[0])
@@ -85,10 +88,11 @@ class Route:
     def connect(self) -> End:
         return End(self.client.make_socket(f"connect {self.host} {self.port}"))
 
-    def stop(self) -> None:
+    def stop(self, is_last: bool = True) -> None:
         self.client.stop()
         self.server.stop()
-        assert wait_for(lambda: not http_processes(), TIMEOUT), "`mesh-sidecar http` outlived its workload"
+        if is_last:
+            assert wait_for(lambda: not http_processes(), TIMEOUT), "`mesh-sidecar http` outlived its workload"
 
 
 def http_processes() -> list[Path]:

@@ -19,10 +19,13 @@ class Scene(Route):
         # Everything that a check has opened, and that has a method `close`.
         self.ends: list = []
         self.beside = ThreadPoolExecutor().submit
-        self.start(self.agent, RULES, protocol)
+        self.start(self.agent, None if protocol == "tcp" else RULES, protocol)
+        self.listen()
+        self.await_service()
+
+    def listen(self) -> None:
         self.listener = self.server.make_socket(f"listen {self.port}")
         self.listener.settimeout(TIMEOUT)
-        self.await_service()
 
     def await_service(self) -> None:
         assert wait_for(self.is_serving, TIMEOUT), "the port doesn't pass requests"
@@ -63,10 +66,10 @@ class Scene(Route):
         while self.ends:
             self.ends.pop().close()
 
-    def stop(self) -> None:
+    def stop(self, is_last: bool = True) -> None:
         self.close_ends()
         self.listener.close()
-        super().stop()
+        super().stop(is_last)
 
 
 def has_data(end: End) -> bool:
