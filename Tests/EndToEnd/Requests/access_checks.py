@@ -77,8 +77,11 @@ def access_slirp(domain):
 
 
 def access_forward(domain):
-    forward = start("forward", f"{domain.other.prefix} mesh forward 18080:shop/api:8080 --as shop/client")
+    """Only a loopback port keeps the workload's identity."""
+    ports = "18080:shop/api:8080 0.0.0.0:18081:shop/api:8080"
+    forward = start("forward", f"{domain.other.prefix} mesh forward {ports} --as shop/client")
     try:
+        published(domain.other, 18081).expect_enforced()
         Way("mesh forward", domain.other.prefix, "http://127.0.0.1:18080", "shop/client").expect_enforced()
     finally:
         forward.terminate()

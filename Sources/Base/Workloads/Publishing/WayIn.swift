@@ -1,4 +1,5 @@
 import Identity
+import Primitives
 
 /// The way on which a connection reaches a workload. It decides whether the client counts as `outside/clients`.
 package enum WayIn: CaseIterable, Sendable {
@@ -14,14 +15,14 @@ package enum WayIn: CaseIterable, Sendable {
     case forwarder
     /// The loopback ports by which a program calls with `--beside`.
     case besidePort
-    /// A port of `mesh forward`, whose clients count as the user.
+    /// A loopback port of `mesh forward`, whose clients count as the user.
     case forwardedPort
 
     /// The way of a connection that a sidecar opens.
     ///
     /// - Parameter line: the published port at which the connection has arrived; nil if the program has made it.
     package init(of configuration: WorkloadConfiguration, to callee: WorkloadName, by line: Publication?) {
-        if configuration.isBeside || line?.isForwarded == true {
+        if configuration.isBeside || line?.isForwarded == true && line?.address?.isLoopback == true {
             self = configuration.isBeside ? .besidePort : .forwardedPort
         } else {
             self.init(from: configuration.workload, to: callee, isMarkedOutside: line != nil)

@@ -127,6 +127,7 @@ struct WayInTests {
         opener.isBeside = row.isBeside
         var line = Publication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
         line.isForwarded = row.isForwarded
+        if row.isForwarded { line.address = IPAddress(v4: 0x7F00_0001) }
         #expect(WayIn(of: opener, to: Self.api, by: row.hasLine ? line : nil) == way)
         for first in Place.allCases {
             for second in Place.allCases {
