@@ -118,9 +118,10 @@ final class HTTP2Codec {
     func flush() { channel.pipeline.syncOperations.flush() }
 
     /// Bypasses SwiftNIO, which after its own GOAWAY takes the data of a stream that crossed it for a connection error.
-    func sendGoAway(lastStream: HTTP2StreamID, _ code: HTTP2ErrorCode) {
-        HTTP2FrameAdapter.writeHeader(.goAway, length: 8, to: &output)
+    func sendGoAway(lastStream: HTTP2StreamID, _ code: HTTP2ErrorCode, reason: ByteBuffer = ByteBuffer()) {
+        HTTP2FrameAdapter.writeHeader(.goAway, length: 8 + reason.readableBytes, to: &output)
         output.writeMultipleIntegers(Int32(lastStream), UInt32(code.networkCode))
+        output.writeImmutableBuffer(reason)
     }
 
     /// Bypasses SwiftNIO, which doesn't see a client's pings as such.

@@ -57,6 +57,8 @@ final class HTTP2Endpoint {
         case invalid
         /// A client asks whether its server is alive.
         case ping(HTTP2PingData)
+        /// A server ends the connection with ENHANCE_YOUR_CALM, and gives this reason.
+        case complaint(ByteBuffer)
     }
 
     private(set) var streams: [HTTP2StreamID: HTTP2Stream] = [:]
@@ -168,7 +170,11 @@ final class HTTP2Endpoint {
                 settings.last { $0.parameter == .maxConcurrentStreams }?.value ?? streamsMaximum
         case .ping(let data, let isAnswer) where isAnswer:
             if isServer { events.append(.ping(data)) } else { isProbing = false }
-        case .goAway(let last, let code, _) where !isServer:
+        case .goAway(let last, let code, let reason) where !isServer:
+            if code == .enhanceYourCalm {
+                events.append(
+                    .complaint(ByteBuffer(bytes: (reason ?? ByteBuffer()).readableBytesView.prefix(256))))
+            }
             goAway = (last, code)
             while let stream = unstarted.popFirst() { close(stream, .unprocessed) }
         default: break
@@ -343,6 +349,13 @@ final class HTTP2Endpoint {
         while ids.contains(last) { last = last == 1 ? .rootStream : last.advanced(by: -2) }
         goAway = (last, .noError)
         codec.sendGoAway(lastStream: last, .noError)
+    }
+
+    /// Passes a server's complaint on. A gRPC client lengthens its keepalive interval when it reads `too_many_pings`.
+    func complain(_ reason: ByteBuffer) {
+        guard !isClosing else { return }
+        goAway = (lastStream, .enhanceYourCalm)
+        codec.sendGoAway(lastStream: lastStream, .enhanceYourCalm, reason: reason)
     }
 
     private func lose() {

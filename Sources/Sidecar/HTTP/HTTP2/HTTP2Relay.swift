@@ -22,9 +22,13 @@ final class HTTP2Relay: HTTPRelay {
     private var wrongVersionUntil: MonotonicTime?
     private var pings = HTTP2Pings()
     private var restartCount: Int = 0
+    /// When a caller's first instance has to have sent its settings, if another instance could take its place.
+    private var settingsDueAt: MonotonicTime?
 
     var deadline: MonotonicTime? {
-        pool.upstreams.reduce(wrongVersionUntil) { .earlier($0, $1.endpoint?.oldestUnstarted?.deadline) }
+        pool.upstreams.reduce(.earlier(wrongVersionUntil, settingsDueAt)) {
+            .earlier($0, $1.endpoint?.oldestUnstarted?.deadline)
+        }
     }
 
     private static let wrongVersion: LocalResponse = .badResponse(
@@ -32,6 +36,7 @@ final class HTTP2Relay: HTTPRelay {
 
     /// How often a request moves before any byte of it is sent.
     private static let movesMaximum: Int = 3
+    private static let settingsWait: MonotonicTime.Duration = .milliseconds(500)
 
     init(_ pool: UpstreamPool, inspection: Inspection?) {
         self.pool = pool
@@ -62,6 +67,7 @@ final class HTTP2Relay: HTTPRelay {
                 if pool.isStranded(upstream) { repeatRequests(on: upstream) }
             }
             while let event = caller.nextEvent() { handleRequest(event) }
+            leaveSilentInstance()
             for upstream in pool.upstreams { upstream.endpoint?.sendQueued() }
             for upstream in pool.upstreams { expireRequests(on: upstream) }
             caller.sendQueued()
@@ -90,6 +96,24 @@ final class HTTP2Relay: HTTPRelay {
         if let limit = limit ?? (hasError ? Limits.http2StreamsMaximum : nil) {
             caller.announce(streamsMaximum: limit)
         }
+    }
+
+    /// A client sends no request before it has the settings, so the balancer wouldn't otherwise learn that an instance hangs.
+    /// The last attempt waits without a limit, because all instances may just be slow.
+    private func leaveSilentInstance() {
+        guard caller.announcedMaximum == nil, restartCount < Self.movesMaximum - 1, let silent = pool.current,
+            silent.endpoint?.streamsMaximum == nil, pool.hasAlternative(to: silent)
+        else {
+            settingsDueAt = nil
+            return
+        }
+        if let due = settingsDueAt, now >= due {
+            (restartCount, settingsDueAt) = (restartCount + 1, nil)
+            _ = endpoint(of: pool.restart(insteadOf: silent))
+            repeatRequests(on: silent)
+            pool.remove(silent)
+        }
+        settingsDueAt = settingsDueAt ?? now + Self.settingsWait
     }
 
     /// Tries another instance if the first has left before it spoke.
@@ -133,6 +157,7 @@ final class HTTP2Relay: HTTPRelay {
 
     private func handleRequest(_ event: HTTP2Endpoint.Event) {
         switch event {
+        case .complaint: break
         case .ping(let data): pings.receive(data, from: caller, pool, at: now)
         case .invalid:
             inspection?.report(
@@ -215,6 +240,7 @@ final class HTTP2Relay: HTTPRelay {
     private func handleResponse(_ event: HTTP2Endpoint.Event) {
         switch event {
         case .invalid, .ping: break
+        case .complaint(let reason): caller.complain(reason)
         case .headers(let stream, let fields, let isEnd):
             guard let call = stream.call else { return }
             (call.replay, pings.heardAt) = (nil, now)

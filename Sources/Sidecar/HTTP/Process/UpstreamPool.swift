@@ -88,8 +88,17 @@ final class UpstreamPool {
     /// Connects before the first request, so that the program's refusals and timeouts apply as they do without balancing.
     func start() { if latest == nil { _ = restart() } }
 
-    func restart() -> Upstream {
-        let upstream: Upstream = open(preferring: route?.balancer.choose(for: .newConnection, at: worker.now))
+    func hasAlternative(to upstream: Upstream) -> Bool {
+        upstream.pipe.isOpened && route?.balancer.hasOpenInstance(besides: upstream.pipe.link) == true
+    }
+
+    /// - Parameter failed: an upstream whose instance hasn't spoken, which counts as a failed request.
+    func restart(insteadOf failed: Upstream? = nil) -> Upstream {
+        var ticket: RequestBalancer.Ticket? = route?.balancer.start(on: failed?.pipe.link, at: worker.now)
+        settle(&ticket, .failed)
+        let link: LinkID? = route?.balancer.choose(
+            for: .newConnection, avoiding: failed?.pipe.link, at: worker.now)
+        let upstream: Upstream = open(preferring: link)
         latest = upstream
         return upstream
     }

@@ -141,6 +141,30 @@ struct HTTP2RelayTests {
         #expect(client.limits == [250, 7] && harness.finish())
     }
 
+    @Test("a new connection leaves an instance that sends no settings", arguments: [false, true])
+    func silentInstance(hasRequest: Bool) {
+        let harness = WorkerHarness(instances: [1, 2])
+        let client = Peer(harness, 1)
+        if hasRequest { client.call("/a", on: 1) }
+        harness.wait(seconds: 1)
+        let server = Peer(harness, 4, limit: 9)
+        client.exchange()
+        if !hasRequest { client.call("/a", on: 1) }
+        server.exchange()
+        #expect(harness.instances.count == 2 && harness.instances[2] != harness.instances[4])
+        #expect(client.limits == [9] && server.fields[1]?[":path"] == ["/a"])
+    }
+
+    @Test("a server's complaint about pings reaches the client", arguments: [2, 3] as [UInt32])
+    func complaint(upstream: UInt32) {
+        let harness = upstream == 2 ? WorkerHarness(instances: [1]) : WorkerHarness(rules: ["POST /*"])
+        let (client, server) = (Peer(harness, 1), Peer(harness, upstream))
+        client.exchange()
+        server.codec.sendGoAway(lastStream: 0, .enhanceYourCalm, reason: ByteBuffer(string: "too_many_pings"))
+        server.exchange()
+        #expect(harness.takeText(of: 1).contains("\u{B}too_many_pings"))
+    }
+
     @Test("a client whose program never speaks is reset without settings", arguments: [2, 3] as [UInt32])
     func missingProgram(upstream: UInt32) {
         let harness = upstream == 2 ? WorkerHarness(instances: [1]) : WorkerHarness(rules: ["POST /*"])
