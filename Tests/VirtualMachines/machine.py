@@ -118,7 +118,7 @@ class Machine:
         # loses its page cache and the new blocks that it hasn't flushed.
         arguments = ("root=/dev/vda ro console=ttyS0 quiet net.ifnames=0 mitigations=off norandmaps cryptomgr.notests "
                      "systemd.hostname=a")
-        has_kvm = os.access("/dev/kvm", os.W_OK)
+        has_kvm = os.access("/dev/kvm", os.W_OK) and os.environ.get("MESH_TEST_KVM") != "0"
         accelerator = ["kvm", "-cpu", "host"] if has_kvm else ["tcg,tb-size=1024", "-cpu", "Westmere"]
         self.process = subprocess.Popen(
             ["qemu-system-x86_64", "-accel", *accelerator, "-m", "3072", "-nodefaults", "-display", "none",
