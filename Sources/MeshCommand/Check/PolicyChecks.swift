@@ -18,7 +18,7 @@ enum PolicyChecks {
                 [PolicyChecks.held(standing.first)] + (standing.count > 1 ? [apart(standing)] : [])
                 + key(paths)
             let ignored: Finding? = try RequestRuleSupport.problem(
-                with: standing.flatMap(\.document.requestRules), paths, instances: instances
+                with: standing.flatMap(\.document.allRules), paths, instances: instances
             ).map {
                 .bad("request rules", $0, fix: RequestRuleSupport.fix)
             }

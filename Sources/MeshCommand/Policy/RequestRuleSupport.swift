@@ -15,8 +15,9 @@ enum RequestRuleSupport {
     {
         guard rules.contains(where: { $0.kind == .requests }) else { return nil }
         let isWide: Bool = rules.contains { $0.requests?.contains(where: \.needsWideSyntax) == true }
+        let needsOrigins: Bool = isWide || restrictsOutsideBehindEntrance(rules)
         let hosts: [String] = try KnownHosts.read(paths).values.filter {
-            !(isWide ? $0.readsWideSyntax : $0.enforcesRequestRules) && !$0.isOwn
+            !(needsOrigins ? $0.readsWideSyntax : $0.enforcesRequestRules) && !$0.isOwn
         }
         .map {
             "host \($0.name)"
@@ -24,13 +25,26 @@ enum RequestRuleSupport {
         let local: [Instance] = if let instances { instances } else { try Instance.all(in: paths) }
         let sidecars: [String] = local.filter {
             (try? $0.status.get()) != nil
-                && $0.report[isWide ? "knows_origins" : "enforces_request_rules"].bool != true
+                && $0.report[needsOrigins ? "knows_origins" : "enforces_request_rules"].bool != true
         }.map { "the sidecar of \($0.workload)" }
         let names: [String] = Set(hosts + sidecars).sorted()
         let lack: String =
             isWide
             ? "can't read a policy with wildcard segments or extension methods"
             : "ignore the policy's request rules"
+                + (needsOrigins ? " for outside/clients at the gateway and at sites" : "")
         return names.isEmpty ? nil : "earlier releases \(lack): \(names.joined(separator: ", "))"
+    }
+
+    /// The build fbf1f80b lets a rule for the gateway or for the sites lift the request rules for outside clients.
+    private static func restrictsOutsideBehindEntrance(_ rules: [PolicyRule]) -> Bool {
+        func allows(_ kind: PolicyRule.Kind, from caller: WorkloadName) -> Bool {
+            rules.contains { rule in
+                rule.action == .allow && rule.kind == kind
+                    && rule.from.patterns.contains { $0.matches(caller) }
+            }
+        }
+        return allows(.requests, from: .outsideClients)
+            && (allows(.flows, from: .gateway) || allows(.flows, from: .sites))
     }
 }

@@ -15,8 +15,8 @@ from world import Host, Unavailable, attempt, run, start
 
 ORIGIN = Path(__file__).resolve().with_name("origin")
 HTTP = {"port": 8080, "protocol": "http"}
-# The commit of 0.3.0, as in Scripts/build-releases.
-RELEASE = "0f5d99b9"
+# The commits of 0.3.0 and of the first build with `http` ports, as in Scripts/build-releases.
+RELEASE, FIRST_HTTP = "0f5d99b9", "fbf1f80b"
 SEPARATE_NUMBERS = itertools.count(10)
 
 
@@ -28,8 +28,9 @@ def prepare(releases):
     for program in ("client", "replica"):
         shutil.copy(ORIGIN.with_name(program), ".")
     Path("journal").touch()
-    if releases and (archive := Path(releases, RELEASE, "bin.tar.xz")).exists():
-        run(f"tar --one-top-level=released -xf '{archive}'")
+    for commit in (RELEASE, FIRST_HTTP):
+        if releases and (archive := Path(releases, commit, "bin.tar.xz")).exists():
+            run(f"tar --one-top-level={commit} -xf '{archive}'")
 
 
 def restricted(*callers, rules=RULES):
@@ -63,12 +64,11 @@ def site(host, name="api.test"):
     return Way(f"the site on {host.name}", "", f"https://{name}", options=options, site_host=host)
 
 
-def released_host(number):
-    """A host of 0.3.0."""
-    if not os.path.exists("released"):
-        raise Unavailable(f"MESH_RELEASES has no {RELEASE}; Scripts/build-releases builds the earlier releases")
+def released_host(number, commit=RELEASE):
+    if not os.path.exists(commit):
+        raise Unavailable(f"MESH_RELEASES has no {commit}; Scripts/build-releases builds the earlier releases")
     host = Host(number)
-    host.prefix += f" PATH={Path.cwd()}/released:/usr/bin:/usr/sbin:/bin:/sbin"
+    host.prefix += f" PATH={Path.cwd()}/{commit}:/usr/bin:/usr/sbin:/bin:/sbin"
     return host
 
 

@@ -1,8 +1,9 @@
-"""A host of 0.3.0 can call a workload with rules, and never runs it."""
+"""A host of an earlier release can call a workload with rules, and skips none of them unnoticed."""
 
 from callers import OUTSIDE, expect_withdrawal
 from clients import BOTH, PORTS, Figures, replicas
-from domain import config, peer, published, restricted, site
+from domain import FIRST_HTTP, HTTP, config, peer, published, released_host, restricted, separate, site
+from policy_checks import policy_file
 from spread_checks import expect_one_instance
 from world import attempt, expect, succeeds, until
 
@@ -62,4 +63,31 @@ def release_refuses_change(domain):
         expect(not runs_on_old(domain, "moving"), "the old host runs the workload again")
 
 
-ALL = [release_calls, release_kept_alive, release_refuses_new, release_refuses_change]
+def release_first_http(_):
+    """The build fbf1f80b knows neither the origin of a flow, nor wildcard segments and `balance`."""
+    def refuses(command):
+        done = attempt(f"{domain.other.prefix} mesh {command}", timeout=300)
+        output = done.stdout + done.stderr
+        return done.returncode != 0 and old.name in output and "upgrade" in output
+
+    old = released_host(8, FIRST_HTTP)
+    edge = {"serves": [], "accepts": [], "calls": ["api:8080"], "publish": ["8070:api:8080"]}
+    with separate(2) as domain:
+        hosts = [domain.home.name]
+        domain.apply(config("api", hosts=hosts, accepts=["edge", *restricted(OUTSIDE)]))
+        domain.apply(config("edge", hosts=hosts, **edge))
+        published(domain.home, 8070).expect_enforced()
+        domain.hosts.append(domain.join(old))
+        until("mesh check to report the forwarder", lambda: refuses("check"), timeout=30)
+        domain.other.run("mesh rm shop/edge")
+        expect(refuses(f"apply {config('edge', hosts=hosts, **edge)}"), "mesh apply accepts the forwarder")
+        rules = [{"from": OUTSIDE, "to": "shop/api", "requests": ["GET /*"]}, {"from": "mesh/*", "to": "*/*"}]
+        file = policy_file(*({"allow": rule} for rule in rules), unmatched="deny")
+        expect(refuses(f"policy apply {file}"), "mesh policy apply accepts the rules")
+        domain.apply(config("plain", hosts=[old.name]))
+        wildcard, sticky = restricted("client", rules=["GET /*/a"]), [HTTP | {"balance": "connection"}]
+        for keys in ({"accepts": wildcard}, {"serves": sticky}):
+            expect(refuses(f"apply {config('plain', hosts=[old.name], **keys)}"), f"mesh apply accepts {keys}")
+
+
+ALL = [release_calls, release_kept_alive, release_refuses_new, release_refuses_change, release_first_http]
