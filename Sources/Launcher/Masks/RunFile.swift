@@ -108,14 +108,18 @@ struct RunStaging {
     }
 
     /// Gives `target` a hard link to the entry of `source`, in place of the entry with the expected inode, or of none.
+    ///
+    /// - Parameter isBeingOpened: the former entry must not leave its directory, or its open would miss `RunGate`.
     func link(
         _ name: [CChar], from source: Int32, to target: Int32, expecting inode: UInt64?,
+        isBeingOpened: Bool = false,
         inspect: (RunFile, [CChar]) -> Void = { _, _ in }
     ) -> Outcome {
         if linkat(source, name, target, name, 0) == 0 { return .linked }
         guard errno == EEXIST, linkat(source, name, AT_FDCWD, path, 0) == 0 else { return .impossible }
         defer { unlink(path) }
         guard let present = RunFile(name, in: target), present.inode == inode else { return .taken }
+        if isBeingOpened { return renameat(AT_FDCWD, path, target, name) == 0 ? .linked : .impossible }
         guard !present.isDirectory, mesh_exchange_entries(AT_FDCWD, path, target, name) == 0,
             let taken = RunFile(path, in: AT_FDCWD)
         else { return .impossible }

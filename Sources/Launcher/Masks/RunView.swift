@@ -103,7 +103,8 @@ final class RunView {
         if directory < 0, store != nil, !isRepairing { return distrust(at: now) }
         if directory < 0 { try makeDirectory(mode: RunFile(host)?.mode ?? 0o755) }
         if isRepairing { store?.restoreMarks() }
-        let (hosts, views) = (try list(host), try list(directory).mapValues(viewNumber))
+        let hosts: [SystemText: UInt64] = try RunDirectory.list(host, called: path)
+        let views: [SystemText: UInt64] = try RunDirectory.list(directory, called: path).mapValues(viewNumber)
         if let store, !isRepairing, !store.hasMarks || hasLostDirectory(hosts, views, host: host) {
             return distrust(at: now)
         }
@@ -387,6 +388,7 @@ final class RunView {
         if let store, let file, !isHidden, !file.isDirectory {
             switch store.staging.link(
                 word, from: host, to: directory, expecting: current.view,
+                isBeingOpened: own.map(isBeingOpened) == true,
                 inspect: { if own == nil { reportLock(on: $0, at: $1, named: name) } })
             {
             case .taken: return nil
@@ -420,7 +422,7 @@ final class RunView {
     private func mirror(_ name: SystemText, mode: mode_t, from host: Int32, isHidden: Bool) {
         let word: [CChar] = name.terminated
         let kind: mode_t = mode & S_IFMT
-        if kind == S_IFLNK { return copyLink(word, from: host) }
+        if kind == S_IFLNK { return RunDirectory.copyLink(word, from: host, to: directory) }
         // The placeholder of a hidden entry stays, with any socket that is mounted there.
         if isHidden, RunFile(word, in: directory)?.isLink == false { return }
         unlinkat(directory, word, 0)
@@ -429,7 +431,7 @@ final class RunView {
             guard isHidden || unlinkat(directory, word, AT_REMOVEDIR) == 0 || errno == ENOENT,
                 mkdirat(directory, word, 0o700) == 0
             else { return }
-            if isHidden { return setMode(mode, of: word) }
+            if isHidden { return RunDirectory.setMode(mode, of: word, in: directory) }
         } else {
             unlinkat(directory, word, AT_REMOVEDIR)
             guard mknodat(directory, word, S_IFREG, 0) == 0 else { return }
@@ -441,20 +443,6 @@ final class RunView {
         let isFollowed: Bool = access == .following && !isHidden && mount != mesh_mount_of_entry(host, ".")
         hostMounts[name] = isFollowed ? mount : nil
         pending.append((name, tree))
-    }
-
-    private func setMode(_ mode: mode_t, of word: [CChar]) {
-        let made: Int32 = openat(directory, word, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
-        guard made >= 0 else { return }
-        fchmod(made, mode & 0o7777)
-        close(made)
-    }
-
-    private func copyLink(_ word: [CChar], from host: Int32) {
-        var target = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)
-        guard readlinkat(host, word, &target, Int(PATH_MAX)) > 0 else { return }
-        if unlinkat(directory, word, 0) < 0 { unlinkat(directory, word, AT_REMOVEDIR) }
-        symlinkat(target, directory, word)
     }
 
     // MARK: In the workload's tree
@@ -490,20 +478,5 @@ final class RunView {
         // Init keeps writing through the mount below.
         mounted = try checked(mesh_open_entry_tree(base, "."), "cannot bind-mount \(path)")
         try MountSetup.attach(mounted, on: base, called: path, isReadOnly: true)
-    }
-
-    // MARK: Entries
-
-    /// The inode numbers are those below any mounts, so no other file system is asked.
-    private func list(_ directory: Int32) throws(LaunchFailure) -> [SystemText: UInt64] {
-        // An empty list would mean that all entries were removed.
-        guard let stream = fdopendir(openat(directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC)) else {
-            throw LaunchFailure("cannot list \(path): \(errorText(errno))", fix: "")
-        }
-        defer { closedir(stream) }
-        var found: [SystemText: UInt64] = [:]
-        while let entry = readdir(stream) { found[SystemText(nameOf: entry)] = UInt64(entry.pointee.d_ino) }
-        for name in [".", ".."] { found[SystemText(name)] = nil }
-        return found
     }
 }
