@@ -76,7 +76,7 @@ BY_POLICY = Site(
         *(*DENIED[:4], "/open.txt.bak", "/public/deep/page.txt", "/public/日本語.txt", "/public/a+b..c.txt"),
         *("/Été/a b.txt", "/shop/7/card.txt", "/shop/a b/card.txt"),
     ),
-    STARTS + ([],) * 24,
+    STARTS + (["public"],) * 5 + ([],) * 24,
 )
 DENY_RULES = [
     *("GET /secret.txt", "* /secret/*", "GET /index.html", "GET /", "GET /open.txt.bak", "GET /public/deep/*"),
