@@ -54,11 +54,18 @@ struct RunFile {
         guard isRegular,
             case let file = openat(directory, name, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC), file >= 0
         else { return false }
+        defer { close(file) }
         // The kernel refuses a read lease on such a file. Closing the descriptor ends a granted lease.
-        let isWritable: Bool = fcntl(file, RunFile.setLease, F_RDLCK) < 0 && errno == EAGAIN
-        close(file)
-        return isWritable && !RunFile.workloadHasDescriptor { $0 == "ino:\t\(inode)" }
+        func hasWriter() -> Bool { fcntl(file, RunFile.setLease, F_RDLCK) < 0 && errno == EAGAIN }
+        guard hasWriter(), !isOpenInWorkload else {
+            return false
+        }
+        // The workload may have closed the file during the search, and the kernel releases it a moment later.
+        usleep(10_000)
+        return hasWriter()
     }
+
+    var isOpenInWorkload: Bool { RunFile.workloadHasDescriptor { $0 == "ino:\t\(inode)" } }
 
     /// F_SETLEASE, which Swift's Glibc module lacks.
     private static let setLease: Int32 = 1_024

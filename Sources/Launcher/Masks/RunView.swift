@@ -347,12 +347,19 @@ final class RunView {
             && store.staging.remove(word, in: host, expecting: file.inode) { taken, place in
                 isInUse =
                     taken.hasOtherWriter(place, in: AT_FDCWD)
-                    || RunFile(place, in: AT_FDCWD)?.modified != lastWritten
+                    || hasOtherWrite(at: place, since: lastWritten)
                 return !isInUse
             }
         guard isInUse else { return isRemoved ? RunEntry() : nil }
         notices.give(.keptOpen, about: name, in: path)
         return show(name, current, since: current, from: host, isHidden: false)
+    }
+
+    private func hasOtherWrite(at place: [CChar], since lastWritten: FileTime?) -> Bool {
+        guard let file = RunFile(place, in: AT_FDCWD), file.modified != lastWritten, !file.isOpenInWorkload
+        else { return false }
+        gate.collect()
+        return gate.writes[file.inode] != RunFile(place, in: AT_FDCWD)?.modified
     }
 
     private func remove(_ name: SystemText, _ current: RunEntry) -> RunEntry? {
