@@ -126,8 +126,7 @@ extension PolicyQuestion {
     package static func entry(
         _ publication: Publication, of configuration: WorkloadConfiguration, _ own: PolicySubject
     ) -> PolicyQuestion? {
-        // The clients of these ports are the workload's own program or user.
-        guard !publication.isForwarded, !configuration.isBeside else { return nil }
+        guard !configuration.hasOwnClients(at: publication) else { return nil }
         let outside: PolicySubject = .outside
         let port = ServicePort(publication.target, publication.port.protocol)
         var entry = PolicyQuestion(from: outside, to: own, port: port)

@@ -2,6 +2,7 @@
 
 from callers import OUTSIDE, RULES, Way, expect_withdrawal
 from domain import config, peer, published, restricted, site
+from policy_checks import policy
 from world import attempt, expect, start, until
 
 
@@ -82,7 +83,12 @@ def access_forward(domain):
     forward = start("forward", f"{domain.other.prefix} mesh forward {ports} --as shop/client")
     try:
         published(domain.other, 18081).expect_enforced()
-        Way("mesh forward", domain.other.prefix, "http://127.0.0.1:18080", "shop/client").expect_enforced()
+        loopback = Way("mesh forward", domain.other.prefix, "http://127.0.0.1:18080", "shop/client")
+        loopback.expect_enforced()
+        with policy(domain, {"deny": {"from": "outside/*", "to": "shop/api"}}):
+            public = f"curl -sS -m 5 http://{domain.other.address}:18081/items/7"
+            until("the policy to close the public port", lambda: attempt(public).returncode in (52, 56))
+            loopback.expect({"GET /items/7": 200})
     finally:
         forward.terminate()
         forward.wait()

@@ -22,7 +22,7 @@ package enum WayIn: CaseIterable, Sendable {
     ///
     /// - Parameter line: the published port at which the connection has arrived; nil if the program has made it.
     package init(of configuration: WorkloadConfiguration, to callee: WorkloadName, by line: Publication?) {
-        if configuration.isBeside || line?.isForwarded == true && line?.address?.isLoopback == true {
+        if line.map(configuration.hasOwnClients) ?? configuration.isBeside {
             self = configuration.isBeside ? .besidePort : .forwardedPort
         } else {
             self.init(from: configuration.workload, to: callee, isMarkedOutside: line != nil)
@@ -50,6 +50,11 @@ package enum WayIn: CaseIterable, Sendable {
 }
 
 extension WorkloadConfiguration {
+    /// Whether the clients of this published port are the workload's own program or user.
+    package func hasOwnClients(at line: Publication) -> Bool {
+        isBeside || line.isForwarded && line.address?.isLoopback == true
+    }
+
     /// The callees' ports to which this workload forwards outside clients under its own name.
     package var forwardedPorts: [(callee: WorkloadName, port: ServicePort)] {
         publish.compactMap { line in

@@ -120,6 +120,15 @@ struct WayInTests {
             end, from: PolicySubject(row.caller), isMarkedOutside: isMarked, port: Self.port, at: now)
     }
 
+    @Test("the clients of mesh forward at another address than the loopback are outside clients")
+    func publicForward() {
+        let opener = WorkloadConfiguration(workload: Self.edge)
+        var line = Publication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
+        line.isForwarded = true
+        #expect(WayIn(of: opener, to: Self.api, by: line) == .forwarder)
+        #expect(PolicyQuestion.entry(line, of: opener, PolicySubject(Self.edge))?.from == .outside)
+    }
+
     @Test("one rule, and any two, bind exactly the clients that they name", arguments: WayIn.allCases)
     func rules(way: WayIn) throws {
         let row = try #require(Self.rows[way], "add a row for this way in")
@@ -129,6 +138,11 @@ struct WayInTests {
         line.isForwarded = row.isForwarded
         if row.isForwarded { line.address = IPAddress(v4: 0x7F00_0001) }
         #expect(WayIn(of: opener, to: Self.api, by: row.hasLine ? line : nil) == way)
+        if row.hasLine {
+            let asksPolicy: Bool = PolicyQuestion.entry(line, of: opener, PolicySubject(row.caller)) != nil
+            #expect(
+                asksPolicy == way.isOutside, "the policy's rules for whole connections of outside clients")
+        }
         for first in Place.allCases {
             for second in Place.allCases {
                 let places: Set<Place> = [first, second]
