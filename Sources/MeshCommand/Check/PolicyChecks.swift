@@ -22,7 +22,7 @@ enum PolicyChecks {
             ).map {
                 .bad("request rules", $0, fix: RequestRuleSupport.fix)
             }
-            return own + (ignored.map { [$0] } ?? []) + ForwarderChecks.findings(instances, paths)
+            return try own + (ignored.map { [$0] } ?? []) + ForwarderChecks.findings(instances, paths)
                 + instances.compactMap { sidecar($0, held) }
         } catch {
             return [.bad("policy", error.what, fix: error.fix)]

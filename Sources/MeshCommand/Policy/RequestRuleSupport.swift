@@ -16,18 +16,9 @@ enum RequestRuleSupport {
         guard rules.contains(where: { $0.kind == .requests }) else { return nil }
         let isWide: Bool = rules.contains { $0.requests?.contains(where: \.needsWideSyntax) == true }
         let needsOrigins: Bool = isWide || restrictsOutsideBehindEntrance(rules)
-        let hosts: [String] = try KnownHosts.read(paths).values.filter {
-            !(needsOrigins ? $0.readsWideSyntax : $0.enforcesRequestRules) && !$0.isOwn
-        }
-        .map {
-            "host \($0.name)"
-        }
+        let feature: RequestRuleFeature = needsOrigins ? .origins : .policyRules
         let local: [Instance] = if let instances { instances } else { try Instance.all(in: paths) }
-        let sidecars: [String] = local.filter {
-            (try? $0.status.get()) != nil
-                && $0.report[needsOrigins ? "knows_origins" : "enforces_request_rules"].bool != true
-        }.map { "the sidecar of \($0.workload)" }
-        let names: [String] = Set(hosts + sidecars).sorted()
+        let names: [String] = Set(try feature.hostsWithout(paths) + feature.sidecarsWithout(local)).sorted()
         let lack: String =
             isWide
             ? "can't read a policy with wildcard segments or extension methods"
