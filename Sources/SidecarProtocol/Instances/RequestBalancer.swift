@@ -17,6 +17,9 @@ package struct RequestBalancer {
         fileprivate let link: LinkID
         fileprivate let number: FlowHandle
         fileprivate let startedAt: MonotonicTime
+
+        /// From this time on, a request that its client cancels counts as unanswered.
+        package var overdueAt: MonotonicTime { startedAt + Limits.answerTimeout }
     }
 
     package enum Result { case succeeded, failed, cancelled }
@@ -33,6 +36,7 @@ package struct RequestBalancer {
         var state: RequestRoute.State
         var candidate: InstanceChoice.Candidate
         var turn: UInt64 = 0
+        var chosenAt: MonotonicTime?
         var connectionCount: Int = 0
         /// A slow instance is skipped until then, and can recover with its next answer.
         var slowUntil = MonotonicTime(nanoseconds: 0)
@@ -43,7 +47,6 @@ package struct RequestBalancer {
         var summary: RequestSummary?
 
         var load: Int { candidate.experience.open }
-
     }
 
     private var members: [Member] = []
@@ -53,6 +56,7 @@ package struct RequestBalancer {
 
     /// In nanoseconds. A busy host's scheduler delays single programs by tens of milliseconds, which says nothing about an instance.
     private static let slowMargin: UInt64 = 50_000_000
+    private static let comparisonInterval: MonotonicTime.Duration = .seconds(10)
 
     package init(_ route: RequestRoute) {
         spread = FlowSpread(at: route.point)
@@ -111,7 +115,7 @@ package struct RequestBalancer {
             return nil
         }
         sequence += 1
-        members[chosen].turn = sequence
+        (members[chosen].turn, members[chosen].chosenAt) = (sequence, now)
         return members[chosen].candidate.link
     }
 
@@ -152,9 +156,24 @@ package struct RequestBalancer {
                 members[$0].load <= 2 * least + 8
                     && now >= members[$0].slowUntil
             }
-            if let next = ready.min(by: { rank($0) < rank($1) }) { return next }
+            if let next = ready.min(by: { rank($0) < rank($1) }) {
+                return comparison(for: next, among: eligible, at: now) ?? next
+            }
         }
         return idlest
+    }
+
+    /// Returns a farther instance that should get this request instead. A near instance is slow only in comparison with
+    /// another instance, and farther instances otherwise get no requests that could be measured.
+    private func comparison(for near: Int, among eligible: [Int], at now: MonotonicTime) -> Int? {
+        guard members[near].latency > Self.slowMargin else { return nil }
+        let farther: [Int] = eligible.filter {
+            members[$0].candidate.locality > members[near].candidate.locality
+        }
+        let isRecent: Bool = farther.contains {
+            members[$0].chosenAt.map { now - $0 < Self.comparisonInterval } == true
+        }
+        return isRecent ? nil : farther.min { members[$0].turn < members[$1].turn }
     }
 
     // MARK: Results
@@ -171,11 +190,10 @@ package struct RequestBalancer {
     package mutating func finish(_ ticket: Ticket, _ result: Result, at now: MonotonicTime) {
         // An instance that has left the route and returned doesn't know its earlier requests.
         guard let index = index(of: ticket.link), members[index].load > 0 else { return }
-        let duration: MonotonicTime.Duration = now - ticket.startedAt
         if result == .succeeded {
             members[index].candidate.experience.succeeded()
-            measure(index, duration, at: now)
-        } else if result == .failed || duration >= Limits.answerTimeout {
+            measure(index, now - ticket.startedAt, at: now)
+        } else if result == .failed || now >= ticket.overdueAt {
             _ = members[index].candidate.experience.failed(ticket.number, RequestSummary.pauseReason, at: now)
             summarize(index) { $0.failures += 1 }
         }

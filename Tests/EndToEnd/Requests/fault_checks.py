@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import json
 import os
 import shutil
 import signal
@@ -27,7 +28,7 @@ from domain import config, kill, peer, published, separate, write
 from policy_checks import deny, sign
 from rollout_checks import expect_no_loss
 from spread_checks import expect_spread, expect_thirds
-from world import BIN, Unavailable, expect, run, until
+from world import BIN, Unavailable, attempt, expect, run, until
 
 
 def expect_moved(strike):
@@ -56,6 +57,31 @@ def fault_host_killed(_):
 
 def fault_host_cut_off(_):
     expect_moved(lambda host: run(f"ip -n switch link set dev {host.name} nomaster"))
+
+
+def fault_nearest_hangs(_):
+    """Clients that give up leave the only instance on their host out, although they merely close their connections."""
+    with separate(3) as domain, Figures() as figures:
+        domain.apply(config("hung", **replicas(domain.hosts)))
+        with Client(published(domain.other, 8010)) as client:
+            client.wait()
+        until("all instances to run", lambda: all(instance_processes(host) for host in domain.hosts))
+        [process] = instance_processes(domain.other)
+        os.kill(process, signal.SIGSTOP)
+        command = f"curl -s -o /dev/null -m 0.5 http://{domain.other.address}:8010/"
+        deadline, served = time.monotonic() + 10, []
+        while time.monotonic() < deadline:
+            served.append(attempt(command).returncode == 0)
+            time.sleep(0.05)
+        figures.expect(served.count(False) <= 10 < served.count(True), f"{served.count(False)} of {len(served)} failed")
+
+
+def instance_processes(host):
+    family = [str(instance["launcher_pid"]) for instance in json.loads(
+        attempt(f"{host.prefix} mesh status shop/hung --local --json").stdout or "{}").get("instances", [])]
+    for process in family:
+        family += attempt(f"pgrep -P {process}").stdout.split()
+    return [int(process) for process in family if Path(f"/proc/{process}/comm").read_text() == "replica\n"]
 
 
 def fault_callers_parser(domain):
@@ -215,5 +241,6 @@ def user_spread_and_rollout(_):
 
 
 ALL = [
-    fault_host_killed, fault_host_cut_off, fault_callers_parser, fault_caller_exits, fault_calls_withdrawn,
-    fault_accepts_withdrawn, fault_caller_locked, fault_upgrade_gateway, fault_upgrade_callees, user_spread_and_rollout]
+    fault_host_killed, fault_host_cut_off, fault_nearest_hangs, fault_callers_parser, fault_caller_exits,
+    fault_calls_withdrawn, fault_accepts_withdrawn, fault_caller_locked, fault_upgrade_gateway, fault_upgrade_callees,
+    user_spread_and_rollout]

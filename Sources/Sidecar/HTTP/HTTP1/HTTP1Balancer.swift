@@ -37,8 +37,12 @@ final class HTTP1Balancer: HTTPRelay {
 
     // The callee enforces rules and timeouts, and all waiting bytes are in the pipes.
     func adopt(_ grant: RequestGrant) {}
-    var deadline: MonotonicTime? { pool.spareDeadline }
+    var deadline: MonotonicTime? { abandonedAt ?? pool.spareDeadline }
     var heldByteCount: Int { 0 }
+
+    /// When the request counts as unanswered, if its client has stopped sending. A client that has given up looks like a client
+    /// that has half-closed its connection, so the request itself continues.
+    private var abandonedAt: MonotonicTime? { caller.hasEnded ? ticket?.overdueAt : nil }
 
     func run(at now: MonotonicTime) -> Bool {
         while !isTunnel, step() {}
@@ -46,6 +50,7 @@ final class HTTP1Balancer: HTTPRelay {
         pool.closeUnused()
         guard isTunnel || caller.isReset else {
             if caller.isAtEnd { upstream.pipe.finish() }
+            if let abandonedAt, abandonedAt <= now { pool.settle(&ticket, .cancelled) }
             return true
         }
         pool.settle(&ticket, .cancelled)

@@ -41,6 +41,17 @@ struct RequestBalancerTests {
         #expect(counts { instance, _ in (1, instance == 0 ? .failed : .succeeded) }[0] == 3)
     }
 
+    @Test("the only near instance is avoided if it is slow or hangs, but not if all instances are slow")
+    func onlyNear() {
+        let route = RequestRoute(
+            instances: (0..<3).map { .init(link: LinkID(number: $0), locality: $0 == 0 ? .host : .elsewhere) }
+        )
+        #expect(counts(route) { instance, _ in (instance == 0 ? 500 : 1, .succeeded) }[0] < 30)
+        #expect(
+            counts(route) { instance, _ in instance == 0 ? (1_000, .cancelled) : (1, .succeeded) }[0] == 3)
+        #expect(counts(route) { _, _ in (100, .succeeded) }[0] > 295)
+    }
+
     @Test("an instance that recovers gets its turns again")
     func recovery() {
         #expect(counts { (20, $0 == 0 && $1 < 20 ? .failed : .succeeded) }[0] > 75)
