@@ -19,8 +19,11 @@ extension SidecarCore {
         let rival = duplicateSession(of: id, session)
         let dialled = dialledInstance(of: id)
         dialEnded(id, dialled)
-        if let dialled { callees[dialled.name]?.providers[dialled.instance]?.failures = 0 }
         var link = Link(phase: .established, establishedAt: now.monotonic)
+        if let (name, instance) = dialled {
+            link.earlierFailures = callees[name]?.providers[instance]?.failures ?? 0
+            callees[name]?.providers[instance]?.failures = 0
+        }
         link.path = path
         link.liveness.lastReceivedAt = now.monotonic
         link.initialAddresses.own = endpoints.addresses
@@ -171,6 +174,11 @@ extension SidecarCore {
         // If a session exists, the failed dial only looked for a better path.
         if let dialled = dialledInstance(of: id)?.name, callees[dialled]?.sessions.isEmpty == true {
             callees[dialled]?.problem = detail.isEmpty ? reason.name : detail
+        }
+        // A peer that refuses this workload's certificate has still completed the handshake.
+        let isRefused: Bool = [.revocation, .untrusted].contains(reason) || link.peer?.head == nil
+        if isRefused, let name, let instance = link.session?.certificate.instance {
+            callees[name]?.providers[instance]?.failures = link.earlierFailures
         }
         forget(id, .sessionLost)
     }

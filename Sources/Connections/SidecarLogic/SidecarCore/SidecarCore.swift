@@ -427,6 +427,8 @@ extension SidecarCore {
         var session: SessionPeer?
         var peer: Authorizer.Peer?
         var establishedAt: MonotonicTime
+        /// The failed dials before this session, which count again if the peer refuses this workload.
+        var earlierFailures: UInt64 = 0
         var path = LinkPath.direct
         /// Why the path isn't direct.
         var obstacle: String?

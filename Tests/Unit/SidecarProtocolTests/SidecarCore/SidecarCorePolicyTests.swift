@@ -80,6 +80,39 @@ import Testing
         }
     }
 
+    @Test(
+        "a caller that doesn't know of its own revocation redials with backoff",
+        arguments: [CloseReason.revocation, .sessionLost])
+    func revokedUnaware(reason: CloseReason) throws {
+        let script = try PermitScript("test", actions: [])
+        var (core, time) = (script.initial().ends[0].core, MonotonicTime(nanoseconds: 0))
+        let callee = script.credential(of: 1, 0)
+        let announcement = try Announcement(
+            topic: TopicID(service: script.configuration(of: 1).workload, discoveryKey: callee.discoveryKey),
+            certificate: callee.certificate, incarnation: 1, sequence: 1, timeToLive: .seconds(400),
+            endpoints: [Endpoint(IPAddress(v4: 0x0A00_0001), 7400)], versions: Preamble.versions
+        ).signed(by: callee.signingKey)
+        var inputs: [SidecarCore.Input] = [
+            .nodeConnected,
+            .announcement(announcement, certificates: ([callee.certificate] + callee.chain).map(\.encoded)),
+        ]
+        var dials = 0
+        while time < MonotonicTime(nanoseconds: 10_000_000_000) {
+            var effects: [SidecarCore.Effect] = []
+            if inputs.isEmpty { time = time + .milliseconds(10) }
+            let input = inputs.isEmpty ? .deadline : inputs.removeFirst()
+            core.handle(input, at: Now(monotonic: time, wall: script.start), effects: &effects)
+            for case .dial(let link, _) in effects {
+                dials += 1
+                inputs += [
+                    .linkEstablished(link, script.peer(of: 1, 0, isInitiator: true)),
+                    .linkClosed(link, reason, detail: ""),
+                ]
+            }
+        }
+        #expect((10...20).contains(dials), "\(dials)")
+    }
+
     @Test("a policy of many rules is in force, and stated, once it was read aside")
     func readAside() throws {
         let script = try PermitScript("test", actions: [])
