@@ -61,6 +61,7 @@ extension IssuerDomain {
     /// on the spot; one that joined gives the root that signed it some time to do so.
     package func needsRenewal(at now: WallTime) -> Bool {
         guard activeRoot != nil else { return false }
+        if bundle.roster.forgetsSoon(issuerCertificate.issuerKeyID) { return true }
         let life = CertificateLifetime(of: issuerCertificate)
         let due: WallTime = life.renewal(at: now)
         return now >= (rootKey == nil && due == life.half ? life.handover : due)

@@ -13,7 +13,7 @@
 //   A takeover is signed by nobody whom the domain trusts. Each host decides by itself whether it accepts one.
 //
 //   The roster has to fit into a bundle and into a handshake. Once it is full, the root that was removed first is
-//   forgotten, with the keys that it still certified.
+//   forgotten, with the keys that it still certified. Hosts replace their certificates before that (`forgetsSoon`).
 
 import Primitives
 
@@ -55,6 +55,17 @@ package struct ManagerRoster: Hashable, Sendable {
     func keeps(_ key: [UInt8], of root: [UInt8]) -> Bool {
         statements.contains { $0.kind == .removal && $0.subject == root && $0.kept.contains(key) }
     }
+
+    /// Whether the root was removed, and two more replacements of managers could make the roster forget it.
+    package func forgetsSoon(_ root: [UInt8]) -> Bool {
+        guard isRemoved(root) else { return false }
+        // A replacement adds a removal, an admission, and possibly a statement about a standby.
+        let largest: Int = statements.map(\.encoded.count).max() ?? 0
+        let admission: Int = statements.first(where: \.admits)?.encoded.count ?? largest
+        return encodedSize + 2 * (largest + 2 * admission) > Limits.managerRosterBytesMaximum
+    }
+
+    private var encodedSize: Int { statements.reduce(0) { $0 + $1.encoded.count + 3 } }
 
     /// The active roots, and then the removed ones, the last removal first.
     var roots: [Certificate] {
@@ -148,7 +159,7 @@ package struct ManagerRoster: Hashable, Sendable {
         guard let last = statements.last,
             last.kind == .removal || managers.count + standbys.count <= Limits.managerRootsMaximum
         else { return false }
-        while statements.reduce(0, { $0 + $1.encoded.count + 3 }) > Limits.managerRosterBytesMaximum {
+        while encodedSize > Limits.managerRosterBytesMaximum {
             guard let oldest = removals.first(where: { $0.subject != last.subject }) else { return false }
             forget(oldest.subject)
         }

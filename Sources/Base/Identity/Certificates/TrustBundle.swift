@@ -181,6 +181,12 @@ extension TrustBundle {
         roster.isActive(certificate.issuerKeyID) && root(of: certificate) != nil
     }
 
+    /// Whether a host should ask for the next certificate: after half of its life, or before its root is forgotten.
+    package func isDueForRenewal(_ certificate: Certificate, at now: WallTime) -> Bool {
+        now >= CertificateLifetime(of: certificate).renewal(at: now)
+            || roster.forgetsSoon(certificate.issuerKeyID)
+    }
+
     /// Whether the certificate's root was removed, and the removal doesn't keep its key.
     package func isCutOff(_ certificate: Certificate) -> Bool {
         roster.isRemoved(certificate.issuerKeyID)

@@ -226,8 +226,7 @@ struct HostRegistrar {
     private func renewal(of domain: IssuerDomain, at now: WallTime) -> HostReply {
         let certificate = domain.issuerCertificate
         guard domain.rootKey == nil, !certificate.isGuest,
-            now >= CertificateLifetime(of: certificate).renewal(at: now),
-            let name = certificate.hostName
+            domain.bundle.isDueForRenewal(certificate, at: now), let name = certificate.hostName
         else { return .done }
         let request = TrustRequest(host: name, issuerKey: domain.issuerKey.publicKey)
         return .request(request.signed(by: domain.issuerKey))
@@ -244,9 +243,9 @@ struct HostRegistrar {
                 certificatePath, "the offered certificate is for another host", fix: "nothing has changed")
         }
         // Several managers may answer one request, and the first answer is enough.
-        guard next.notAfter > current.notAfter, next.notBefore > current.notBefore + .seconds(1) else {
-            return
-        }
+        let isNewer: Bool =
+            next.notAfter > current.notAfter && next.notBefore > current.notBefore + .seconds(1)
+        guard isNewer || domain.bundle.roster.forgetsSoon(current.issuerKeyID) else { return }
         try FileBytes.replace(certificatePath, with: next.encoded)
         NodeProgram.say("renewed the issuer certificate")
     }

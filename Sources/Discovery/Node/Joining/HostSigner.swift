@@ -52,6 +52,7 @@ struct HostSigner {
     func isTurn(after former: Certificate?) -> Bool {
         guard let former, domain.rootKey == nil, domain.bundle.root(of: former) != nil else { return true }
         return former.issuerKeyID == root.publicKey.keyID || now >= CertificateLifetime(of: former).handover
+            || domain.bundle.roster.forgetsSoon(former.issuerKeyID)
     }
 
     func certificate(_ host: HostRegister.Host) throws -> Certificate {

@@ -54,7 +54,7 @@ struct OperatingKeys {
             var isForeign = own.map { revokes($0.publicKey.keyID) } ?? true
             if let host = certificate?.contents.hostKeyID, host != issuer.keyID { isForeign = true }
             if let own, let certificate, !isForeign, certificate.signingKey == own.publicKey,
-                now < CertificateLifetime(of: certificate).renewal(at: now),
+                !domain.bundle.isDueForRenewal(certificate, at: now),
                 domain.bundle.root(of: certificate) != nil
             {
                 continue

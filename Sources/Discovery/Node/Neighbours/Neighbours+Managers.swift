@@ -28,6 +28,14 @@ extension Neighbours {
                 link.close("the root that certified this host was removed")
             }
         }
+        guard bundle.roster.removals.contains(where: { bundle.roster.forgetsSoon($0.subject) }) else {
+            return
+        }
+        // The managers need the statements first, or they would leave the renewal to the removed root.
+        eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(500)) {
+            self.renewCertificates()
+            self.credential.renew()
+        }
     }
 
     func heard(statement: [UInt8], from link: NeighbourLink) {
