@@ -8,31 +8,23 @@ x-restricted: &restricted
 
 services:
   # Holds the network namespace, like a Pod's pause container. If the application held it, each restart of the application
-  # would leave the sidecar in the old, disconnected namespace.
+  # would leave the sidecar in the old, disconnected namespace. The application's `ports` and `networks` belong here.
   network:
     <<: *restricted
     image: registry.example/mesh
     entrypoint: [sleep, infinity]
     stop_signal: SIGKILL
+    # The first --call is at 127.0.0.2, the second at 127.0.0.3, and so on.
     extra_hosts: ["db:127.0.0.2"]
-
-  # Your application. It listens on 127.0.0.1:8080, and connects to db:5432.
-  app:
-    <<: *restricted
-    image: registry.example/web
-    network_mode: service:network
 
   mesh:
     <<: *restricted
     image: registry.example/mesh
-    command: >-
-      --name shop/web --serve 8080 --accept client
-      --call db:5432 --publish 127.0.0.2:5432:db:5432
+    command: --name shop/web --serve 8080 --accept client --call db:5432 --metrics-port 9464 --records-kept 8MiB
     network_mode: service:network
-    # Compose stops the sidecar first, so connections drain while the application still runs.
-    depends_on: [app]
     stop_grace_period: 30s
-    secrets: [mesh-token]
+    # The sidecar sees a replaced token only if the whole directory is mounted.
+    volumes: ["./secrets/mesh:/run/secrets:ro"]
     tmpfs: ["/mesh:mode=1777"]
     healthcheck:
       test: [CMD, mesh-launch, --ready]
@@ -40,8 +32,11 @@ services:
       timeout: 5s
       start_period: 30s
 
-secrets:
-  # Compose mounts the file with its owner and mode, and the sidecar runs as user 7400.
-  # Give the file mode 0644, and protect it by mode 0700 on the directory.
-  mesh-token:
-    file: secrets/mesh-token
+  # Your application. It listens on 127.0.0.1:8080, and connects to db:5432.
+  app:
+    image: registry.example/web
+    network_mode: service:network
+    restart: unless-stopped
+    # The application starts after the sidecar and stops before it, so that its first and last calls work.
+    depends_on:
+      mesh: {condition: service_healthy}

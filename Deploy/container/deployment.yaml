@@ -1,7 +1,7 @@
 # An application with a mesh sidecar, for Kubernetes 1.30 or later. It is shop/web in the domain, accepts shop/client, and
 # calls shop/db. The Pods meet the Restricted Pod Security Standard. See docs/guides/containers.md.
 #
-#   kubectl create secret generic mesh-token --from-file=secrets/mesh-token
+#   kubectl create secret generic mesh-token --from-file=secrets/mesh/mesh-token
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -24,6 +24,7 @@ spec:
         # Lets the sidecar read the Secret.
         fsGroup: 7400
         seccompProfile: {type: RuntimeDefault}
+      # The first --call is at 127.0.0.2, the second at 127.0.0.3, and so on.
       hostAliases:
         - {ip: 127.0.0.2, hostnames: [db]}
       initContainers:
@@ -32,8 +33,10 @@ spec:
           imagePullPolicy: IfNotPresent
           restartPolicy: Always
           args: [
-            --name, shop/web, --serve, "8080", --accept, client,
-            --call, "db:5432", --publish, "127.0.0.2:5432:db:5432"]
+            --name, shop/web, --serve, "8080", --accept, client, --call, "db:5432",
+            --metrics-port, "9464", --records-kept, 8MiB]
+          ports:
+            - {name: mesh-metrics, containerPort: 9464}
           startupProbe:
             exec: {command: [mesh-launch, --ready]}
             periodSeconds: 1
@@ -44,9 +47,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
           lifecycle:
-            # The kubelet signals a sidecar only after the application has exited, which is too late for draining.
+            # Sends new callers elsewhere. The application's own calls work until it has exited.
             preStop:
-              exec: {command: [sh, -c, kill -TERM 1]}
+              exec: {command: [mesh-launch, --withdraw]}
           resources:
             requests: {cpu: 10m, memory: 32Mi}
           securityContext:
@@ -64,9 +67,9 @@ spec:
           image: registry.example/web
           imagePullPolicy: IfNotPresent
           lifecycle:
-            # Keeps the application running while the sidecar drains.
+            # Delays the application's SIGTERM until its callers' connections have ended, for at most 25 s.
             preStop:
-              sleep: {seconds: 25}
+              httpGet: {port: 9464, path: /drained}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

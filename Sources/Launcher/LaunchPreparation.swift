@@ -110,7 +110,7 @@ struct LaunchPreparation {
     private func joinAsGuest(_ configuration: WorkloadConfiguration, _ paths: MeshPaths) throws(LaunchFailure)
         -> GuestRenewal?
     {
-        guard var guest = try GuestRenewal(paths, programs) else { return nil }
+        guard var guest = try GuestRenewal(for: configuration.workload, paths, programs) else { return nil }
         if configuration.images.isEmpty, case .named(let name) = configuration.user, geteuid() == 0 {
             throw LaunchFailure(
                 "a launch that changes to the user \(name) cannot renew a guest's certificate",

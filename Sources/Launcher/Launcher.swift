@@ -41,7 +41,8 @@ package enum Launcher {
         switch arguments.action {
         case .help: printAndExit(Usage.text)
         case .version: printAndExit("mesh-launch \(Usage.version)\n")
-        case .checkReadiness: try ReadinessProbe.run()
+        case .checkReadiness: try ContainerHook.ready.run()
+        case .withdraw: try ContainerHook.withdraw.run()
         case .launch, .dryRun, .printConfiguration: break
         }
         if let input = try OpenInput.descriptor(for: "") {

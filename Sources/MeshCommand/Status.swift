@@ -12,7 +12,7 @@ struct Status: Command {
         commandName: "status", abstract: "Show this host's running workloads and their state.",
         discussion: """
             If a strong state is unavailable, prints the reason and a fix. If the workload is not running on \
-            this host, the other hosts of the domain are searched.
+            this host, the other hosts of the domain are searched. Guests that run it are listed too.
 
             Exit codes: 0 all running workloads are ready; 1 a workload is not ready, did not respond, or \
             was not found.
@@ -28,8 +28,29 @@ struct Status: Command {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
-        let paths = options.directories.paths
-        if let answer = try elsewhere(paths) { return answer }
+        let paths: MeshPaths = options.directories.paths
+        let guests: [GuestInstance] =
+            hosts.value.isWholeDomain ? workload.map { GuestInstance.named($0, in: paths) } ?? [] : []
+        let guestText: String = guests.table + guests.note("for its calls and peers, run mesh status")
+        var answer: CommandOutput
+        if let found = try elsewhere(paths, guests) {
+            answer = found
+        } else if !guests.isEmpty,
+            try !Instance.all(in: paths).contains(where: { $0.isCalled(workload ?? "") })
+        {
+            return CommandOutput(text: options.json ? Self.json(.list([]), guests) : guestText)
+        } else {
+            answer = try here(paths, guests)
+        }
+        if !options.json, !guests.isEmpty { answer.text += "\n" + guestText }
+        return answer
+    }
+
+    private static func json(_ instances: JSON, _ guests: [GuestInstance]) -> String {
+        "\(JSON.object([.init(key: "instances", value: instances)] + guests.members))\n"
+    }
+
+    private func here(_ paths: MeshPaths, _ guests: [GuestInstance]) throws -> CommandOutput {
         let instances =
             try workload.map { (name) throws(CommandError) in try Instance.named(name, in: paths) }
             ?? Instance.all(in: paths)
@@ -37,7 +58,7 @@ struct Status: Command {
         let host = HostFigures(paths)
         if options.json {
             let list = StatusReport.json(instances, host)
-            return CommandOutput(text: "\(JSON.object(["instances": list]))\n", exitCode: exitCode)
+            return CommandOutput(text: Self.json(list, guests), exitCode: exitCode)
         }
         guard !instances.isEmpty else {
             return CommandOutput(
@@ -53,7 +74,7 @@ struct Status: Command {
     }
 
     /// Nil where the answer is this host's.
-    private func elsewhere(_ paths: MeshPaths) throws -> CommandOutput? {
+    private func elsewhere(_ paths: MeshPaths, _ guests: [GuestInstance]) throws -> CommandOutput? {
         guard hosts.host != nil || workload.map({ (try? Instance.named($0, in: paths)) == nil }) == true
         else { return nil }
         var view = try DomainView(hosts.value, paths, about: workload)
@@ -70,7 +91,7 @@ struct Status: Command {
         let texts = reports.map { Table.visibleLines("On \($0.host):\n\($0.report["text"].text ?? "")") }
         return view.completing(
             CommandOutput(
-                text: options.json ? "\(JSON.object(["instances": list]))\n" : texts.joined(separator: "\n"),
+                text: options.json ? Self.json(list, guests) : texts.joined(separator: "\n"),
                 exitCode: reports.allSatisfy { $0.report["ready"].bool == true } ? 0 : 1))
     }
 }

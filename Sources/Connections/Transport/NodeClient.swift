@@ -31,6 +31,7 @@ package final class NodeClient {
         case trust(sequence: UInt64)
         /// This node is a guest's, and this host has accepted it.
         case guestConnected(host: String)
+        case guestDisconnected
         /// The node hasn't taken the last message, and says why.
         case refused(String)
         case disconnected(String)
@@ -121,6 +122,7 @@ package final class NodeClient {
         case .reach(.detours(let places, let isOpen)): report(.detours(places, isOpen: isOpen))
         case .trust(let sequence): report(.trust(sequence: sequence))
         case .guest(.connected(let host)): report(.guestConnected(host: host))
+        case .guest(.disconnected): report(.guestDisconnected)
         case .clock, .guest, .manager, .status, .hosts, .probe, .probed, .renewal, .renewed, .reach, .overlay,
             .unknown:
             break

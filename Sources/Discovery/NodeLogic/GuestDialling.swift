@@ -6,20 +6,39 @@ import Primitives
 /// Each guest ranks the hosts in its own order, which spreads the guests evenly. Without a connection it dials the
 /// hosts in that order, shortly after one another, and keeps the first that answers. A new guest knows only its inviter,
 /// so it tries once to move to its first choice. It keeps the old connection meanwhile, since the new host may be full.
+///
+/// A host that refuses a guest still completes the handshake. Several short connections in a row therefore pause all dialling.
 struct GuestDialling: Sendable {
     let name: String
     /// Since when the guest has had a connection.
     private var connectedSince: MonotonicTime?
+    private var shortConnectionCount: UInt64 = 0
+    private var pausedUntil = MonotonicTime(nanoseconds: 0)
 
     private static let moveDelay: MonotonicTime.Duration = .seconds(10)
     private static let moveTimeout: MonotonicTime.Duration = .seconds(6)
+    /// A host keeps a revoked guest's connection for 5 s, to show it the policy.
+    private static let shortConnection: MonotonicTime.Duration = .seconds(8)
+    private static let pauseMaximum: MonotonicTime.Duration = .seconds(30)
 
     init(name: String) { self.name = name }
 
     /// When `addresses` may change by itself.
     func nextChange(after now: MonotonicTime) -> MonotonicTime? {
-        guard let start = connectedSince.map({ $0 + Self.moveDelay }) else { return nil }
+        guard let start = connectedSince.map({ $0 + Self.moveDelay }) else {
+            return now < pausedUntil ? pausedUntil : nil
+        }
         return [start, start + Self.moveTimeout].first { now < $0 }
+    }
+
+    /// The guest has a new certificate, which hosts may accept.
+    mutating func endPause() { (shortConnectionCount, pausedUntil) = (0, MonotonicTime(nanoseconds: 0)) }
+
+    private mutating func disconnected(at now: MonotonicTime) {
+        guard let since = connectedSince.take() else { return }
+        shortConnectionCount = now - since < Self.shortConnection ? shortConnectionCount + 1 : 0
+        guard shortConnectionCount > 2 else { return }
+        pausedUntil = now + min(.milliseconds(125 << min(shortConnectionCount - 2, 10)), Self.pauseMaximum)
     }
 
     /// The addresses to dial or to stay connected to, the best first.
@@ -36,7 +55,8 @@ struct GuestDialling: Sendable {
         guard let host = linked.keys.min(by: { rank(of: $0) < rank(of: $1) }),
             let address = linked[host]?.min()
         else {
-            connectedSince = nil
+            disconnected(at: now)
+            guard now >= pausedUntil else { return [] }
             let others: [String] = ranked.dropFirst().prefix(Limits.hostsAllConnected).flatMap(\.addresses)
             return (ranked.first?.addresses ?? []) + seeds + others
         }

@@ -113,6 +113,15 @@ package struct Neighbourhood: Sendable {
     /// Whether the host was replaced not long ago.
     package func avoids(_ host: String, at now: MonotonicTime) -> Bool { few.avoids(host, at: now) }
 
+    /// This guest has a certificate by another root or token. Its host learns of that from a new handshake.
+    package mutating func guestRenewed(at now: MonotonicTime) -> [Effect] {
+        guest?.endPause()
+        let parting: [Effect] = links.keys.sorted { $0.number < $1.number }.map {
+            .part($0, because: "this guest has a new certificate")
+        }
+        return parting + seek(at: now)
+    }
+
     // MARK: Sources
 
     package mutating func follow(_ configuration: NodeConfiguration, at now: MonotonicTime) -> [Effect] {

@@ -31,6 +31,7 @@ extension TopicTable {
         case .guest(.accepted(true)), .trust:
             neighbours[link]?.hasAccepted = true
             sentChains[link] = []
+            tellInstances(effects: &effects)
             effects.append(.tell(link, topicsMessage))
             sendOpeningMessages(link, effects: &effects)
             askToRegister(owners, effects: &effects)
@@ -40,6 +41,24 @@ extension TopicTable {
             receive(message, from: link, at: now, effects: &effects)
         default: break
         }
+    }
+
+    /// Tells the host which sidecars run here. Workloads that only call others have no announcements.
+    func tellInstances(effects: inout [Effect]) {
+        guard isGuest else { return }
+        let instances: [KnownGuest.Instance] = KnownGuest.Instance.fitting(
+            registrations.values.compactMap { KnownGuest.Instance(of: $0.chain) })
+        for link in sortedNeighbours where neighbours[link]?.hasAccepted == true {
+            effects.append(.tell(link, .guest(.runs(instances))))
+        }
+    }
+
+    /// The connection to a host that had accepted this guest has ended.
+    func hostLeft(effects: inout [Effect]) {
+        if neighbours.values.contains(where: \.hasAccepted) {
+            return askToRegister(owners, effects: &effects)
+        }
+        effects += owners.map { .send($0, .guest(.disconnected)) }
     }
 
     /// Has the sidecars announce themselves again, because a previous host is about to publish their last tombstones.

@@ -1,5 +1,5 @@
-// The list for `mesh hosts --guests`. A host tells its neighbours when a guest arrives or leaves, so an idle guest costs
-// them no traffic. Nothing depends on this list, and nothing of it is stored.
+// The list of guests and their workloads, for commands. A host tells its neighbours when a guest arrives, changes or leaves,
+// so an idle guest costs them no traffic. No call depends on this list, and nothing of it is stored.
 
 import Identity
 import Primitives
@@ -13,10 +13,29 @@ extension TopicTable {
         effects += sortedNeighbours.map { .tell($0, .guest(.arrived(guest))) }
     }
 
+    /// Updates a guest's instances. The guest is listed once it has stated its version.
+    mutating func list(_ instances: [KnownGuest.Instance], of link: Neighbour, effects: inout [Effect]) {
+        guard let guest = guests.links[link]?.guest else { return }
+        guests.links[link]?.guest.instances = KnownGuest.Instance.fitting(
+            instances.filter { instance in guest.names.contains { $0.matches(instance.workload) } })
+        if !guest.version.isEmpty { list(link, effects: &effects) }
+    }
+
+    /// A guest of `fbf1f80b` doesn't list its instances, so only those that it announces are known.
+    mutating func listDeposits(of link: Neighbour, effects: inout [Effect]) {
+        guard let state = guests.links[link], !state.guest.renewsAnywhere else { return }
+        let instances: [KnownGuest.Instance] = state.deposits.values.compactMap { bytes in
+            (try? Tombstone(canonical: bytes)).flatMap { store?.chain($0.certificateHash) }
+                .flatMap(KnownGuest.Instance.init)
+        }
+        list(instances, of: link, effects: &effects)
+    }
+
     mutating func unlist(_ keyID: [UInt8], effects: inout [Effect]) {
         guard !guests.links.values.contains(where: { $0.guest.issuerKeyID == keyID }),
             guests.listed.removeValue(forKey: keyID) != nil
         else { return }
+        guests.stranded[keyID] = nil
         effects += sortedNeighbours.map { .tell($0, .guest(.left(issuerKeyID: keyID))) }
     }
 
@@ -30,7 +49,9 @@ extension TopicTable {
         case .arrived(var guest) where neighbours[neighbour]?.guests.count ?? 0 < 2 * capacity.guests:
             guest.host = neighbours[neighbour]?.host ?? ""
             neighbours[neighbour]?.guests[guest.issuerKeyID] = guest
-        case .left(let keyID): neighbours[neighbour]?.guests[keyID] = nil
+        case .left(let keyID):
+            neighbours[neighbour]?.guests[keyID] = nil
+            guests.stranded[keyID] = nil
         default: break
         }
     }
@@ -44,15 +65,29 @@ extension TopicTable {
 
     func guestPage(after keyID: [UInt8], at now: Now) -> GuestMessage {
         var room: Int = Limits.nodeFrameBytesMaximum / 2
-        let page: [KnownGuest] = knownGuests.filter { keyID.lexicographicallyPrecedes($0.issuerKeyID) }
-            .sorted { $0.issuerKeyID.lexicographicallyPrecedes($1.issuerKeyID) }
-            .prefix {
-                room -= NodeMessage.guest(.arrived($0)).encoded().count
-                return room >= 0
-            }
+        let connected: [KnownGuest] = knownGuests
+        let connectedIDs: Set<[UInt8]> = Set(connected.map(\.issuerKeyID))
+        let stranded: [KnownGuest] = guests.stranded.compactMap {
+            now.monotonic < $0.value.until && !connectedIDs.contains($0.key) ? $0.value.guest : nil
+        }
+        let page: [KnownGuest] = (connected + stranded).filter {
+            keyID.lexicographicallyPrecedes($0.issuerKeyID)
+        }
+        .sorted { $0.issuerKeyID.lexicographicallyPrecedes($1.issuerKeyID) }
+        .prefix {
+            room -= NodeMessage.guest(.arrived($0)).encoded().count
+            return room >= 0
+        }
         let unlisted: [KnownHost] = hosts(at: now).filter {
             $0.acceptsGuests && !$0.isOwn && (isGuest || linkedHosts[$0.name] == nil)
         }
         return .page(page, unlistedHosts: unlisted.map(\.name))
+    }
+}
+
+extension KnownGuest.Instance {
+    init?(of chain: AnnouncementStore.Chain) {
+        guard let workload = chain.verified.identity.workload else { return nil }
+        self.init(workload, id: chain.verified.instance)
     }
 }

@@ -28,6 +28,23 @@ extension TopicTable {
         var ended: [(link: Link, due: MonotonicTime)] = []
         /// This host's guests as its neighbours know them, by key ID.
         var listed: [[UInt8]: KnownGuest] = [:]
+        /// The guests of neighbours that were lost, by key ID, until they have had time to find another host.
+        var stranded: [[UInt8]: (guest: KnownGuest, until: MonotonicTime)] = [:]
+        /// No deposit is published before this time.
+        private(set) var depositsHeldUntil = MonotonicTime(nanoseconds: 0)
+
+        /// The guests at this host's lost address are still running, and notice the loss only by its silence.
+        mutating func addressLost(at now: MonotonicTime) {
+            depositsHeldUntil = now + Limits.guestMoveDuration
+        }
+
+        mutating func strand(_ guests: some Sequence<KnownGuest>, at now: MonotonicTime) {
+            stranded = stranded.filter { now < $0.value.until }
+            for var guest in guests {
+                guest.isStranded = true
+                stranded[guest.issuerKeyID] = (guest, now + Limits.guestMoveDuration)
+            }
+        }
 
         var topics: HostTopics { links.values.reduce(HostTopics()) { $0.union($1.topics) } }
 
@@ -39,7 +56,7 @@ extension TopicTable {
 
     mutating func guestCame(_ link: Neighbour, _ issuer: Certificate, at now: Now, effects: inout [Effect]) {
         guard !isGuest, case .host(let own)? = ownHost?.subject,
-            let guest = KnownGuest(issuer, host: own, since: now.wall)
+            var guest = KnownGuest(issuer, host: own, since: now.wall)
         else { return effects.append(.dismiss(link, because: "this node doesn't accept guests")) }
         // A guest that finds no room needs the other hosts, too.
         sentChains[link] = []
@@ -49,6 +66,7 @@ extension TopicTable {
         guard hasRoom else {
             return effects.append(.dismiss(link, because: "too many guests (limit \(capacity.guests))"))
         }
+        guest.rootKeyID = issuer.issuerKeyID
         guests.links[link] = Guests.Link(guest: guest)
         sendOpeningMessages(link, effects: &effects)
     }
@@ -60,6 +78,9 @@ extension TopicTable {
             guests.links[link]?.guest.version = version
             list(link, effects: &effects)
             listen(for: link, to: HostTopics(filter) ?? .everything, at: now, effects: &effects)
+        case .guest(.runs(let instances)):
+            guests.links[link]?.guest.renewsAnywhere = true
+            list(instances, of: link, effects: &effects)
         case .certificate(let leaf, _):
             guard (try? Certificate(canonical: leaf))?.issuerKeyID == state.guest.issuerKeyID else { return }
             receive(message, from: link, at: now, effects: &effects)
@@ -77,6 +98,7 @@ extension TopicTable {
                 return
             }
             guests.links[link]?.deposits[tombstone.instance] = bytes
+            listDeposits(of: link, effects: &effects)
         case .announcement(let bytes, _):
             guard let announcement = try? Announcement(canonical: bytes),
                 state.deposits[announcement.instance] != nil,
@@ -90,6 +112,7 @@ extension TopicTable {
                 isOwn(tombstone.certificateHash, of: state.guest)
             else { return }
             guests.links[link]?.deposits[tombstone.instance] = nil
+            listDeposits(of: link, effects: &effects)
             receive(message, from: link, at: now, effects: &effects)
         case .trust:
             // The guest may have refused announcements under roots that it knows only now.
@@ -158,7 +181,7 @@ extension TopicTable {
 
     mutating func guestLeft(_ link: Neighbour, at now: MonotonicTime) {
         guard let state = guests.links.removeValue(forKey: link) else { return }
-        guests.ended.append((state, now + Limits.guestReturnDelay))
+        guests.ended.append((state, max(now + Limits.guestReturnDelay, guests.depositsHeldUntil)))
     }
 
     mutating func guestDeadline(at now: Now, effects: inout [Effect]) {
@@ -181,4 +204,6 @@ extension TopicTable {
 extension Limits {
     /// The time in which a guest may reconnect before its workloads count as ended.
     static let guestReturnDelay: MonotonicTime.Duration = .seconds(2)
+    /// The time in which a guest notices a silent host, and connects to another.
+    static let guestMoveDuration: MonotonicTime.Duration = Limits.silenceTimeout + .seconds(15)
 }

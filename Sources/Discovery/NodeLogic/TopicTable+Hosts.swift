@@ -55,6 +55,7 @@ extension TopicTable {
         host.acceptsGuests = announcement.capabilities & Announcement.acceptsGuests != 0
         host.enforcesRequestRules = announcement.capabilities & Announcement.enforcesRequestRules != 0
         host.readsWideSyntax = announcement.capabilities & Announcement.readsWideSyntax != 0
+        host.sharesGuestTokens = announcement.capabilities & Announcement.sharesGuestTokens != 0
         if !isSuperseded(chain), saw(host, effects: &effects) {
             tellGuests(of: announcement, except: nil, at: now, effects: &effects)
         }
@@ -146,8 +147,9 @@ extension TopicTable {
     // MARK: One port for all
 
     /// Others reach this host's sidecars through its node, at these addresses.
-    mutating func reachable(at endpoints: [Endpoint], effects: inout [Effect]) {
+    mutating func reachable(at endpoints: [Endpoint], _ now: MonotonicTime, effects: inout [Effect]) {
         guard endpoints != reachableEndpoints else { return }
+        if !reachableEndpoints.allSatisfy(endpoints.contains) { guests.addressLost(at: now) }
         reachableEndpoints = endpoints
         tellReachable(effects: &effects)
     }

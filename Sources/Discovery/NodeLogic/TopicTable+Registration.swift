@@ -50,6 +50,7 @@ extension TopicTable {
             owner: client, incarnation: tombstone.incarnation, chain: chain, tombstone: request.tombstone,
             topics: topics, directory: request.instanceDirectory)
         departures[instance] = nil
+        if known == nil { tellInstances(effects: &effects) }
         if known == nil || known?.owner != client {
             effects.append(
                 .instanceCame(
@@ -171,6 +172,7 @@ extension TopicTable {
             return
         }
         registrations[instance] = nil
+        tellInstances(effects: &effects)
         departures[instance] = Departure(
             directory: registration.directory, due: now.monotonic + Limits.instanceReturnDelay)
         guard let tombstone = registration.tombstone else { return }

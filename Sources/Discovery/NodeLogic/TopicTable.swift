@@ -123,7 +123,8 @@ package struct TopicTable: Sendable {
         /// Read the config file, and then answer this client.
         case reload(Client)
         /// Let a host in by this secret, and then answer this client. A guest token has no duration.
-        case invite(Client, InvitationSecret, for: MonotonicTime.Duration?)
+        case invite(
+            Client, InvitationSecret, for: MonotonicTime.Duration?, addresses: [JoinToken.Address] = [])
         case stop
         case log(LogLevel, String)
     }
@@ -227,10 +228,12 @@ package struct TopicTable: Sendable {
             neighbourSaid(message, neighbour, at: now, effects: &effects)
         case .guestCame(let link, let issuer): guestCame(link, issuer, at: now, effects: &effects)
         case .neighbourLeft(let neighbour):
-            neighbours[neighbour] = nil
+            if let state = neighbours.removeValue(forKey: neighbour) {
+                guests.strand(state.guests.values, at: now.monotonic)
+                if state.hasAccepted { hostLeft(effects: &effects) }
+            }
             sentChains[neighbour] = nil
             guestLeft(neighbour, at: now.monotonic)
-            askToRegister(owners, effects: &effects)
             updates.left(neighbour)
             reviewTopics(at: now.monotonic, effects: &effects)
             policyPeerLeft(.neighbour(neighbour), at: now.monotonic, effects: &effects)
@@ -242,7 +245,7 @@ package struct TopicTable: Sendable {
             knownHosts?.note(time, of: name, issuerKeyID: keyID, at: now.wall)
         case .hostIsSilent(let name): isSilent(name, at: now, effects: &effects)
         case .savedHosts(let bytes): savedHosts(bytes)
-        case .reachable(let endpoints): reachable(at: endpoints, effects: &effects)
+        case .reachable(let endpoints): reachable(at: endpoints, now.monotonic, effects: &effects)
         case .relays(let relays, let detours, let isOpen):
             relayed(by: relays, Detours(endpoints: detours, isOpen: isOpen), effects: &effects)
         case .zone(let zone): change(Zones(configured: zone, labelled: zones.labelled), effects: &effects)
@@ -286,9 +289,9 @@ package struct TopicTable: Sendable {
             if isOperator(client, "invite hosts", effects: &effects) {
                 effects.append(.invite(client, secret, for: duration))
             }
-        case .inviteGuests(let secret):
+        case .inviteGuests(let secret, let addresses):
             if isOperator(client, "invite guests", effects: &effects) {
-                effects.append(.invite(client, secret, for: nil))
+                effects.append(.invite(client, secret, for: nil, addresses: addresses))
             }
         case .guests(let keyID): effects.append(.send(client, .guest(guestPage(after: keyID, at: now))))
         case .hosts: effects.append(.send(client, .hosts(hosts(at: now))))
@@ -320,7 +323,8 @@ package struct TopicTable: Sendable {
             announcements: UInt64(
                 (store?.announcementCount ?? 0) - (store?.hostAnnouncements.count ?? 0)),
             tombstones: UInt64(store?.tombstoneCount ?? 0),
-            certificates: UInt64(store?.certificateCount ?? 0), neighbours: UInt64(neighbours.count))
+            certificates: UInt64(store?.certificateCount ?? 0),
+            neighbours: UInt64(neighbours.values.count { !isGuest || $0.hasAccepted }))
     }
 
     /// Nobody is connected or registered, and nothing is left to be done for those who were.

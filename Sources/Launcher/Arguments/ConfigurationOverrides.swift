@@ -15,6 +15,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
     package private(set) var name: String?
     package private(set) var namespace: String?
     package var isBeside: Bool = false
+    package var metricsPort: UInt16?
     /// The other flags in their order. They stay texts until the namespace is known that their names belong to,
     /// which may stand behind them or in the file.
     private var texts: [Text] = []
@@ -81,8 +82,14 @@ package struct ConfigurationOverrides: Equatable, Sendable {
             }
             try flags(in: name.workload.namespace, command: command, trustDomain: trustDomain)
                 .extend(&configuration)
-            configuration.isBeside = isBeside
-            if isBeside { try BesideMode.check(configuration) }
+            (configuration.isBeside, configuration.metricsPort) = (isBeside, metricsPort)
+            if isBeside {
+                BesideMode.addCallAddresses(to: &configuration)
+                try BesideMode.check(configuration)
+            } else if metricsPort != nil {
+                throw ConfigurationError(
+                    "--metrics-port requires --beside", fix: "on a host, use mesh metrics --listen")
+            }
             try check(configuration)
             made = configuration
         } catch {

@@ -10,6 +10,7 @@ package struct LaunchArguments: Equatable, Sendable {
         case dryRun
         case printConfiguration
         case checkReadiness
+        case withdraw
         case help
         case version
     }
@@ -73,6 +74,12 @@ package struct LaunchArguments: Equatable, Sendable {
             set(&self)
         } else if name == "--config" {
             configurationFile = try value(of: name, parts, &rest)
+        } else if name == "--metrics-port" {
+            let text: String = try value(of: name, parts, &rest)
+            guard let port = UInt16(text), port > 0 else {
+                throw LaunchFailure("\(name): \"\(text)\" is not a port", fix: "use a number from 1 to 65535")
+            }
+            overrides.metricsPort = port
         } else if let key = ConfigurationKey.all.first(where: { $0.flag?.name == name }) {
             let value = try value(of: name, parts, &rest)
             do throws(ConfigurationError) {
@@ -118,6 +125,7 @@ package struct LaunchArguments: Equatable, Sendable {
         "--dry-run": { $0.action = .dryRun },
         "--print-config": { $0.action = .printConfiguration },
         "--ready": { $0.action = .checkReadiness },
+        "--withdraw": { $0.action = .withdraw },
         "--beside": {
             $0.overrides.isBeside = true
             $0.logsToStandardError = true

@@ -6,7 +6,7 @@ package enum Usage {
 
     package static var text: String {
         let flags = ConfigurationKey.all.compactMap(\.flag).map { ("\($0.name) \($0.value)", $0.help) }
-        let options = LaunchOption.all.map { ($0.takesFile ? "\($0.name) FILE" : $0.name, $0.help) }
+        let options = LaunchOption.all.map { ($0.name + ($0.value.map { " " + $0 } ?? ""), $0.help) }
         return """
             mesh-launch: run a program behind its own sidecar, which is its only network
 

@@ -27,9 +27,9 @@ enum PublishedSockets {
             throw LaunchFailure(
                 "cannot listen for publish \(publication.spelling): \(errorText(code))",
                 fix: code == EACCES
-                    ? "choose a local port above 1023"
-                    : "choose another local port: a program that listens on 0.0.0.0:\(publication.port.port) "
-                        + "occupies that port on every address")
+                    ? "choose a local port above 1023 with --publish ADDRESS:PORT:CALLEE:PORT"
+                    : "give each sidecar its own network namespace, and make the program listen on 127.0.0.1 if it "
+                        + "uses port \(publication.port.port) too; --publish chooses another local port")
         }
         throw LaunchFailure(
             "cannot publish host port \(publication.port): \(errorText(code))",

@@ -14,13 +14,17 @@ struct GuestRenewal {
     private(set) var next: UInt64 = 0
     private var process: pid_t?
     private var failures: UInt64 = 0
-    /// The state of the command's input files at its last start; empty after a failure.
+    /// The earliest time of another attempt with the same input files.
+    private var retryAt: UInt64 = 0
+    /// The state of the command's input files at its last start.
     private var stamps: [Int] = []
 
-    private static let interval: UInt64 = 5_000_000_000
+    /// The removal of a manager waits for the guests to notice it, so the files are checked often.
+    private static let interval: UInt64 = 1_000_000_000
+    private static let retryInterval: UInt64 = 5_000_000_000
 
     /// Nil unless this launch is a guest's.
-    init?(_ paths: MeshPaths, _ programs: Programs) throws(LaunchFailure) {
+    init?(for workload: WorkloadName, _ paths: MeshPaths, _ programs: Programs) throws(LaunchFailure) {
         guard
             let file = GuestRenewal.namedFile
                 ?? (Directories.exists(paths.savedGuestTokenFile) ? paths.savedGuestTokenFile : nil)
@@ -33,7 +37,7 @@ struct GuestRenewal {
         }
         tokenFile = file
         self.paths = paths
-        command = [try programs.own("mesh"), "join", "--file", file]
+        command = [try programs.own("mesh"), "join", "--file", file, "--workload", workload.description]
     }
 
     static var namedFile: String? { Directories.environment(MeshPaths.joinFileName) }
@@ -48,7 +52,7 @@ struct GuestRenewal {
         return CertificateLifetime(of: issuer)
     }
 
-    /// Joins before the node starts. A guest with a valid certificate starts even if its inviter is down.
+    /// Joins before the node starts. A guest with a valid certificate starts even if no manager is up.
     mutating func joinIfNeeded() throws(LaunchFailure) {
         if let lifetime, WallTime.current() < lifetime.end { return }
         guard ChildProcess.wait(for: try start()) == 0 else {
@@ -61,9 +65,8 @@ struct GuestRenewal {
         guard now >= next else { return }
         next = now &+ GuestRenewal.interval
         let time: WallTime = .current()
-        guard process == nil,
-            stamps != currentStamps || lifetime.map({ time >= $0.renewal(at: time) }) != false
-        else { return }
+        var isDue: Bool { failures > 0 || lifetime.map { time >= $0.renewal(at: time) } != false }
+        guard process == nil, stamps != currentStamps || now >= retryAt && isDue else { return }
         process = try? start()
     }
 
@@ -72,8 +75,7 @@ struct GuestRenewal {
         guard child == process else { return false }
         process = nil
         failures = status == 0 ? 0 : min(failures + 1, 12)
-        if status != 0 { stamps = [] }
-        next = MonotonicTime.current().nanoseconds &+ GuestRenewal.interval * max(failures, 1)
+        retryAt = MonotonicTime.current().nanoseconds &+ GuestRenewal.retryInterval * max(failures, 1)
         return true
     }
 

@@ -36,7 +36,7 @@ struct Check: Command {
         findings += ClosedPorts.findings(of: nil, paths)
         findings += ClockChecks.findings(paths)
         findings += OperatingHosts.findings(paths)
-        findings += GuestTokens.findings(options)
+        findings += GuestTokenChecks.findings(paths)
         findings += SealChecks.findings(paths)
         findings += InstanceChecks.findings(paths) + InstanceChecks.addressClashes(paths)
         findings += VolumeChecks.findings(paths)

@@ -18,7 +18,7 @@ enum LaunchCompletion {
             Option(name: $0.name, help: $0.help, value: $0.value, words: $0.words)
         }
         + LaunchOption.all.map {
-            Option(name: $0.name, help: $0.help, value: $0.takesFile ? "FILE" : nil, isFile: $0.takesFile)
+            Option(name: $0.name, help: $0.help, value: $0.value, isFile: $0.value == "FILE")
         }
 
     static func script(for shell: CompletionShell) -> String {

@@ -47,8 +47,10 @@ struct Edges: Command {
             case .svg: .svg
             case nil: options.json ? .json : .table
             }
-        return try EdgesReport.answer(
+        var answer: CommandOutput = try EdgesReport.answer(
             about: subject.workload, hosts: hosts.value, recordDirectories: records.directories, as: format,
             options.directories.paths)
+        answer.warning += subject.guestNote("edges", options.directories.paths)
+        return answer
     }
 }

@@ -55,8 +55,9 @@ struct Explain: Command {
         var others = OtherEnds(hosts, options.directories.paths, policy)
         var own = Explain.ends(callers, policy)
         if callers.isEmpty { own.known = try others.callers(from) }
-        let caller = try Explain.name(
-            from, callers.map(\.workload) + own.known.map { "\($0.end.configuration.workload)" })
+        var guests: [GuestInstance] = GuestInstance.named(from, in: options.directories.paths)
+        let found: [String] = callers.map(\.workload) + own.known.map { "\($0.end.configuration.workload)" }
+        let caller = try Explain.name(from, found.isEmpty ? guests.map(\.workload.description) : found)
         let destination = try Destination(
             parsing: to, namespace: caller == .outsideClients ? "default" : caller.namespace)
         let request: ExplainedRequest? = try parsedRequest(to: destination)
@@ -84,6 +85,7 @@ struct Explain: Command {
             explanation = Explanation(
                 from: caller, own.known, to: callee, theirs.known, port: port, at: Explain.now)
             explanation.request = request
+            guests += GuestInstance.named(callee.description, in: options.directories.paths)
             explanation.addRequestRules(
                 of: theirs.known, for: [own.known.first?.end.subject ?? PolicySubject(caller)], at: port)
             if !theirs.known.isEmpty { explanation.add(silent: theirs.silent) }
@@ -91,6 +93,7 @@ struct Explain: Command {
                 explanation.add(policy, from: caller, to: callee, port)
             }
         }
+        explanation.guests = guests
         if !own.known.isEmpty { explanation.add(silent: own.silent) }
         return CommandOutput(
             text: options.json ? "\(explanation.json)\n" : explanation.text, exitCode: explanation.exitCode,

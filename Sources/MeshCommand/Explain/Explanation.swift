@@ -31,6 +31,8 @@ struct Explanation {
     private(set) var unknown: [String] = []
     private var notes: [String] = []
     var request: ExplainedRequest?
+    /// The ends that run in guests, whose own rules hosts can't read.
+    var guests: [GuestInstance] = []
 
     /// Explains a flow inside the mesh. An end without instances isn't running, or can't be asked from here.
     init(
@@ -173,6 +175,12 @@ struct Explanation {
         }
     }
 
+    private var guestNotes: [String] {
+        Set(guests.map(\.workload)).sorted().compactMap { name in
+            guests.filter { $0.workload == name }.redirection(for: "for its rules, run mesh explain")
+        }.map { "\($0.what); \($0.fix)" }
+    }
+
     mutating func add(notes: [String]) { self.notes += notes }
 
     /// Adds running instances that didn't answer.
@@ -245,7 +253,8 @@ struct Explanation {
                         ? "calls go to one that allows them)" : "only those that allow it \(part(of: side)))")
             )
         }
-        for name in unknown {
+        lines += guestNotes.map { "  \($0)" }
+        for name in unknown where !guests.contains(where: { $0.workload.description == name }) {
             lines.append("  \(name) isn't running here, or you may not query it: its rules are unknown")
         }
         lines += notes.map { "  \($0)" }
@@ -283,7 +292,7 @@ struct Explanation {
             "from": .text(caller), "to": .text(to), "port": .number(Int(port.port)),
             "protocol": .text(port.protocol.description), "outside": .bool(isOutside),
             "verdict": .text(verdict.rawValue), "ends": .list(ends),
-            "unknown": .list(unknown.map(JSON.text)), "notes": .list(notes.map(JSON.text)),
+            "unknown": .list(unknown.map(JSON.text)), "notes": .list((guestNotes + notes).map(JSON.text)),
         ])
         if let request { return json.adding(["request": .text("\(request)")]) }
         guard case .channel(let name, _) = destination else { return json }

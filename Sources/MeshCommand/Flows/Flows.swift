@@ -89,7 +89,7 @@ struct Flows: Command {
         return view.completing(
             CommandOutput(
                 text: text(ended ? Flow.newest(last, of: flows) : flows), exitCode: silent.isEmpty ? 0 : 1,
-                warning: silent.joined()))
+                warning: silent.joined() + subject.guestNote("flows", options.directories.paths)))
     }
 
     private func text(_ records: [JSON]) -> String {

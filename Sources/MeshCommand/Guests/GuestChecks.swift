@@ -23,6 +23,12 @@ enum GuestChecks {
                 "guest", "\(name) is revoked, or its token was cancelled",
                 fix: "put a new token into its file")
         }
+        guard (try? TrustFiles(paths))?.bundle.isCutOff(issuer) != true else {
+            return .bad(
+                "guest",
+                "the manager that certified \(name) was removed, and no other manager has renewed the certificate",
+                fix: "see the launch's standard error")
+        }
         guard !CertificateLifetime(of: issuer).isAlarming(at: .current()) else {
             return .bad(
                 "guest", "the certificate of \(name) ends at \(issuer.notAfter.rfc3339), and wasn't renewed",
@@ -40,6 +46,6 @@ enum GuestChecks {
         }
         return status.neighbours > 0
             ? .ok("domain", "connected to a host")
-            : .bad("domain", "no host is reachable", fix: "see \(paths.nodeLog)")
+            : .bad("domain", "no host is reachable, or accepts this guest", fix: "see \(paths.nodeLog)")
     }
 }

@@ -10,8 +10,10 @@ import Workloads
 /// Joins a domain as a guest. The same steps renew the certificate, so they may be repeated at any time.
 struct GuestJoin {
     /// Tried in this order.
-    let tokens: [JoinToken]
+    let tokens: [GuestToken]
     let name: String
+    /// The workload of the launch that has started this command.
+    let workload: WorkloadName?
     let paths: MeshPaths
 
     /// Whether a guest's certificate can stay in use without a renewal.
@@ -20,7 +22,8 @@ struct GuestJoin {
         at now: WallTime
     ) -> Bool {
         issuer.guestTokenID.map(tokenIDs.contains) == true && revoked.isDisjoint(with: issuer.revocableKeyIDs)
-            && bundle.isByActiveRoot(issuer) && now < CertificateLifetime(of: issuer).renewal(at: now)
+            && bundle.isByCurrentManager(issuer, revoked: revoked)
+            && now < CertificateLifetime(of: issuer).renewal(at: now)
     }
 
     /// - Returns: the guest's certificate, and whether it is new.
@@ -41,7 +44,7 @@ struct GuestJoin {
                     fix: "set MESH_STATE_DIR and MESH_RUNTIME_DIR to empty directories for the guest")
             }
             if Self.isCurrent(
-                issuer, in: current.bundle, tokenIDs: tokens.map(\.secret.tokenID), revoked: revoked,
+                issuer, in: current.bundle, tokenIDs: tokens.map(\.id), revoked: revoked,
                 at: .current())
             {
                 return (issuer, false)
@@ -50,15 +53,15 @@ struct GuestJoin {
         var failures: [CommandError] = []
         for token in tokens {
             do throws(CommandError) {
-                // An inviter that was restored from an older disk may not know of the cancellation yet.
-                guard !revoked.contains(token.secret.tokenID) else {
+                // A manager that was restored from an older disk may not know of the cancellation yet.
+                guard !revoked.contains(token.id) else {
                     throw CommandError(refusal: "\(JoinRefusal.guestTokenCancelled)")
                 }
-                return (try join(by: token, current), true)
+                return (try join(by: token, current, revoked: revoked), true)
             } catch { failures.append(error) }
         }
         let reasons: [String] = zip(tokens, failures).map {
-            "token \(GuestTokens.shortID($0.secret.tokenID)): \($1.what)"
+            "token \(SharedGuestToken.shortID($0.id)): \($1.what)"
         }
         let task: String =
             current?.issuer.map { "renew this guest's certificate, valid until \($0.notAfter.rfc3339)" }
@@ -67,26 +70,17 @@ struct GuestJoin {
             "cannot \(task): \(reasons.joined(separator: "; "))", fix: failures.last?.fix ?? "")
     }
 
-    private func join(by token: JoinToken, _ current: TrustFiles?) throws(CommandError) -> Certificate {
+    private func join(by token: GuestToken, _ current: TrustFiles?, revoked: Set<[UInt8]>)
+        throws(CommandError)
+        -> Certificate
+    {
         let secret: SecretBytes =
             if current == nil { try KeyFiles.random() } else { try KeyFiles.key(paths.issuerKeyFile) }
-        let key = SigningKeyPair(seed: secret)
-        let request = TrustRequest(host: current?.issuer?.hostName ?? name, issuerKey: key.publicKey)
-        let call = try JoinCall(token, request, signedBy: key)
-        let grant: TrustGrant = try call.admission(by: token, of: key.publicKey).grant
-        // The token names the bundle from the time of its creation, and the guest may have learned of later managers.
-        let bundle: TrustBundle =
-            current.flatMap { $0.bundle.sequence >= grant.bundle.sequence ? $0.bundle : nil } ?? grant.bundle
-        if let current, current.bundle.id != grant.bundle.id {
-            throw CommandError(
-                "it is for \(grant.bundle.trustDomain), but this guest is in \(current.bundle.trustDomain)",
-                fix: "start the guest with an empty state directory")
-        }
-        guard grant.issuer.isGuest, bundle.isByActiveRoot(grant.issuer) else {
-            throw CommandError(
-                "its inviter is no longer a manager", fix: "create a new token with mesh invite --guests")
-        }
-        var seeds: [String] = [call.address.description]
+        let call = GuestCall(
+            token: token, key: SigningKeyPair(seed: secret), name: current?.issuer?.hostName ?? name,
+            workloads: workloads, bundle: current?.bundle, revoked: revoked)
+        let (grant, address) = try call.run(orAt: current.map { knownAddresses($0.bundle.roster) } ?? [])
+        var seeds: [String] = [address.description]
         for address in tokens.flatMap(\.addresses).map(\.description) where !seeds.contains(address) {
             seeds.append(address)
         }
@@ -94,13 +88,35 @@ struct GuestJoin {
         try KeyFiles.replace(
             paths.guestNodeFile,
             NodeConfiguration(seeds: Array(seeds.prefix(Limits.nodeSeedsMaximum)), relay: ["off"]).encoded())
-        if bundle == current?.bundle {
-            try KeyFiles.replace(paths.issuerCertificateFile, grant.issuer.encoded)
-        } else {
+        guard let current else {
             try DomainChange.write(grant, secret, paths)
+            return grant.issuer
         }
-        if current != nil { notifyProcesses() }
+        // The bundle goes first, because a running issuer needs the root of its certificate.
+        if grant.bundle != current.bundle {
+            try KeyFiles.replace(paths.trustBundleFile, grant.bundle.encoded)
+        }
+        try KeyFiles.replace(paths.issuerCertificateFile, grant.issuer.encoded)
+        notifyProcesses()
         return grant.issuer
+    }
+
+    /// The workloads that a new certificate has to cover.
+    private var workloads: [WorkloadName] {
+        let running: [Instance] = ((try? Instance.all(in: paths)) ?? []).filter {
+            (try? $0.status.get()) != nil
+        }
+        return running.compactMap { $0.configuration?.workload } + [workload].compactMap { $0 }
+    }
+
+    /// The current addresses of the hosts that the guest's node has heard of, the managers' first.
+    private func knownAddresses(_ roster: ManagerRoster) -> [JoinToken.Address] {
+        let managers: Set<[UInt8]> = Set(roster.managers.map(\.hostKeyID))
+        let hosts: [KnownHost] = KnownHosts.saved(paths).values.filter(\.acceptsGuests).shuffled()
+        let ordered: [KnownHost] =
+            hosts.filter { managers.contains($0.issuerKeyID) }
+            + hosts.filter { !managers.contains($0.issuerKeyID) }
+        return ordered.prefix(Limits.hostsAllConnected).flatMap(\.endpoints).map { .endpoint($0) }
     }
 
     /// Makes a running node and its sidecars use the new certificate now. Otherwise they do so at their next renewal.

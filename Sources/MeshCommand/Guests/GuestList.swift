@@ -9,14 +9,16 @@ import Workloads
 enum GuestList {
     static func output(_ paths: MeshPaths, isJSON: Bool) throws(CommandError) -> CommandOutput {
         let (guests, unlisted) = try NodeQuery.guests(paths)
-        var table = Table(["GUEST", "MAY RUN", "TOKEN", "VERSION", "HOST", "SINCE"])
+        var table = Table(["GUEST", "MAY RUN", "TOKEN", "VERSION", "HOST", "SINCE", "RUNS"])
         var rows: [JSON] = []
         for guest in guests {
             let names: [String] = guest.names.map(\.description)
             let since: String = WallTime.rfc3339(seconds: Int(guest.since.seconds))
+            let workloads: [String] = Set(guest.instances.map(\.workload.description)).sorted()
             table.add([
-                guest.name, names.joined(separator: ","), GuestTokens.shortID(guest.tokenID), guest.version,
-                guest.host, since,
+                guest.name, names.joined(separator: ","), SharedGuestToken.shortID(guest.tokenID),
+                guest.version,
+                guest.host, since, workloads.isEmpty ? "-" : workloads.joined(separator: ","),
             ])
             rows.append(
                 .object([
@@ -24,6 +26,7 @@ enum GuestList {
                     "token": .text(guest.tokenID.hex),
                     "issuer": .text(guest.issuerKeyID.hex), "version": .text(guest.version),
                     "host": .text(guest.host), "since": .text(since),
+                    "workloads": .list(workloads.map(JSON.text)),
                 ]))
         }
         let warning: String =

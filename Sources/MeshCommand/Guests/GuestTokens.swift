@@ -5,62 +5,70 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// Lists, checks and cancels guest tokens.
+/// Lists and cancels guest tokens.
 struct GuestTokens {
+    struct Row {
+        let terms: GuestRegister.Token
+        let state: SharedGuestToken.State
+        let manager: String
+    }
+
     private let options: ReportOptions
     private var register = GuestRegister()
-    private let now: WallTime = KeyFiles.now()
+    private(set) var rows: [Row] = []
     private var paths: MeshPaths { options.directories.paths }
 
     init(_ options: ReportOptions) throws(CommandError) {
         self.options = options
+        guard let files = try TrustFiles(paths) else { return }
         let file: String = paths.guestRegisterFile
-        guard FileStatus(file) != nil else { return }
-        let bytes: [UInt8] = try FileContent.read(file, atMost: Limits.guestRegisterBytes)
-        do { register = try GuestRegister(canonical: bytes) } catch {
-            throw CommandError(
-                "\(file) is corrupt: \(error)",
-                fix: "restore it from a backup, or remove it and create new guest tokens")
+        if FileStatus(file) != nil {
+            let bytes: [UInt8] = try FileContent.read(file, atMost: Limits.guestRegisterBytes)
+            do { register = try GuestRegister(canonical: bytes) } catch {
+                throw CommandError(
+                    "\(file) is corrupt: \(error)",
+                    fix: "restore it from a backup, or remove it and create new guest tokens")
+            }
         }
-        register.cancel(where: HeldPolicy.revokedKeyIDs(paths).contains)
+        let (revoked, now): (Set<[UInt8]>, WallTime) = (HeldPolicy.revokedKeyIDs(paths), KeyFiles.now())
+        register.cancel(where: revoked.contains)
+        rows = try GuestTokenStore.tokens(paths).map {
+            Row(
+                terms: $0.terms,
+                state: $0.state(in: files.bundle.roster, isRevoked: revoked.contains, at: now),
+                manager: $0.manager)
+        }
+        let shared: Set<[UInt8]> = Set(rows.map(\.terms.id))
+        rows += register.tokens.filter { !shared.contains($0.id) }.map {
+            Row(
+                terms: $0, state: $0.isCancelled ? .cancelled : $0.isActive(at: now) ? .active : .expired,
+                manager: files.issuer?.hostName ?? "")
+        }
+        rows.sort { $0.terms.created < $1.terms.created }
     }
-
-    static func shortID(_ id: [UInt8]) -> String { id.prefix(6).hex }
-
-    var active: [GuestRegister.Token] { register.tokens.filter { $0.isActive(at: now) } }
 
     func list() -> CommandOutput {
-        var table = Table(["ID", "STATE", "MAY RUN", "CREATED", "EXPIRES"])
-        var rows: [JSON] = []
-        for token in register.tokens {
-            let state: String =
-                token.isCancelled ? "cancelled" : token.isActive(at: now) ? "active" : "expired"
-            let names: [String] = token.names.map(\.description)
-            let times: [String] = [token.created, token.expires].map {
+        var table = Table(["ID", "STATE", "MAY RUN", "CREATED", "EXPIRES", "MANAGER"])
+        var objects: [JSON] = []
+        for row in rows {
+            let names: [String] = row.terms.names.map(\.description)
+            let times: [String] = [row.terms.created, row.terms.expires].map {
                 WallTime.rfc3339(seconds: Int($0.seconds))
             }
-            table.add([Self.shortID(token.id), state, names.joined(separator: ",")] + times)
-            rows.append(
+            table.add(
+                [SharedGuestToken.shortID(row.terms.id), row.state.rawValue, names.joined(separator: ",")]
+                    + times
+                    + [row.manager])
+            objects.append(
                 .object([
-                    "id": .text(token.id.hex), "state": .text(state), "may_run": .list(names.map(JSON.text)),
-                    "created": .text(times[0]), "expires": .text(times[1]),
+                    "id": .text(row.terms.id.hex), "state": .text(row.state.rawValue),
+                    "may_run": .list(names.map(JSON.text)), "created": .text(times[0]),
+                    "expires": .text(times[1]),
+                    "manager": .text(row.manager),
                 ]))
         }
-        if options.json { return CommandOutput(text: "\(JSON.list(rows))\n") }
-        return CommandOutput(text: rows.isEmpty ? "this host has created no guest tokens\n" : table.text)
-    }
-
-    /// For `mesh check`: a token's expiry stops its guests, so it is announced in time.
-    static func findings(_ options: ReportOptions) -> [Finding] {
-        do throws(CommandError) {
-            let tokens = try GuestTokens(options)
-            return tokens.active.filter { $0.expiresSoon(at: tokens.now) }.map {
-                .note(
-                    "guests",
-                    "token \(shortID($0.id)) expires at \($0.expires.rfc3339), and its guests stop working within a day of that",
-                    fix: "put a new token into their secret file (mesh invite --guests)")
-            }
-        } catch { return [.bad("guests", error.what, fix: error.fix)] }
+        if options.json { return CommandOutput(text: "\(JSON.list(objects))\n") }
+        return CommandOutput(text: rows.isEmpty ? "no guest tokens are known here\n" : table.text)
     }
 
     // MARK: Cancelling
@@ -68,7 +76,7 @@ struct GuestTokens {
     func cancel(_ text: String) throws -> CommandOutput {
         _ = try RunningNode(options.directories.value)
         let id: [UInt8] = try resolve(text)
-        let name: String = "guest token \(Self.shortID(id))"
+        let name: String = "guest token \(SharedGuestToken.shortID(id))"
         // A domain's only host has no policy key until it needs one.
         if (try? PolicyKey.installed(paths)) == nil, let files = try TrustFiles(paths), files.hasRootKey {
             try TrustPolicyKey.certifyAgain(files, paths)
@@ -100,12 +108,12 @@ struct GuestTokens {
     }
 
     private func knownIDs() throws(CommandError) -> Set<[UInt8]> {
-        Set(register.tokens.map(\.id) + (try NodeQuery.guests(paths)).guests.map(\.tokenID))
+        Set(rows.map(\.terms.id) + (try NodeQuery.guests(paths)).guests.map(\.tokenID))
     }
 
     /// Accepts only IDs that are known here, because a mistyped ID would be reported as cancelled.
     private func resolve(_ text: String) throws(CommandError) -> [UInt8] {
-        if let token = try? JoinToken(typed: text) {
+        if let token = try? JoinToken(typed: String(text.prefix { $0 != "#" })) {
             guard token.isForGuests else {
                 throw CommandError(
                     "this token is for hosts, and nothing was cancelled",
@@ -117,7 +125,7 @@ struct GuestTokens {
             // The trust bundle may have changed since the token was created.
             if try TrustFiles(paths).map({ token.names($0.bundle) }) != true, try !knownIDs().contains(id) {
                 throw CommandError(
-                    "guest token \(Self.shortID(id)) doesn't match this domain",
+                    "guest token \(SharedGuestToken.shortID(id)) doesn't match this domain",
                     fix: "cancel it on the host that created it")
             }
             return id

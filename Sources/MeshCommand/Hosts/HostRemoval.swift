@@ -54,6 +54,7 @@ struct HostRemoval {
     }
 
     var hosts: [KnownHost] { managers.hosts }
+    var roster: ManagerRoster { managers.roster }
     private var staying: [KnownHost] { hosts.filter { $0.name != host.name } }
 
     // MARK: The right to do it
@@ -126,6 +127,23 @@ struct HostRemoval {
         return roots
     }
 
+    /// The roots that may have signed guest tokens, also before this host has taken over.
+    var managerRoots: [[UInt8]] {
+        let named: [[UInt8]] = roster.managers.filter { $0.host == host.name }.map(\.subject)
+        // No statement names the first host's root while it is the only manager.
+        let isFirstReplaced: Bool = roster.managers.isEmpty && !managers.isManager && isForced
+        return (roots + named + (isFirstReplaced ? roster.founding.map(\.signingKey.keyID) : [])).filter(
+            roster.isActive)
+    }
+
+    /// How many further IDs the statement that ends the root can keep.
+    var roomToKeep: Int {
+        // A takeover adds up to four keys and statements.
+        max(
+            0, Limits.managerKeptMaximum - stayingKeys.count - host.keyIDs.count - roster.statements.count - 4
+        )
+    }
+
     private var stayingKeys: Set<[UInt8]> {
         let own = [
             (try? OperatorKey.own(paths))?.certificate, (try? PolicyKey.installed(paths))?.certificate,
@@ -170,7 +188,7 @@ struct HostRemoval {
     /// verify the one that they hold.
     ///
     /// - Returns: what the operator should know of it.
-    func endRoots(revoking revoked: [[UInt8]]) throws(CommandError) -> [String] {
+    func endRoots(revoking revoked: [[UInt8]], keeping guests: [[UInt8]]) throws(CommandError) -> [String] {
         let roots = roots
         guard !roots.isEmpty else {
             guard isOfManager else { return [] }
@@ -180,7 +198,7 @@ struct HostRemoval {
             ]
         }
         let isManager = roots.contains(where: managers.roster.isActive)
-        let kept = isManager ? Array(stayingKeys) + revoked.dropFirst() : []
+        let kept = isManager ? Array(stayingKeys) + revoked.dropFirst() + guests : []
         guard kept.count <= Limits.managerKeptMaximum else {
             return [
                 "its root is still trusted: the remaining hosts have more than "

@@ -5,6 +5,7 @@ import Deployments
 import HostClient
 import HostSupport
 import Identity
+import Orders
 import Primitives
 import SidecarProtocol
 import SystemIO
@@ -46,6 +47,9 @@ struct Invitation {
         try listening.write()
         let node = try RunningNode(directories)
         try DomainManagers.refuseUnlessManager(paths)
+        if isForGuests, let dismissal = HostMembership.dismissal(paths) {
+            throw CommandError(dismissal.what, fix: dismissal.fix)
+        }
         let secret = try Invitation.secret()
         let proof: [UInt8] = SHA256.hash(secret.proof)
         let order: HostOrder =
@@ -59,10 +63,14 @@ struct Invitation {
                 fix: "connect it to a network, or specify an address with --address")
         }
         let bundle = try Invitation.open(order, paths)
-        try node.expect(isForGuests ? .inviteGuests(secret) : .invite(secret, for: life))
-        let code = JoinToken(addresses: places, bundle: bundle, secret: secret, isForGuests: isForGuests)
+        if isForGuests {
+            let invitation = GuestInvitation(names: patterns, life: life, paths: paths, isJSON: isJSON)
+            return try invitation.issue(secret, bundle, at: places, addsOtherHosts: named.isEmpty, node)
+        }
+        try node.expect(.invite(secret, for: life))
+        let code = JoinToken(addresses: places, bundle: bundle, secret: secret)
         var answer = answer(code, bundle, patterns, life)
-        if !patterns.isEmpty, !isForGuests {
+        if !patterns.isEmpty {
             answer.warning += OwnWork.shareAfterInvitation(directories).map {
                 Table.visible($0) + "\n"
             }
@@ -105,27 +113,12 @@ struct Invitation {
         if isJSON {
             let facts: JSON = .object([
                 "code": .text(code.text), "expires": .text(end),
-                "hosts": isForGuests ? .null : .number(hosts),
+                "hosts": .number(hosts),
                 "trust_domain": .text(bundle.trustDomain),
                 "addresses": .list(code.addresses.map { .text($0.description) }),
                 "may_run": .list(patterns.map { .text($0.description) }),
             ])
-            return CommandOutput(
-                text: "\(isForGuests ? facts.adding(["id": .text(code.secret.tokenID.hex)]) : facts)\n")
-        }
-        if isForGuests {
-            // Only the token is on standard output, so that it can be redirected into a secret file.
-            return CommandOutput(
-                text: code.text + "\n",
-                warning: """
-                    Guests may join \(bundle.trustDomain) with this token until \(end).
-                    They may run \(patterns.map(\.description).joined(separator: ", ")).
-                    They join at \(code.addresses.map(\.description).joined(separator: " or ")) over TCP.
-                    To cancel the token and cut their connections: mesh invite --cancel \(GuestTokens.shortID(code.secret.tokenID))
-                    \(NodeUnit(directories.paths).enable().map { $0 + "\n" } ?? "")Save the token in a secret file, and set \
-                    MESH_JOIN_FILE to its path in each container.
-
-                    """)
+            return CommandOutput(text: "\(facts)\n")
         }
         let mayRun =
             patterns.isEmpty

@@ -23,8 +23,9 @@ struct Invite: Command {
             config file.
 
             With --guests, the token admits any number of containers for up to a year. Guests run only the \
-            named workloads, take no part in placement, and disappear when they stop. Cancelling their token \
-            cuts their open connections.
+            named workloads, take no part in placement, and disappear when they stop. Any manager honours the \
+            token, which by default has the addresses of all managers. Cancelling it cuts its guests' open \
+            connections.
 
             Exit codes: 0 token created, or tokens cancelled; 1 failed, and no host can join.
             """)
@@ -63,7 +64,7 @@ struct Invite: Command {
     @Option(help: "Token lifetime, such as 90s. The default and maximum is 10m, or 365d with --guests.")
     var ttl: String?
 
-    @Flag(help: "List this manager's guest tokens instead of creating a token.") var list: Bool = false
+    @Flag(help: "List the domain's guest tokens instead of creating a token.") var list: Bool = false
 
     @Flag(help: "Cancel the given guest token, or else all join tokens that this host has created.")
     var cancel = false
@@ -112,7 +113,7 @@ struct Invite: Command {
         _ = try RunningNode(options.directories.value)
         let managers: DomainManagers? = try DomainManagers.refuseUnlessManager(options.directories.paths)
         try IssuerLink.ask(.endInvitations, options.directories.paths)
-        let hasGuests: Bool = (try? GuestTokens(options))?.active.isEmpty == false
+        let hasGuests: Bool = (try? GuestTokens(options))?.rows.contains { $0.state == .active } == true
         let own: String? = ImageHost.ownName(options.directories.paths)
         let others: [String] = Set(managers?.roster.managers.map(\.host) ?? []).filter { $0 != own }.sorted()
         var warning: String =

@@ -49,6 +49,9 @@ struct Join: Command {
 
     @Option(help: "File with guest tokens, one on each line.", completion: .file()) var file: String?
 
+    /// mesh-launch names its workload, so that a token for other workloads is skipped.
+    @Option(help: .private) var workload: String?
+
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
@@ -61,8 +64,8 @@ struct Join: Command {
 
     func answer() throws -> CommandOutput {
         if let file { return try joinAsGuest(GuestTokenFile.read(file)) }
-        let code = try JoinTokenInput.read(words)
-        if code.isForGuests { return try joinAsGuest([code]) }
+        let (code, text) = try JoinTokenInput.read(words)
+        if code.isForGuests { return try joinAsGuest([GuestToken(code, line: text)]) }
         let current = try TrustFiles(options.directories.paths)
         if !leave, let current, let former = HostMembership.invalidIssuer(current) {
             return try renew(former, of: current.bundle, by: code)
@@ -76,13 +79,16 @@ struct Join: Command {
         return try answer.get()
     }
 
-    private func joinAsGuest(_ tokens: [JoinToken]) throws -> CommandOutput {
+    private func joinAsGuest(_ tokens: [GuestToken]) throws -> CommandOutput {
         guard !leave, port == nil else {
             throw CommandError(
                 "--leave and --port don't apply to guests", fix: "omit the option", exitCode: 64)
         }
         let paths: MeshPaths = options.directories.paths
-        let (issuer, isNew) = try GuestJoin(tokens: tokens, name: host ?? Join.ownName(), paths: paths).run()
+        let join = GuestJoin(
+            tokens: tokens, name: host ?? Join.ownName(),
+            workload: try workload.map(WorkloadName.init(argument:)), paths: paths)
+        let (issuer, isNew) = try join.run()
         // Launches need the token for renewals, and find it here unless MESH_JOIN_FILE names it.
         let variable: String? = getenv(MeshPaths.joinFileName).map { String(cString: $0) }
         let isKnownToLaunches: Bool = file != nil && [variable, paths.savedGuestTokenFile].contains(file)

@@ -7,7 +7,8 @@ import SystemIO
 
 enum JoinTokenInput {
     /// - Parameter words: of the command line; without any the join token is read from standard input.
-    static func read(_ words: [String]) throws(CommandError) -> JoinToken {
+    /// - Returns: also the whole text, which may end with a guest token's further addresses.
+    static func read(_ words: [String]) throws(CommandError) -> (code: JoinToken, text: String) {
         var words = words[...]
         // Somebody may have pasted the whole command.
         while let first = words.first, ["$", "#", "sudo", "mesh", "join"].contains(first) {
@@ -18,7 +19,9 @@ enum JoinTokenInput {
             StandardError.write("Enter the token that mesh invite printed on the other host:\n")
         }
         while true {
-            do throws(InvitationTextError) { return try JoinToken(typed: text) } catch {
+            do throws(InvitationTextError) {
+                return (try JoinToken(typed: String(text.prefix { $0 != "#" })), text)
+            } catch {
                 // A shell takes the first line of what was pasted for the command, and leaves the others.
                 let isUnfinished =
                     switch error {

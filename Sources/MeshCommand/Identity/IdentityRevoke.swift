@@ -2,6 +2,7 @@ import ArgumentParser
 import ConfigFiles
 import HostClient
 import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
 import Workloads
@@ -25,7 +26,7 @@ struct IdentityRevoke: Command {
     @Argument(
         help: ArgumentHelp(
             """
-            NAME or NAMESPACE/NAME; an instance ID (or a prefix, for a local instance); serial:NUMBER for \
+            NAME or NAMESPACE/NAME; an instance ID (or a prefix, for an instance on this host or in a guest); serial:NUMBER for \
             one certificate; issuer:KEY-ID for all certificates from an issuer.
             """, valueName: "what"), completion: .workloads)
     var subjects: [String]
@@ -42,6 +43,7 @@ struct IdentityRevoke: Command {
     func answer() throws -> CommandOutput {
         let paths = options.directories.paths
         let running = try Instance.all(in: paths)
+        let guests: [GuestInstance] = GuestInstance.all(in: paths)
         let given = reason
         let reason = try PolicyGrammar.stated { () throws(ConfigurationError) in
             try PolicyGrammar.reason(given)
@@ -50,7 +52,8 @@ struct IdentityRevoke: Command {
         for text in subjects {
             revocations.append(
                 PolicyRevocation(
-                    try IdentityRevoke.subject(text, running, TrustFiles.ownDomain(paths)), reason: reason))
+                    try IdentityRevoke.subject(text, running, guests: guests, TrustFiles.ownDomain(paths)),
+                    reason: reason))
         }
         if !evenIfUnknown { try refuseUnknown(revocations.map(\.subject), KnownNames(paths, running)) }
         var draft = try PolicyDraft(following: paths)
@@ -76,7 +79,7 @@ struct IdentityRevoke: Command {
     }
 
     static func subject(
-        _ text: String, _ running: [Instance], _ domain: String?
+        _ text: String, _ running: [Instance], guests: [GuestInstance] = [], _ domain: String?
     ) throws(CommandError) -> PolicyRevocation.Subject {
         for kind in ["serial", "issuer", "instance", "identity"] where text.hasPrefix("\(kind):") {
             let value = String(text.dropFirst(kind.count + 1))
@@ -87,12 +90,16 @@ struct IdentityRevoke: Command {
         if let instance = [UInt8](hex: text).flatMap(InstanceID.init) { return .instance(instance) }
         let name = text.contains("/") ? text : "default/\(text)"
         // The first digits of an instance's id may be a workload's name too; one that runs decides.
-        if !text.contains("/"), !running.contains(where: { $0.workload == name }), text.count >= 4 {
-            let found = running.filter { $0.id.hasPrefix(text.lowercased()) }
+        if !text.contains("/"),
+            !(running.map(\.workload) + guests.map(\.workload.description)).contains(name), text.count >= 4
+        {
+            let found = (running.map(\.id) + guests.map(\.id.bytes.hex)).filter {
+                $0.hasPrefix(text.lowercased())
+            }
             guard found.count <= 1 else {
                 throw CommandError("\"\(text)\" matches several instance IDs", fix: "specify more digits")
             }
-            if let id = found.first.flatMap({ [UInt8](hex: $0.id) }).flatMap(InstanceID.init) {
+            if let id = found.first.flatMap({ [UInt8](hex: $0) }).flatMap(InstanceID.init) {
                 return .instance(id)
             }
         }

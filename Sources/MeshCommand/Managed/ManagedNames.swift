@@ -39,7 +39,15 @@ struct ManagedNames: ParsableArguments {
         -> CommandOutput
     {
         let names: [String] = given.isEmpty ? [try wholeProject()] : given
+        func refuseGuests(_ names: [String]) throws(CommandError) {
+            guard
+                let guests = names.flatMap({ GuestInstance.named($0, in: options.directories.paths) })
+                    .redirection()
+            else { return }
+            throw CommandError(guests.what, fix: "control its containers with docker or kubectl")
+        }
         guard let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) else {
+            try refuseGuests(names)
             throw CommandError("no workload is managed here", fix: "deploy a workload with mesh apply FILE")
         }
         let domain: DomainHosts? = try DomainHosts(runner)
@@ -54,6 +62,11 @@ struct ManagedNames: ParsableArguments {
             sources[name] = ""
         }
 
+        try refuseGuests(
+            names.filter {
+                ManagedNames.called($0, among: Array(sources.keys)).isEmpty
+                    && group($0, among: sources).isEmpty
+            })
         var selection = WorkloadSelection(groups: [])
         for text in names {
             // In a domain a name alone is that of the default namespace first.

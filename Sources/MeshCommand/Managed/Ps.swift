@@ -16,7 +16,7 @@ struct Ps: Command, ServiceCommand {
         discussion: """
             In a domain, lists the instances on all hosts from their shared state; in JSON, instances on \
             other hosts have a host field. For the output of a program on another host, use mesh logs or \
-            mesh history.
+            mesh history. The workloads of guests follow in a table of their own, and under guests in JSON.
 
             With a service name, -q, --services, --status, --filter or --format, this is the same as mesh \
             compose ps.
@@ -81,6 +81,7 @@ struct Ps: Command, ServiceCommand {
                 text: options.json ? "\(list.json)\n" : list.text, exitCode: list.waiting.isEmpty ? 0 : 1)
         }
         return try PsReport.answer(
-            runner, hosts: hosts.value, isJSON: options.json, showsPorts: isatty(STDOUT_FILENO) == 1)
+            runner, options.directories.paths, hosts: hosts.value, isJSON: options.json,
+            showsPorts: isatty(STDOUT_FILENO) == 1)
     }
 }

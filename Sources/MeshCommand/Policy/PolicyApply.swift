@@ -1,7 +1,9 @@
 import ArgumentParser
 import HostClient
 import HostSupport
+import Primitives
 import SidecarProtocol
+import Workloads
 
 struct PolicyApply: Command {
     static let configuration = CommandConfiguration(
@@ -19,7 +21,8 @@ struct PolicyApply: Command {
     @OptionGroup var source: PolicyFileArgument
     @Flag(name: .customLong("dry-run"), help: "Show the changes without signing or sending anything.")
     var dry = false
-    @Flag(help: "Remove revocations and locks that are not in the file.") var replace = false
+    @Flag(help: "Remove revocations and locks that are not in the file. Guest tokens stay cancelled.")
+    var replace = false
     @Flag(
         help: """
             Fail unless there are conflicting policies. A new policy replaces them with or without this flag.
@@ -41,10 +44,7 @@ struct PolicyApply: Command {
         if dry {
             return try PolicyChanges(to: file, paths, replaces: replace).answer(json: options.json)
         }
-        var notes: [String] = []
-        if !replace, let current = PolicyDocument.joined(try HeldPolicy.all(paths)) {
-            notes = file.carryOver(from: current, at: KeyFiles.now())
-        }
+        var notes: [String] = try file.inherit(paths, replaces: replace)
         let draft = try PolicyDraft(file, following: paths)
         guard !settle || draft.held.count > 1 else {
             throw CommandError("there are no conflicting policies on this host", fix: "omit --settle")
@@ -56,5 +56,21 @@ struct PolicyApply: Command {
             throw CommandError("\(source.file) is signed, but \(problem)", fix: RequestRuleSupport.fix)
         }
         return rollout.answer("\(source.file) is signed", notes: notes, json: options.json)
+    }
+}
+
+extension CompiledPolicyFile {
+    /// Adds what the policy in force passes on to the next policy.
+    ///
+    /// - Parameter replaces: as `mesh policy apply --replace`.
+    /// - Returns: notes about what was kept.
+    mutating func inherit(_ paths: MeshPaths, replaces: Bool) throws(CommandError) -> [String] {
+        guard let current = PolicyDocument.joined(try HeldPolicy.all(paths)) else { return [] }
+        guard replaces else { return carryOver(from: current, at: KeyFiles.now()) }
+        let now: WallTime = KeyFiles.now()
+        let tokens: [SharedGuestToken] = try GuestTokenStore.tokens(paths).filter {
+            $0.mayHaveGuests(at: now)
+        }
+        return keepCancellations(of: tokens, from: current)
     }
 }

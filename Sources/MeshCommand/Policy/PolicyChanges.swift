@@ -41,9 +41,7 @@ struct PolicyChanges {
     ) throws(CommandError) {
         let current = try HeldPolicy.read(paths)
         var file = given
-        if !replaces, let held = PolicyDocument.joined(try HeldPolicy.all(paths)) {
-            _ = file.carryOver(from: held, at: KeyFiles.now())
-        }
+        _ = try file.inherit(paths, replaces: replaces)
         let domain = try TrustFiles(paths)?.bundle.id ?? PolicyChanges.nowhere
         try self.init(
             from: current,

@@ -39,6 +39,19 @@ struct CompiledPolicyFile {
             + splits.map { "still split: \($0.workload)" }
     }
 
+    /// Keeps the revocations of guest tokens, because a cancelled token's secret may be public.
+    mutating func keepCancellations(of tokens: [SharedGuestToken], from document: PolicyDocument)
+        -> [String]
+    {
+        let revoked: Set<PolicyRevocation.Subject> = Set(revocations.map(\.subject))
+        let subjects: Set<PolicyRevocation.Subject> = Set(tokens.map { .issuer(keyID: $0.terms.id) })
+        let kept: [PolicyRevocation] = document.revocations.filter {
+            subjects.contains($0.subject) && !revoked.contains($0.subject)
+        }
+        revocations += kept
+        return kept.map { "still revoked, because it is a guest token: \($0.subject)" }
+    }
+
     func document(of domain: TrustDomainID, epoch: UInt64, at now: WallTime) -> PolicyDocument {
         var document = PolicyDocument(
             trustDomain: domain, epoch: epoch, issuedAt: now, mode: mode, unmatched: unmatched)

@@ -2,7 +2,9 @@
 
 import ArgumentParser
 import Glibc
+import HostClient
 import HostSupport
+import Workloads
 
 /// A command that looks, answers once and ends.
 protocol Command: ParsableCommand {
@@ -55,6 +57,12 @@ struct SubjectOptions: ParsableArguments {
     var option: String?
 
     var workload: String? { name ?? option }
+
+    /// A warning that the report lacks what the workload's guests have recorded; empty if it has no guests.
+    func guestNote(_ command: String, _ paths: MeshPaths) -> String {
+        workload.map { GuestInstance.named($0, in: paths).note("for its own records, run mesh \(command)") }
+            ?? ""
+    }
 
     func validate() throws {
         guard name == nil || option == nil || name == option else {

@@ -10,9 +10,10 @@ struct KnownNames {
     /// Each as `namespace/name`.
     private let names: Set<String>
 
-    /// Collects the workloads that run here, their callees and callers, and all that left records.
+    /// Collects the workloads that run here or in guests, the local workloads' peers, and all that left records.
     init(_ paths: MeshPaths, _ instances: [Instance]) {
         var names = Set(StoredRecords.all(in: paths).map(\.workload))
+        names.formUnion(GuestInstance.all(in: paths).map(\.workload.description))
         for instance in instances {
             names.insert(instance.workload)
             for call in instance.report["calls"].list {

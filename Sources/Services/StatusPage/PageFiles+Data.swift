@@ -110,6 +110,12 @@ extension PageFiles {
               span: instance.uptime_seconds * 1000, note: instance.error ?? 'started by mesh-launch',
             });
           }
+          for (const entry of ps.guests ?? []) {
+            services.push({
+              name: entry.workload, label: entry.workload, host: entry.guest, runs: true, tone: 'ok', state: 'connected',
+              note: `guest of ${entry.host}`,
+            });
+          }
           const {compare} = new Intl.Collator('en', {numeric: true});
           return services.sort((a, b) => compare(a.label, b.label));
         }

@@ -114,6 +114,16 @@ extension PageFiles {
             ]));
         }
 
+        function guestSection(entries) {
+          return entries.length > 0 && section('Guests', 'mesh hosts --guests', element('div.card', table('guests', entries, 8, [
+            ['Guest', 'name', entry => entry.guest],
+            ['Runs', 'short', entry => link(entry.workload)],
+            ['Connected to', 'short', entry => entry.host, 'connected to'],
+            ['Since', 'short.faint', entry => ago(entry.since)],
+            ['Version', 'short.faint', entry => entry.version],
+          ])));
+        }
+
         // From left to right, or from top to bottom where the window is narrow.
         function map(calls, services) {
           const room = view.clientWidth - 2 * parseFloat(getComputedStyle(view).paddingLeft) - 26;
@@ -289,6 +299,7 @@ extension PageFiles {
               + ` running, ${hosts.length - silent} of ${count(hosts.length, 'host')} up`),
             element('div', session.trouble ? complaints() : [troubles(services, hosts), complaints()]),
             section('Hosts', 'mesh hosts', element('div.hosts', hosts.map(host => hostCard(host, shown, hosts.length > 4 ? 3 : 12)))),
+            guestSection((values('ps')[0]?.guests ?? []).filter(entry => fits(entry.guest, entry.workload, entry.host))),
             section('Services', 'mesh ps', serviceTable(shown)),
             lossSections(check),
             callSection(knownCalls().filter(call => fits(call.from, call.to)), services, 'mesh edges'),

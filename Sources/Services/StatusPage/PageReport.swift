@@ -50,7 +50,7 @@ enum PageReport {
         switch self {
         case .ps:
             answer = try PsReport.answer(
-                try RunnerClient.connectIfWorkloadsExist(directories), hosts: all, isJSON: true)
+                try RunnerClient.connectIfWorkloadsExist(directories), paths, hosts: all, isJSON: true)
         case .status:
             let instances: JSON = StatusReport.json(try Instance.all(in: paths), HostFigures(paths))
             answer.text = "\(JSON.object(["instances": instances]))\n"

@@ -15,6 +15,7 @@ enum AdminRoute: String, CaseIterable {
     case reload = "POST /reload"
     case renew = "POST /renew"
     case shutdown = "POST /shutdown"
+    case withdraw = "POST /withdraw"
     case ping = "POST /ping"
     case pingLarge = "POST /ping/large"
     case drill = "POST /drill"

@@ -39,7 +39,7 @@ final class AdminServer {
         socket = nil
     }
 
-    private func respond(to request: AdminRequest, _ answer: @escaping (AdminResponse) -> Void) {
+    func respond(to request: AdminRequest, _ answer: @escaping (AdminResponse) -> Void) {
         guard let route = AdminRoute(request) else { return answer(AdminRoute.refusal(of: request)) }
         switch route {
         case .live: answer(.text(200, "live"))
@@ -63,6 +63,11 @@ final class AdminServer {
             afterHTTPSync { answer(response) }
         case .renew: answer(IdentityHandler(driver: driver).renew())
         case .shutdown: answer(shutDown())
+        case .withdraw:
+            guard driver.isBeside else {
+                return answer(.text(409, "only a sidecar with --beside can be withdrawn"))
+            }
+            driver.drainer.withdraw { answer(.text(200, "withdrawn")) }
         case .ping: pings.ping(request.body, answer)
         case .pingLarge: pings.pingLarge(request.body, answer)
         case .drill: drills.start(request.body, answer)
@@ -78,21 +83,25 @@ final class AdminServer {
     }
 
     private func readiness() -> AdminResponse {
+        let isGuest: Bool = driver.identity.credentials?.current.chain.first?.isGuest == true
+        if isGuest, !driver.identity.hasValidCertificate {
+            return .text(
+                503,
+                "not ready: the guest's certificate has expired; the launch's standard error has the reason")
+        }
         guard driver.stage == .ready, !driver.drainer.isDraining, driver.identity.hasValidCertificate else {
             return .text(503, "not ready")
         }
         if driver.isBeside, driver.drainer.isLeaving {
             return .text(503, "not ready: the sidecar is stopping")
         }
-        if driver.identity.credentials?.current.chain.first?.isGuest == true {
+        if isGuest {
             guard driver.core.status.policy?.isOwnRevoked != true else {
                 return .text(503, "not ready: the guest token was cancelled, or the workload is revoked")
             }
-            // Sessions outlast a later loss of the host, so the guest stays ready then.
-            guard driver.node.guestHost != nil else {
+            guard driver.node.hasGuestHost else {
                 return .text(
-                    503, "not ready: no host has accepted this guest yet; see node.log in the state directory"
-                )
+                    503, "not ready: no host accepts this guest; see node.log in the state directory")
             }
         }
         return .text(200, "ready")
@@ -127,15 +136,19 @@ final class AdminServer {
         let new: WorkloadConfiguration
         do {
             var read = try WorkloadConfiguration(canonical: body)
-            read.isBeside = driver.isBeside
+            (read.isBeside, read.metricsPort) = (driver.isBeside, driver.core.configuration.metricsPort)
+            if read.isBeside { BesideMode.addCallAddresses(to: &read) }
             new = driver.isGateway ? read.withoutRelay : read
         } catch {
             return .text(400, "request body is not a configuration in canonical form: \(error)")
         }
-        do throws(ConfigurationError) { if new.isBeside { try BesideMode.check(new) } } catch {
-            return .text(409, "\(error)")
-        }
         let old = driver.core.configuration
+        if new.isBeside {
+            do throws(ConfigurationError) {
+                try BesideMode.check(new)
+                try BesideMode.checkReload(from: old, to: new)
+            } catch { return .text(409, "\(error)") }
+        }
         // Channels need a state, and a sidecar that has one keeps it while no key asks for it.
         let fixed = old.fixedKeysChanged(in: new, keepsState: driver.replica.hasSlot)
         guard fixed.isEmpty else {
@@ -152,6 +165,9 @@ final class AdminServer {
             RecordSweeper.note(new.rights, in: driver.paths)
             driver.files.saveConfiguration(new)
             driver.logger.info("configuration reloaded: \(changed.joined(separator: ", "))")
+            if new.isBeside {
+                for line in BesideMode.callAddresses(of: new) { driver.logger.notice("\(line)") }
+            }
         }
         return .json { $0.member("changed", strings: changed) }
     }

@@ -52,18 +52,32 @@ final class Drainer {
 
     /// Whether callers have been told to go elsewhere.
     private(set) var isLeaving: Bool = false
+    /// Whether all callers have confirmed that.
+    private var isWithdrawn: Bool = false
 
     init(_ driver: Driver) { self.driver = driver }
 
     var isDraining: Bool { drain != nil }
 
-    /// Sends new callers elsewhere. With `--beside` no exit of the program follows, so open connections are awaited here.
-    func leave() {
+    /// Whether callers have been sent elsewhere, and their connections have ended.
+    var isDrained: Bool { isWithdrawn && !driver.core.hasCallerConnection }
+
+    /// Sends new callers elsewhere. The program's own calls continue.
+    func withdraw(then done: @escaping () -> Void) {
+        if driver.isBeside, !isLeaving { driver.logger.info("sending new callers elsewhere") }
         isLeaving = true
+        driver.sessions.leave { [self] in
+            isWithdrawn = true
+            done()
+        }
+    }
+
+    /// Sends new callers elsewhere before a stop. With `--beside` no exit of the program follows, so open connections are awaited here.
+    func leave() {
         if driver.isBeside {
             driver.logger.info("stopping; open connections: \(driver.router.connectionCount)")
         }
-        driver.sessions.leave { [self] in reportLeft() }
+        withdraw { [self] in reportLeft() }
     }
 
     private func reportLeft() {

@@ -299,6 +299,9 @@ final class Driver {
             !replica.isLoading, http?.ports == nil || http?.processID != nil,
             !calleeWait.waitIfNeeded()
         else { return }
+        do throws(SystemError) { try MetricsPort.open(driver: self) } catch {
+            return fail("cannot listen on --metrics-port: \(error); choose another port")
+        }
         stage = .ready
         idleMemory.worked()
         tap.startStack()
@@ -312,6 +315,7 @@ final class Driver {
             "\(workload) ready \(network.map { "on \($0.datapath.rawValue)" } ?? (isBeside ? "beside its program" : "without a program"))"
         )
         if isBeside {
+            for line in BesideMode.callAddresses(of: core.configuration) { logger.notice("\(line)") }
             logger.notice("not protected with --beside: \(BesideMode.unprotected.joined(separator: "; "))")
         }
         if SecretMemory.pages.unlocked > 0 {

@@ -19,7 +19,9 @@ final class NodeLink {
     private let driver: Driver
     private(set) var isConnected = false
     /// On a guest, the host that accepted it last.
-    private(set) var guestHost: String?
+    private var guestHost: String?
+    /// Since when no host has accepted this guest.
+    private var hostLostAt: MonotonicTime?
     private var retry = NodeRetry()
     private(set) lazy var client = NodeClient(
         path: driver.paths.topicsSocket, instanceDirectory: driver.instanceDirectory,
@@ -27,6 +29,11 @@ final class NodeLink {
     ) { [unowned self] in handle($0) }
 
     init(_ driver: Driver) { self.driver = driver }
+
+    /// Whether a host accepts this guest. A move to another host takes a moment, during which calls still work.
+    var hasGuestHost: Bool {
+        guestHost != nil && hostLostAt.map { MonotonicTime.current() - $0 < .seconds(5) } != false
+    }
 
     private func handle(_ event: NodeClient.Event) {
         switch event {
@@ -49,10 +56,12 @@ final class NodeLink {
             }
         case .guestConnected(let host):
             if host != guestHost { driver.logger.info("connected to the domain through host \(host)") }
-            guestHost = host
+            (guestHost, hostLostAt) = (host, nil)
             driver.feed(.nodeConnected)
+        case .guestDisconnected: hostLostAt = hostLostAt ?? .current()
         case .refused(let why): driver.logger.warning("mesh-node: \(why)")
         case .disconnected(let why):
+            hostLostAt = hostLostAt ?? .current()
             driver.sessions.handleNodeLoss()
             handleDisconnect()
             driver.logger.info("mesh-node is unreachable, retrying: \(why)")

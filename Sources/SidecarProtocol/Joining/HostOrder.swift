@@ -46,6 +46,10 @@ package enum HostOrder: Hashable, Sendable {
     /// Creates a guest token; `proof` is the hash of `InvitationSecret.proof`.
     case inviteGuests(proof: [UInt8], names: [IdentityPattern], for: MonotonicTime.Duration)
     case cancelGuests(tokenID: [UInt8])
+    /// Signs a token of this manager for the other hosts. Answered by `guestToken`.
+    case shareGuestToken(tokenID: [UInt8], verifier: SigningPublicKey, addresses: [SharedGuestToken.Address])
+    /// A `GuestRequest` by any manager's `SharedGuestToken`. Answered by `certificate`.
+    case certifyGuest(token: [UInt8], request: [UInt8])
 
     package func encoded() -> [UInt8] {
         let items: [CBOR] =
@@ -78,6 +82,13 @@ package enum HostOrder: Hashable, Sendable {
                     .unsigned(life.milliseconds),
                 ]
             case .cancelGuests(let id): [.unsigned(Kind.cancelGuests), .bytes(id)]
+            case .shareGuestToken(let id, let verifier, let addresses):
+                [
+                    .unsigned(Kind.shareGuestToken), .bytes(id), .bytes(verifier.bytes),
+                    .array(addresses.map(\.item)),
+                ]
+            case .certifyGuest(let token, let request):
+                [.unsigned(Kind.certifyGuest), .bytes(token), .bytes(request)]
             }
         return CBOR.array(items).encoded()
     }
@@ -104,6 +115,8 @@ package enum HostOrder: Hashable, Sendable {
         static let confirm: UInt64 = 54
         static let inviteGuests: UInt64 = 55
         static let cancelGuests: UInt64 = 56
+        static let shareGuestToken: UInt64 = 57
+        static let certifyGuest: UInt64 = 58
     }
 
     /// Nil where the message is something else, such as a certificate request.
@@ -132,6 +145,14 @@ package enum HostOrder: Hashable, Sendable {
                 proof: fields.bytes(0, "proof", count: 32), names: fields.patterns(1),
                 for: fields.duration(2, "life", maximum: Limits.guestTokenLife))
         case Kind.cancelGuests: self = .cancelGuests(tokenID: try fields.bytes(0, "token ID", count: 16))
+        case Kind.shareGuestToken:
+            self = try .shareGuestToken(
+                tokenID: fields.bytes(0, "token ID", count: 16),
+                verifier: fields.bytes(1, "verifier", as: SigningPublicKey.init),
+                addresses: fields.list(
+                    2, atMost: Limits.guestAddressesMaximum, as: SharedGuestToken.Address.init))
+        case Kind.certifyGuest:
+            self = try .certifyGuest(token: fields.bytes(0, "token"), request: fields.bytes(1, "request"))
         case Kind.renewal: self = .renewal
         case Kind.operating: self = .operating
         case Kind.renew:
@@ -178,6 +199,8 @@ package enum HostReply: Hashable, Sendable {
     /// A signed `TrustRequest`, for a host that has the root.
     case request([UInt8])
     case certificate([UInt8])
+    /// A `SharedGuestToken`.
+    case guestToken([UInt8])
     /// The problem and its remedy, separated by a semicolon.
     case refused(String)
 
@@ -190,6 +213,7 @@ package enum HostReply: Hashable, Sendable {
             case .refused(let reason): [.unsigned(34), .text(reason)]
             case .request(let request): [.unsigned(35), .bytes(request)]
             case .certificate(let certificate): [.unsigned(36), .bytes(certificate)]
+            case .guestToken(let token): [.unsigned(37), .bytes(token)]
             }
         return CBOR.array(items).encoded()
     }
@@ -208,6 +232,7 @@ package enum HostReply: Hashable, Sendable {
             self = .request(try fields.bytes(0, "request", maximum: Limits.certificateBytesMaximum))
         case 36:
             self = .certificate(try fields.bytes(0, "certificate", maximum: Limits.certificateBytesMaximum))
+        case 37: self = .guestToken(try fields.bytes(0, "token"))
         default: throw .unexpected(field: "reply")
         }
     }

@@ -239,6 +239,8 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
     case guestTokenCancelled
     case guestTokenExpired(WallTime)
     case guestRevoked
+    case guestTokenEnded
+    case noManagerForGuests
 
     package var description: String {
         switch self {
@@ -286,6 +288,11 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
             "this guest token was cancelled; create a new token with mesh invite --guests"
         case .guestTokenExpired(let time):
             "this guest token expired at \(time.rfc3339); create a new token with mesh invite --guests"
+        case .guestTokenEnded:
+            "this guest token ended with the root of the manager that created it; create a new token with"
+                + " mesh invite --guests"
+        case .noManagerForGuests:
+            "no manager is available to sign the guest's certificate; check mesh hosts on a host"
         case .guestRevoked: "the policy has revoked this guest's key; see mesh policy show on a host"
         case .otherClock(let milliseconds):
             "this host's clock is \(JoinRefusal.duration(milliseconds))"

@@ -24,5 +24,16 @@ package struct InvitationSecret: Hashable, Sendable {
     /// The public ID of a guest token with this secret.
     package var tokenID: [UInt8] { GuestRegister.Token.id(ofProofHash: SHA256.hash(proof)) }
 
+    /// Signs a guest's requests. The public key is the token's verifier.
+    package var guestKey: SigningKeyPair {
+        SigningKeyPair(seed: SecretBytes(copying: derived("mesh/1 signing key of an invitation")))
+    }
+
+    /// The secret of a guest's join session. Every host can derive it, and it opens only the session.
+    package init(sessionOf verifier: SigningPublicKey) {
+        let hash: [UInt8] = BLAKE2b.hash(Array("mesh/1 session of a guest token".utf8), key: verifier.bytes)
+        bytes = Array(hash.prefix(InvitationSecret.byteCount))
+    }
+
     private func derived(_ purpose: String) -> [UInt8] { BLAKE2b.hash(Array(purpose.utf8), key: bytes) }
 }

@@ -163,6 +163,18 @@ extension JoinToken.Address {
     }
 }
 
+extension JoinToken.Address {
+    /// The kind's byte, followed by the address as a token has it.
+    var item: CBOR { .bytes([encoded.kind] + encoded.1) }
+
+    init?(_ item: CBOR) {
+        guard let bytes = item.asBytes, let kind = bytes.first,
+            (try? Self.byteCount(kind, bytes[1...])) == bytes.count - 1
+        else { return nil }
+        self.init(kind, Array(bytes[1...]))
+    }
+}
+
 extension JoinToken.Address: CustomStringConvertible {
     /// As `seeds` of a node's config file have it.
     package var description: String {

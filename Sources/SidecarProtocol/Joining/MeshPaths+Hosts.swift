@@ -13,6 +13,8 @@ extension MeshPaths {
     package var guestRegisterFile: String { issuerDirectory + "/guest-tokens" }
     /// The secrets of those tokens, as the node needs them.
     package var guestSecretsFile: String { tombstonesDirectory + "/guest-secrets" }
+    /// The guest tokens of all managers, with their verifiers.
+    package var sharedGuestTokensFile: String { tombstonesDirectory + "/guest-tokens" }
     /// On a guest, the node's configuration in canonical form.
     package var guestNodeFile: String { issuerDirectory + "/guest-node" }
     /// The hosts that this one's node has seen.

@@ -32,6 +32,7 @@ package struct KnownHosts: Sendable {
             known.acceptsGuests = seen.acceptsGuests
             known.enforcesRequestRules = seen.enforcesRequestRules
             known.readsWideSyntax = seen.readsWideSyntax
+            known.sharesGuestTokens = seen.sharesGuestTokens
         }
         hosts[seen.name] = known
         return known != before
@@ -92,9 +93,10 @@ extension KnownHost {
 
     fileprivate var savedItem: CBOR {
         guard !names.isEmpty, let parts = item.asArray else { return item }
-        var rights: [CBOR] = [.bool(readsSealedOrders), .texts(names.map(\.description))]
-        if acceptsGuests || enforcesRequestRules { rights.append(.bool(acceptsGuests)) }
-        if enforcesRequestRules { rights += [.bool(true)] + (readsWideSyntax ? [.bool(true)] : []) }
+        var abilities: [Bool] = [acceptsGuests, enforcesRequestRules, readsWideSyntax, sharesGuestTokens]
+        while abilities.last == false { abilities.removeLast() }
+        let rights: [CBOR] =
+            [.bool(readsSealedOrders), .texts(names.map(\.description))] + abilities.map { .bool($0) }
         return .array(Array(parts.prefix(9)) + [.unsigned(0), .bool(false)] + rights)
     }
 
@@ -116,6 +118,7 @@ extension KnownHost {
         acceptsGuests = fields.isTrue(13)
         enforcesRequestRules = fields.isTrue(14)
         readsWideSyntax = fields.isTrue(15)
+        sharesGuestTokens = fields.isTrue(16)
         names = patterns.compactMap { try? IdentityPattern(parsing: $0, namespace: "", trustDomain: nil) }
     }
 
@@ -131,6 +134,7 @@ extension Announcement {
     package static let acceptsGuests: UInt64 = 1
     package static let enforcesRequestRules: UInt64 = 2
     package static let readsWideSyntax: UInt64 = 4
+    package static let sharesGuestTokens: UInt64 = 8
 }
 
 extension Limits {

@@ -37,7 +37,7 @@ package enum ClientMessage: Hashable, Sendable {
     /// From the runner: this host's zone by its labels; nil where they name none.
     case zone(Zone?)
     /// `mesh invite --guests`. Answered like `invite`.
-    case inviteGuests(InvitationSecret)
+    case inviteGuests(InvitationSecret, addresses: [JoinToken.Address] = [])
     /// `mesh hosts --guests`: asks for the guests whose key IDs follow this one.
     case guests(after: [UInt8])
     case unknown(kind: UInt64)
@@ -180,7 +180,9 @@ extension ClientMessage {
             case .invite(let secret, let duration):
                 [.unsigned(32), .bytes(secret.bytes), .unsigned(duration.milliseconds)]
             case .hosts: [.unsigned(33)]
-            case .inviteGuests(let secret): [.unsigned(36), .bytes(secret.bytes)]
+            case .inviteGuests(let secret, let addresses):
+                [.unsigned(36), .bytes(secret.bytes)]
+                    + (addresses.isEmpty ? [] : [.array(addresses.map(\.item))])
             case .guests(let keyID): [.unsigned(37), .bytes(keyID)]
             case .call(let route): [.unsigned(34)] + route.items
             case .zone(let zone): [.unsigned(35), .text(zone?.name ?? "")]
@@ -211,7 +213,11 @@ extension ClientMessage {
         case 33: self = .hosts
         case 34: self = .call(try CallRoute(fields))
         case 35: self = .zone(Zone(try fields.text(0, "zone", maximum: Limits.zoneBytesMaximum)))
-        case 36: self = .inviteGuests(try fields.bytes(0, "secret", as: InvitationSecret.init))
+        case 36:
+            self = try .inviteGuests(
+                fields.bytes(0, "secret", as: InvitationSecret.init),
+                addresses: fields.has(1)
+                    ? fields.list(1, atMost: Limits.guestAddressesMaximum, as: JoinToken.Address.init) : [])
         case 37: self = .guests(after: try fields.bytes(0, "key ID", maximum: 16))
         default: self = .unknown(kind: kind)
         }

@@ -97,6 +97,9 @@ package struct NodeSession {
         phase = .awaitingFirstFlight
     }
 
+    /// The issuer whose certificate this end shows.
+    package var ownIssuer: Certificate? { credential.chain.first }
+
     package var isEstablished: Bool {
         if case .established = phase { return true }
         return false

@@ -145,7 +145,7 @@ private final class Finding {
         ) { [self] event in
             switch event {
             case .connected: node?.subscribe(topic)
-            case .guestConnected: break
+            case .guestConnected, .guestDisconnected: break
             case .announcement(let bytes, _):
                 guard let announcement = try? Announcement(canonical: bytes) else { return }
                 promise.succeed(

@@ -61,6 +61,14 @@ def no_manager(hosts, reader):
     reader.section()
 
 
+def guest_token(hosts, reader):
+    a = hosts["a"]
+    hosts["b"].run("mesh join " + a.run("mesh invite --managers").split()[-1])
+    a.run("mesh invite --guests --may-run shop/web --ttl 1s")
+    a.until("mesh check", "expired at")
+    reader.section()
+
+
 def partition(hosts, reader):
     open_shop(hosts, compose(COPIES), "bc")
     hosts["a"].cable("down")

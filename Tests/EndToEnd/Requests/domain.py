@@ -5,13 +5,12 @@ import itertools
 import json
 import os
 import shutil
-import signal
 from functools import cached_property
 from pathlib import Path
 
 from callers import OUTSIDE, RULES, Way
 from images import copy_programs
-from world import Host, Unavailable, attempt, run, start
+from world import TOKEN_FILE, Host, Unavailable, attempt, kill, run, start
 
 ORIGIN = Path(__file__).resolve().with_name("origin")
 HTTP = {"port": 8080, "protocol": "http"}
@@ -70,17 +69,6 @@ def released_host(number, commit=RELEASE):
     host = Host(number)
     host.prefix += f" PATH={Path.cwd()}/{commit}:/usr/bin:/usr/sbin:/bin:/sbin"
     return host
-
-
-def kill(host):
-    """Kills the processes in the host's network namespace, and their descendants."""
-    while family := run(f"ip netns pids {host.name}").split():
-        children = family
-        while children := attempt(f"pgrep -P {','.join(children)}").stdout.split():
-            family += children
-        for number, process in itertools.product((signal.SIGSTOP, signal.SIGKILL), set(family)):
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(int(process), number)
 
 
 @contextlib.contextmanager
@@ -142,7 +130,7 @@ class Domain(EmptyDomain):
         """A guest's machine, and the start of the command for its sidecar."""
         self.other.invite_guests()
         machine = Host(4)
-        token = os.path.abspath("secrets/mesh-token")
+        token = TOKEN_FILE.absolute()
         return machine, f"{machine.prefix} MESH_JOIN_FILE={token} mesh-launch --beside --name shop/web"
 
     @cached_property

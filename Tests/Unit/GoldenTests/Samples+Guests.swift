@@ -36,5 +36,47 @@ extension Samples {
         var beside = WorkloadConfiguration(workload: try WorkloadName(namespace: "shop", name: "web"))
         beside.isBeside = true
         try add("beside-config", [beside])
+        beside.metricsPort = 9464
+        try add("beside-metrics-config", [beside])
+        try addSharedTokens(register.tokens[0], guest)
+    }
+
+    private mutating func addSharedTokens(_ terms: GuestRegister.Token, _ known: KnownGuest) throws {
+        let (key, address) = (
+            given.secret.guestKey, SharedGuestToken.Address(.endpoint(given.endpoint), isOfHost: true)
+        )
+        let token = try SharedGuestToken(
+            terms, verifier: key.publicKey, manager: "a", addresses: [address], signedBy: given.issuerKey)
+        try add("shared-guest-token", [token], write: { $0.encoded }, read: SharedGuestToken.init(canonical:))
+        try add(
+            "guest-token-store", [GuestTokenStore(domain: given.grant.bundle.id)], write: { $0.encoded() },
+            read: GuestTokenStore.init(canonical:))
+        let trustRequest = TrustRequest(host: "pod", issuerKey: given.issuerKey.publicKey).signed(
+            by: given.issuerKey)
+        let request = try GuestRequest(
+            canonical: GuestRequest.encoded(trustRequest, at: given.time, signedBy: key))
+        try add("guest-request", [request], write: { $0.encoded }, read: GuestRequest.init(canonical:))
+        try add(
+            "guest-answer", [GuestAnswer(.refused("a"), isFinal: true)], write: { $0.encoded() },
+            read: GuestAnswer.init(canonical:))
+        var guest = known
+        guest.instances = [
+            .init(try WorkloadName(namespace: "shop", name: "web"), id: InstanceID(token.recordID)!)
+        ]
+        (guest.rootKeyID, guest.renewsAnywhere) = (token.signer, true)
+        let session = InvitationSecret(sessionOf: key.publicKey).bytes
+        let messages: [GuestMessage] = [
+            .disconnected, .runs(guest.instances), .arrived(guest), .token(.offer([token.recordID])),
+            .token(.fetch([token.termsID])), .token(.part(session, isLast: true)),
+            .token(.certify(number: 1, recordID: token.recordID, request: [2])),
+            .token(.certified(number: 1, reply: [3])),
+        ]
+        try add("guest-token-message", messages.map(NodeMessage.guest))
+        try add("guest-token-query", [ClientMessage.inviteGuests(given.secret, addresses: [address.value])])
+        let orders: [HostOrder] = [
+            .shareGuestToken(tokenID: terms.id, verifier: key.publicKey, addresses: [address]),
+            .certifyGuest(token: [1], request: [2]),
+        ]
+        try add("guest-token-order", orders, write: { $0.encoded() }, read: HostOrder.init(canonical:))
     }
 }

@@ -52,7 +52,7 @@ package struct ManagerRoster: Hashable, Sendable {
     }
 
     /// Whether a removed root still certifies this key.
-    func keeps(_ key: [UInt8], of root: [UInt8]) -> Bool {
+    package func keeps(_ key: [UInt8], of root: [UInt8]) -> Bool {
         statements.contains { $0.kind == .removal && $0.subject == root && $0.kept.contains(key) }
     }
 

@@ -26,8 +26,8 @@ package enum TrustError: Error, Equatable, Sendable, CustomStringConvertible {
             "the issuer is signed by root \(keyID.hex), which is not in the trust bundle: install"
                 + " the latest trust bundle"
         case .removedRoot(let keyID):
-            "the issuer is signed by root \(keyID.hex), whose host was removed: run mesh join --leave with a"
-                + " new join token on the issuer's host"
+            "the issuer is signed by root \(keyID.hex), whose host was removed: on a host, run mesh join"
+                + " --leave with a new join token; a guest renews its certificate if its token is still valid"
         case .wrongIssuer: "the certificate was not signed by the issuer sent with it"
         case .badSignature(let kind): "the \(kind) certificate's signature is invalid"
         case .notYetValid(let kind, let milliseconds):

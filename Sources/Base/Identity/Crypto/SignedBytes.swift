@@ -24,6 +24,8 @@ package struct SignedBytes: Hashable, Sendable {
         case orderReader = "mesh/1 reader of orders"
         case callRequest = "mesh/1 call request"
         case volumeLink = "mesh/1 volume link"
+        case guestToken = "mesh/1 guest token"
+        case guestRequest = "mesh/1 guest request"
     }
 
     package let body: [UInt8]

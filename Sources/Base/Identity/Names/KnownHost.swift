@@ -27,6 +27,8 @@ package struct KnownHost: Hashable, Sendable {
     package var enforcesRequestRules: Bool = false
     /// Whether it also reads their wildcard segments and extension methods. This is stored in the same way.
     package var readsWideSyntax: Bool = false
+    /// Whether it admits the guests of every manager's tokens. This is stored in the same way.
+    package var sharesGuestTokens: Bool = false
 
     /// Seconds by which its clock was ahead of this host's when it last told it; 0 for less than two.
     package var clockAhead: Int64 = 0

@@ -26,6 +26,60 @@ package enum BesideMode {
         IPAddress(v4: 0x7FC7_0000 | (address.v4 ?? 1) & 0xFFFF)
     }
 
+    /// Gives each callee without a `publish` line a loopback address from 127.0.0.2 on, by its position in `calls`.
+    package static func addCallAddresses(to configuration: inout WorkloadConfiguration) {
+        let given: [Publication] = configuration.publish
+        var addresses: [WorkloadName: IPAddress] = [:]
+        var last: UInt32 = 0x7F00_0001
+        for call in configuration.calls where call.target != configuration.workload {
+            if addresses[call.target] == nil {
+                repeat {
+                    last += 1
+                } while given.contains(where: {
+                    $0.address == IPAddress(v4: last) && $0.callee != call.target
+                })
+                addresses[call.target] = IPAddress(v4: last)
+            }
+            guard let port = call.port, !given.contains(where: { $0.callee == call.target }) else { continue }
+            let line = Publication(
+                address: addresses[call.target], port: ServicePort(port, .tcp), target: port,
+                callee: call.target)
+            if !configuration.publish.contains(line) { configuration.publish.append(line) }
+        }
+    }
+
+    /// Tells where the program reaches each callee, for the log.
+    package static func callAddresses(of configuration: WorkloadConfiguration) -> [String] {
+        configuration.publish.compactMap { line in
+            guard let callee = line.callee, let address = line.address else { return nil }
+            // The kernel doesn't let a program listen on 0.0.0.0 if any address has a listener with the same port.
+            let isShared: Bool = configuration.serves.contains {
+                configuration.programPort(of: $0) == line.port
+            }
+            return "the program reaches \(callee):\(ServicePort(line.target, line.port.protocol)) at "
+                + "\(Endpoint(address, line.port.port))"
+                + (isShared
+                    ? "; its own port \(line.port.port) must listen on 127.0.0.1, and not on 0.0.0.0" : "")
+        }
+    }
+
+    /// Refuses a reload that gives a callee's address to another callee, because the running program still uses it.
+    package static func checkReload(
+        from old: WorkloadConfiguration, to new: WorkloadConfiguration
+    ) throws(ConfigurationError) {
+        for line in new.publish {
+            let before: [WorkloadName] = old.publish.filter { $0.address == line.address }.compactMap(
+                \.callee)
+            guard let address = line.address, let callee = line.callee, let former = before.first,
+                !before.contains(callee),
+                !new.publish.contains(where: { $0.address == address && $0.callee == former })
+            else { continue }
+            throw ConfigurationError(
+                "\(address) would lead to \(callee) instead of \(former)",
+                fix: "add new callees at the end of calls, or restart the sidecar")
+        }
+    }
+
     /// Refuses the settings that this mode can't enforce.
     package static func check(_ configuration: WorkloadConfiguration) throws(ConfigurationError) {
         guard configuration.command.isEmpty else {
@@ -59,13 +113,17 @@ package enum BesideMode {
                 "--beside cannot tell the program's ports from those of other processes",
                 fix: "list each port, as in --serve 8080")
         }
+        guard !configuration.calls.contains(where: { $0.target == configuration.workload }) else {
+            throw ConfigurationError(
+                "with --beside, \(configuration.workload) cannot call its own instances",
+                fix: "remove this call, or start the program with mesh-launch -- COMMAND")
+        }
         for line in configuration.publish { try check(line, of: configuration) }
         for call in configuration.calls
         where !configuration.publish.contains(where: { $0.callee == call.target }) {
-            let port: String = call.port.map { "\($0)" } ?? "PORT"
             throw ConfigurationError(
-                "with --beside, the program needs a local address at which it calls \(call.target)",
-                fix: "add --publish 127.0.0.2:\(port):\(call.target):\(port)")
+                "with --beside, the call to \(call.target) needs a port",
+                fix: "write --call \(call.target):PORT")
         }
     }
 
@@ -81,12 +139,6 @@ package enum BesideMode {
             throw ConfigurationError(
                 "publish \(line.spelling) would let other machines call \(callee) as \(configuration.workload)",
                 fix: "use a loopback address, as in 127.0.0.2:\(line.port.port):\(callee):\(line.target)")
-        }
-        // The kernel doesn't let a program listen on 0.0.0.0 if any address has a listener with the same port.
-        guard !configuration.serves.contains(where: { configuration.programPort(of: $0) == line.port }) else {
-            throw ConfigurationError(
-                "publish \(line.spelling) clashes with the program's own port \(line.port)",
-                fix: "choose another local port for calls to \(callee), and configure the program to use it")
         }
     }
 }

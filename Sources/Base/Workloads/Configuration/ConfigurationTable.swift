@@ -309,7 +309,9 @@ extension ConfigurationKey {
             value: { .text($0.rawValue) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.recordKeeping(text) }),
         .single(
-            "records-kept", \.recordBound, .atNextStart, example: "1GiB,days=365",
+            "records-kept", \.recordBound, .atNextStart,
+            Flag("--records-kept", "SIZE", "the space for its connection records, such as 8MiB"),
+            example: "1GiB,days=365",
             """
             The maximum size and age of the workload's records, including those of exited instances. \
             Defaults to `128MiB` and 90 days.

@@ -1,18 +1,21 @@
 /// An option of mesh-launch that is no key of the config file.
 package struct LaunchOption: Sendable {
     package let name: String
-    package let takesFile: Bool
+    /// The placeholder for the option's value; nil for a switch.
+    package let value: String?
     package let help: String
 
-    private init(_ name: String, takesFile: Bool = false, _ help: String) {
+    private init(_ name: String, value: String? = nil, _ help: String) {
         self.name = name
-        self.takesFile = takesFile
+        self.value = value
         self.help = help
     }
 
     package static let all = [
-        LaunchOption("--config", takesFile: true, "the workload's config file"),
+        LaunchOption("--config", value: "FILE", "the workload's config file"),
         LaunchOption("--beside", "start no program: serve one that shares this network, as in a Pod"),
+        LaunchOption("--metrics-port", value: "PORT", "with --beside: serve /metrics, /ready and /drained"),
+        LaunchOption("--withdraw", "send the callers of the --beside sidecar here elsewhere, and exit"),
         LaunchOption("--ready", "exit with 0 if the sidecars here are ready, for a readiness probe"),
         LaunchOption("--init", "run the image's program under an init, not as process 1"),
         LaunchOption("--join", "run alongside an instance of this name with a different config"),

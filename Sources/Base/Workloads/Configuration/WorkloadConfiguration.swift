@@ -152,6 +152,8 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     @Boxed package var limits = ResourceLimits()
     /// Set by `mesh-launch --beside`: the program shares the sidecar's network, and isn't started by mesh.
     package var isBeside: Bool = false
+    /// Set by `mesh-launch --beside --metrics-port`.
+    package var metricsPort: UInt16?
 
     /// How the workload's state is kept, where there is any.
     package struct State: Hashable, Sendable {
@@ -250,6 +252,7 @@ extension WorkloadConfiguration {
         static let hasInstanceAddresses: UInt64 = 100
         static let runDirectories: UInt64 = 102
         static let isBeside: UInt64 = 104
+        static let metricsPort: UInt64 = 106
     }
 
     package static let schema: UInt64 = 1
@@ -296,6 +299,7 @@ extension WorkloadConfiguration {
         if image != ImageSettings() { fields[Key.image] = image.item }
         if !runDirectories.isEmpty { fields[Key.runDirectories] = .texts(runDirectories) }
         if isBeside { fields[Key.isBeside] = .bool(true) }
+        fields[Key.metricsPort] = metricsPort.map { .unsigned(UInt64($0)) }
         fields[Key.hasInit] = hasInit.map { .bool($0) }
         fields[Key.hasInstanceAddresses] = hasInstanceAddresses.map { .bool($0) }
         if !names.isEmpty { fields[Key.names] = .texts(names.map(\.spelling)) }
@@ -384,6 +388,7 @@ extension WorkloadConfiguration {
                 "run-directories")
         }
         isBeside = fields.isTrue(Key.isBeside)
+        if fields.has(Key.metricsPort) { metricsPort = try fields.port(Key.metricsPort, "metrics port") }
         if fields.has(Key.hasInit) { hasInit = try fields.bool(Key.hasInit, "init") }
         if fields.has(Key.hasInstanceAddresses) {
             hasInstanceAddresses = try fields.bool(Key.hasInstanceAddresses, "instance-addresses")

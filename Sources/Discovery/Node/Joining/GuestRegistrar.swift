@@ -42,7 +42,35 @@ struct GuestRegistrar {
         try FileBytes.replace(paths.guestRegisterFile, with: register.encoded())
     }
 
-    /// Returns nil if the proof isn't that of a guest token.
+    func share(
+        _ id: [UInt8], verifier: SigningPublicKey, addresses: [SharedGuestToken.Address], at now: WallTime
+    )
+        throws -> SharedGuestToken
+    {
+        guard let token = try GuestRegistrar.read(paths).tokens.first(where: { $0.id == id }),
+            token.isActive(at: now)
+        else { throw JoinRefusal.unknown }
+        // A root rotation ends the tokens of the former root.
+        guard signer.isRoot(of: try TrustBundle(canonical: token.bundle)) else {
+            throw JoinRefusal.guestTokenEnded
+        }
+        return try signer.shared(token, verifier: verifier, addresses: addresses)
+    }
+
+    /// Signs a guest's certificate by any manager's token. The node's own check of the request isn't trusted.
+    func certify(
+        _ request: GuestRequest, by token: SharedGuestToken, revokes: ([UInt8]) -> Bool, at now: WallTime
+    )
+        throws -> Certificate
+    {
+        let bundle: TrustBundle = signer.domain.bundle
+        guard token.isVerified(by: bundle) else { throw JoinRefusal.guestTokenEnded }
+        guard !revokes(signer.domain.issuerKey.publicKey.keyID) else { throw JoinRefusal.noManagerForGuests }
+        return try signer.certificate(
+            ofGuest: token.check(request, in: bundle.roster, isRevoked: revokes, at: now), token.terms)
+    }
+
+    /// Admits a guest of `fbf1f80b`, which proves the secret itself. Returns nil if the proof isn't that of a guest token.
     func admit(_ request: TrustRequest, by proof: [UInt8], revokes: ([UInt8]) -> Bool) throws -> JoinAnswer? {
         var register: GuestRegister = try GuestRegistrar.read(paths)
         // The token may have been cancelled on another host, or after this disk's backup was made.

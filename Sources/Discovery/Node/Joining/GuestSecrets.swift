@@ -4,7 +4,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// The secrets of this manager's guest tokens. A secret only opens a join session; the issuer decides on admission.
+/// The secrets of this manager's guest tokens, for guests of `fbf1f80b`, which join with the secret itself.
 struct GuestSecrets {
     private let paths: MeshPaths
     /// Keyed by the name that a first flight has for the secret.

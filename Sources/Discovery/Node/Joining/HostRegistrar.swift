@@ -73,11 +73,25 @@ struct HostRegistrar {
             guard let signer = HostSigner(domain, at: now.wall) else { break }
             return try renew(
                 request, shown: shown.flatMap { try? Certificate(canonical: $0) }, signer, revokes, at: now)
+        case .shareGuestToken(let id, let verifier, let addresses):
+            let token = try guests(domain, at: now).share(
+                id, verifier: verifier, addresses: addresses, at: now.wall)
+            return .guestToken(token.encoded)
+        case .certifyGuest(let token, let request):
+            let certificate: Certificate = try guests(domain, at: now).certify(
+                GuestRequest(canonical: request), by: SharedGuestToken(canonical: token), revokes: revokes,
+                at: now.wall)
+            return .certificate(certificate.encoded)
         case .invite, .admit, .remove, .promote, .endInvitations, .inviteGuests, .cancelGuests:
             guard let signer = HostSigner(domain, at: now.wall) else { throw JoinRefusal.noManager }
             return try manage(order, signer, revokes, at: now)
         }
         return .done
+    }
+
+    private func guests(_ domain: IssuerDomain, at now: Now) throws(JoinRefusal) -> GuestRegistrar {
+        guard let signer = HostSigner(domain, at: now.wall) else { throw .noManagerForGuests }
+        return GuestRegistrar(paths: paths, signer: signer)
     }
 
     private mutating func manage(

@@ -68,6 +68,18 @@ struct HostSigner {
         ).signed(by: root)
     }
 
+    func isRoot(of bundle: TrustBundle) -> Bool { bundle.roster.isActive(root.publicKey.keyID) }
+
+    func shared(
+        _ token: GuestRegister.Token, verifier: SigningPublicKey, addresses: [SharedGuestToken.Address]
+    )
+        throws -> SharedGuestToken
+    {
+        try SharedGuestToken(
+            token, verifier: verifier, manager: domain.issuerCertificate.hostName ?? "", addresses: addresses,
+            signedBy: root)
+    }
+
     func certificate(_ request: PolicyKeyRequest) throws -> Certificate {
         let life = TestDurations.issuerLifetime
         let kind = request.kind ?? .policy

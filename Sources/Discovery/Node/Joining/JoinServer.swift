@@ -27,7 +27,7 @@ final class JoinServer {
     }
 
     private var invitations: [TrustDomainID: Invitation] = [:]
-    private var guestSecrets: GuestSecrets
+    private(set) var guestSecrets: GuestSecrets
     private let file: String
     private let issuerSocket: String
     private let logger: Logger
@@ -64,7 +64,7 @@ final class JoinServer {
     }
 
     /// No other host may join with this secret.
-    fileprivate func useUp(_ secret: InvitationSecret) {
+    private func useUp(_ secret: InvitationSecret) {
         invitations[secret.place]?.isUsedUp = true
         tidy()
     }
@@ -109,124 +109,48 @@ final class JoinServer {
         for (place, entry) in invitations { keys.add([entry.secret.tagKey], for: .invitation, of: place) }
     }
 
-    /// A connection whose first flight names an invitation, and has its tag.
-    func take(_ socket: Int32, _ flight: FirstFlight) {
+    /// A connection whose first flight names an invitation or a guest token, and has its tag.
+    func take(_ socket: Int32, _ flight: FirstFlight, guests: GuestTokenService) {
         let place: TrustDomainID = flight.preamble.domain
-        guard let secret = invitations[place]?.secret ?? guestSecrets.all[place] else {
+        let connection: JoinConnection
+        if let secret = invitations[place]?.secret {
+            connection = JoinConnection(secret, logger: logger) { self.admit($0, by: secret, then: $1) }
+        } else if let secret = guestSecrets.all[place] {
+            connection = JoinConnection(secret, logger: logger) { request, reply in
+                guests.afterCatchingUp { self.admit(request, by: secret, then: reply) }
+            }
+        } else if let secret = guests.sessionSecrets[place] {
+            connection = JoinConnection(secret, logger: logger) { request, reply in
+                guests.admit(request, in: secret) { reply($0.map { ($0.answer, $0.encoded()) }) }
+            }
+        } else {
             return Socket.abort(socket)
         }
-        let issuer = issuerSocket
-        let logger = logger
-        let bound = NIOLoopBound(self, eventLoop: eventLoop)
+        let bound = NIOLoopBound(connection, eventLoop: eventLoop)
         _ = ClientBootstrap(group: eventLoop)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(
-                        JoinConnection(secret, of: bound.value, issuerSocket: issuer, logger: logger))
+                    try channel.pipeline.syncOperations.addHandler(bound.value)
                 }
             }
             .withConnectedSocket(socket)
     }
-}
 
-/// The connection of a joining host.
-private final class JoinConnection: ChannelInboundHandler {
-    typealias InboundIn = ByteBuffer
-    typealias OutboundOut = ByteBuffer
-
-    private let secret: InvitationSecret
-    private let server: JoinServer
-    private let issuerSocket: String
-    private let logger: Logger
-    private var session: JoinSession
-    private var question: IssuerQuery?
-    private var timer: Scheduled<Void>?
-
-    init(_ secret: InvitationSecret, of server: JoinServer, issuerSocket: String, logger: Logger) {
-        self.secret = secret
-        self.server = server
-        self.issuerSocket = issuerSocket
-        self.logger = logger
-        session = JoinSession(answering: secret, ephemeral: HostCredential.ephemeral())
+    private func admit(
+        _ message: [UInt8], by secret: InvitationSecret, then reply: @escaping JoinConnection.Reply
+    ) {
+        guard let request = try? JoinRequest(canonical: message) else { return reply(nil) }
+        IssuerQuery(.admit(proof: secret.proof, request), to: issuerSocket, on: eventLoop) {
+            let answer: JoinAnswer
+            switch $0 {
+            case .admitted(let given, let isLast)?:
+                answer = given
+                if isLast { self.useUp(secret) }
+            case .refused(let reason)?: answer = .refused(reason)
+            default:
+                answer = .refused("the inviting host's issuer is not responding; run mesh check on that host")
+            }
+            reply((answer, answer.encoded()))
+        }.ask()
     }
-
-    func channelActive(context: ChannelHandlerContext) {
-        let channel = context.channel
-        timer = context.eventLoop.assumeIsolated().scheduleTask(
-            in: .nanoseconds(Int64(Limits.joinDuration.nanoseconds))
-        ) { channel.close(promise: nil) }
-    }
-
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        let messages: [[UInt8]]
-        do throws(SessionError) {
-            messages = try session.receive(Array(unwrapInboundIn(data).readableBytesView))
-        } catch {
-            logger.notice("refused a join request from \(name(context)): \(error)")
-            return context.close(promise: nil)
-        }
-        flush(context)
-        guard let message = messages.first, question == nil else { return }
-        let request: JoinRequest
-        do { request = try JoinRequest(canonical: message) } catch {
-            logger.notice("malformed join request from \(name(context)): \(error)")
-            return context.close(promise: nil)
-        }
-        ask(request, context)
-    }
-
-    private func ask(_ request: JoinRequest, _ context: ChannelHandlerContext) {
-        let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
-        let question = IssuerQuery(
-            .admit(proof: secret.proof, request), to: issuerSocket, on: context.eventLoop
-        ) { reply in
-            let (link, context) = bound.value
-            link.answer(reply, context)
-        }
-        self.question = question
-        question.ask()
-    }
-
-    private func answer(_ reply: HostReply?, _ context: ChannelHandlerContext) {
-        let answer: JoinAnswer
-        switch reply {
-        case .admitted(let given, let isLast)?:
-            answer = given
-            if isLast { server.useUp(secret) }
-        case .refused(let reason)?: answer = .refused(reason)
-        case .done?, .request?, .certificate?, nil:
-            answer = .refused("the inviting host's issuer is not responding; run mesh check on that host")
-        }
-        switch answer {
-        case .admitted(let grant, _, _):
-            logger.notice("\(grant.issuer.identity?.description ?? "a host") joined from \(name(context))")
-        case .refused(let reason): logger.notice("refused a join request from \(name(context)): \(reason)")
-        }
-        do throws(SessionError) { try session.send(answer.encoded()) } catch {
-            logger.error("cannot encrypt the response to a join request: \(error)")
-        }
-        flush(context)
-    }
-
-    private func flush(_ context: ChannelHandlerContext) {
-        let output = session.takeOutput()
-        guard !output.isEmpty else { return }
-        context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: output)), promise: nil)
-    }
-
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
-
-    func channelInactive(context: ChannelHandlerContext) {
-        timer?.cancel()
-        question?.cancel()
-    }
-
-    private func name(_ context: ChannelHandlerContext) -> String {
-        context.channel.remoteAddress.flatMap { Endpoint($0) }.map { "\($0)" } ?? "nowhere"
-    }
-}
-
-extension Limits {
-    /// From a joining host's connection to its end.
-    static let joinDuration = MonotonicTime.Duration.seconds(20)
 }

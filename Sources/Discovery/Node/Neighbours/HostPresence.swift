@@ -129,6 +129,7 @@ final class HostPresence {
         announcement.extensions[KnownHost.sealsKey] = [1]
         announcement.capabilities =
             Announcement.acceptsGuests | Announcement.enforcesRequestRules | Announcement.readsWideSyntax
+            | Announcement.sharesGuestTokens
         announcement.extensions[HostTopics.key] = topics.bytes
         announcement.extensions[KnownHost.missedKey] = missed.isEmpty ? nil : missed
         announcement.extensions[KnownHost.operatingKey] = keyIDs.isEmpty ? nil : keyIDs.flatMap { $0 }

@@ -4,6 +4,9 @@ import Identity
 import Logging
 import NIOCore
 import NodeLogic
+import Primitives
+import SidecarProtocol
+import SystemIO
 
 extension Neighbours {
     func guestConnected(_ link: NeighbourLink, issuer: Certificate) {
@@ -18,6 +21,43 @@ extension Neighbours {
         logger.info("guest \(link.name) is disconnected: \(reason)")
         delegate.handleNeighbour(.neighbourLeft(link.neighbour))
         relays.left(link.neighbour)
+    }
+
+    /// Called with each new credential of this node.
+    func reviewGuests(_ credential: Credential) {
+        guard let issuer = credential.chain.first, issuer.isGuest else {
+            return guestTokens.start(secrets: joins.guestSecrets.all.values, endpoints: presence.endpoints)
+        }
+        let former: Certificate? = guestIssuer
+        guestIssuer = issuer
+        if isOutdated(former) { perform(neighbourhood.guestRenewed(at: .current())) }
+    }
+
+    /// Whether this guest has since got a certificate by another root or another token.
+    func isOutdated(_ issuer: Certificate?) -> Bool {
+        guard let issuer, let guestIssuer else { return false }
+        return issuer.issuerKeyID != guestIssuer.issuerKeyID
+            || issuer.guestTokenID != guestIssuer.guestTokenID
+    }
+
+    func shareGuestTokens(after message: NodeMessage, from neighbour: TopicTable.Neighbour) {
+        switch message {
+        case .guest(.token(let message)): guestTokens.received(message, from: neighbour)
+        // The neighbour may have refused tokens of a manager that it knows only now.
+        case .trust: guestTokens.offer(to: neighbour)
+        default: break
+        }
+    }
+
+    var ownName: String? { credential.current?.chain.first?.hostName }
+
+    var connectedManagers: [TopicTable.Neighbour] {
+        let managers: Set<[UInt8]> = Set(delegate.bundle?.roster.managers.map(\.hostKeyID) ?? [])
+        return established.filter { neighbour in
+            guard let link = links[neighbour], let host = link.session.peer?.issuerKeyID else { return false }
+            // No statement names the first host while it is the only manager.
+            return (managers.isEmpty || managers.contains(host)) && !delegate.isRemoved(link)
+        }
     }
 
     func dismiss(_ guest: TopicTable.Neighbour, because reason: String) {

@@ -51,14 +51,17 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     let eventLoop: any EventLoop
     let logger: Logger
     unowned let delegate: any NeighboursDelegate
-    private var credential: HostCredential!
+    private(set) var credential: HostCredential!
     private(set) var links: [TopicTable.Neighbour: NeighbourLink] = [:]
     private(set) var established: Set<TopicTable.Neighbour> = []
     var guests: Set<TopicTable.Neighbour> = []
     private var listeners: [String: NodeListener] = [:]
     /// Why others can't connect, by the endpoint as it is configured.
     private var listenProblems: [String: String] = [:]
-    private let joins: JoinServer
+    let joins: JoinServer
+    private(set) var guestTokens: GuestTokenService!
+    /// On a guest, the certificate of its issuer.
+    var guestIssuer: Certificate?
     private(set) var presence: HostPresence!
     private(set) var calls: CallDispatcher!
     private(set) var relays: RelayServer!
@@ -123,6 +126,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
                 let issuer = credential.current?.chain.first?.signingKey.keyID
                 return OperatingKeys(paths: paths).keyIDs(on: issuer, at: Now.current().wall)
             })
+        guestTokens = GuestTokenService(self, paths)
         calls = CallDispatcher(on: eventLoop) { [unowned self] in changeKeys() }
         relays = RelayServer(
             logger: logger, on: eventLoop, changed: { [unowned self] in changeKeys() },
@@ -132,6 +136,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             begin()
             changeKeys()
             presence.use($0)
+            reviewGuests($0)
             renewCertificates()
             review($0)
         }
@@ -267,6 +272,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             keys.add([key], for: .called, of: own.bundle.id)
         }
         joins.add(to: &keys)
+        for (place, secret) in guestTokens.sessionSecrets {
+            keys.add([secret.tagKey], for: .invitation, of: place)
+        }
         if let own = credential.current {
             calls.add(to: &keys, of: own.bundle.id)
             relays.add(to: &keys, of: own.bundle.id)
@@ -277,7 +285,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     var discoveryKey: DiscoveryKey? { credential.current?.discoveryKey }
     var domain: TrustDomainID? { credential.current?.bundle.id }
 
-    private func changeKeys() {
+    func changeKeys() {
         for listener in listeners.values {
             do throws(SystemError) { try listener.use(keys) } catch { logger.error("\(error)") }
         }
@@ -287,7 +295,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     func accept(_ socket: Int32, _ flight: FirstFlight) {
         switch flight.preamble.pattern {
-        case .invitation: joins.take(socket, flight)
+        case .invitation: joins.take(socket, flight, guests: guestTokens)
         case .xk: if !calls.pass(socket, flight) { relays.pass(socket, flight) }
         case .called:
             let number = CallNumber(flight)
@@ -324,8 +332,13 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     // MARK: Joining
 
     /// Lets a host in that knows the secret, as the issuer decides.
-    func expect(_ secret: InvitationSecret, for duration: MonotonicTime.Duration?) throws(FileError) {
+    func expect(
+        _ secret: InvitationSecret, for duration: MonotonicTime.Duration?, at addresses: [JoinToken.Address]
+    )
+        throws(FileError)
+    {
         try joins.expect(secret, for: duration, at: Now.current())
+        if duration == nil { guestTokens.share(secret, addresses: addresses) }
         changeKeys()
     }
 
@@ -372,6 +385,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         // A removed host keeps its slot among the handshakes, which bounds its connections.
         guard !delegate.isRemoved(link) else { return showRemoval(to: link) }
         handshakes.leave(link.neighbour)
+        guard !isOutdated(link.session.ownIssuer) else {
+            return link.close("this guest has a new certificate")
+        }
         if let issuer = link.session.peerIssuer, issuer.isGuest {
             return guestConnected(link, issuer: issuer)
         }
@@ -396,6 +412,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         // A neighbour that has connected to this host needn't probe it.
         if link.seed == nil { reach.probed(by: link.neighbour, isReached: true) }
         tell(link, isLinked: true)
+        guestTokens.connected(link.neighbour)
         askForProbe(link)
         askToRelay(link)
     }
@@ -411,6 +428,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         guard !link.isShownRemoval else {
             return delegate.removalMessages(after: message).forEach(link.send)
         }
+        if established.contains(link.neighbour) { shareGuestTokens(after: message, from: link.neighbour) }
         delegate.handleNeighbour(.neighbourSaid(link.neighbour, message))
     }
 
@@ -428,6 +446,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             delegate.handleNeighbour(.neighbourLeft(link.neighbour))
             relays.left(link.neighbour)
             reach.left(link.neighbour)
+            guestTokens.left(link.neighbour)
             chooseRelays()
             tell(link, isLinked: false)
         } else if link.seed == nil {
@@ -450,22 +469,5 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     private static func split(_ text: String) -> (host: String, port: Int)? {
         guard let (host, port) = try? ConfigurationGrammar.hostAndPort(text, fix: "") else { return nil }
         return (host, Int(port))
-    }
-}
-
-/// A line for each second at most: anybody can cause them.
-private struct RefusalLog {
-    private var last: MonotonicTime?
-    private var more = 0
-
-    mutating func note(_ text: @autoclosure () -> String, _ logger: Logger) {
-        let now = MonotonicTime.current()
-        if let last, now - last < .seconds(1) {
-            more &+= 1
-            return
-        }
-        logger.notice("\(text())\(more > 0 ? " (and \(more) earlier)" : "")")
-        last = now
-        more = 0
     }
 }

@@ -252,12 +252,12 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             askingForReload.append(client)
             // To the first thread, which may wait for the compiler.
             kill(getpid(), SIGHUP)
-        case .invite(let client, let secret, let duration):
+        case .invite(let client, let secret, let duration, let addresses):
             guard let neighbours, neighbours.isListening else {
                 let why = "this node has no listen address, so no host can join; see mesh node status"
                 return perform(.send(client, .refused(why)))
             }
-            do throws(FileError) { try neighbours.expect(secret, for: duration) } catch {
+            do throws(FileError) { try neighbours.expect(secret, for: duration, at: addresses) } catch {
                 return perform(.send(client, .refused("\(error)")))
             }
             perform(.send(client, .status(table.status)))

@@ -13,7 +13,7 @@ package struct DomainManagers {
     package let hosts: [KnownHost]
     /// See `HostMembership.problem`.
     let problem: Finding?
-    private let revoked: Set<[UInt8]>
+    let revoked: Set<[UInt8]>
 
     /// Nil where there is no trust domain yet. Without a node no host is known.
     package init?(_ paths: MeshPaths) throws(CommandError) {

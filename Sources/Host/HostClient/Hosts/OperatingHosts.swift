@@ -39,7 +39,16 @@ package enum OperatingHosts {
             ]
         }
         guard domain.hosts.count > 1 else { return [] }
-        return absence(paths) + managers(of: domain)
+        return absence(paths) + managers(of: domain) + unfinishedRemovals(domain)
+    }
+
+    private static func unfinishedRemovals(_ domain: DomainManagers) -> [Finding] {
+        domain.roster.managers.filter { domain.revoked.contains($0.hostKeyID) }.map {
+            .bad(
+                "managers",
+                "\($0.host) was removed, but its root is still trusted, and can certify hosts and guests",
+                fix: "on a manager, repeat mesh hosts remove \($0.host), with the same options")
+        }
     }
 
     /// An earlier release left the inviting host out until it applied something.

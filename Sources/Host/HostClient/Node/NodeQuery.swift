@@ -45,7 +45,7 @@ package struct NodeQuery: ~Copyable {
     }
 
     /// The guests by name, and the hosts whose guests the node can't know.
-    package static func guests(_ paths: MeshPaths) throws(CommandError) -> (
+    package static func guests(_ paths: MeshPaths, includingStranded: Bool = false) throws(CommandError) -> (
         guests: [KnownGuest], unlistedHosts: [String]
     ) {
         var all: [KnownGuest] = []
@@ -55,7 +55,11 @@ package struct NodeQuery: ~Copyable {
             ) {
                 if case .guest(.page(let guests, let hosts)) = $0 { (guests, hosts) } else { nil }
             }
-            guard !page.isEmpty else { return (all.sorted { $0.name < $1.name }, unlisted) }
+            guard !page.isEmpty else {
+                return (
+                    all.filter { includingStranded || !$0.isStranded }.sorted { $0.name < $1.name }, unlisted
+                )
+            }
             all += page
         }
     }

@@ -123,6 +123,7 @@ extension Instance {
                     "the instance \"\(name)\" is not running on this host",
                     fix: "use one of: \(others.map(\.title).sorted().joined(separator: ", "))")
             }
+            if let redirection = GuestInstance.named(name, in: paths).redirection() { throw redirection }
             let running = Set(all.map(\.workload)).sorted()
             let near = Spelling.nearest(
                 to: name, among: running.map { $0.split(separator: "/").last.map(String.init) ?? $0 })

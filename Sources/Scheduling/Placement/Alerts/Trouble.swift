@@ -10,6 +10,7 @@ package struct Trouble: Hashable, Sendable {
         case unhealthy, restarting, failed, disk, memory, backup, certificate, copy
         case setAside = "set-aside"
         case waiting, takeover, update, site
+        case guestToken = "guest-token"
 
         package var isOfService: Bool { self == .unhealthy || self == .restarting || self == .failed }
 
@@ -23,13 +24,14 @@ package struct Trouble: Hashable, Sendable {
             case .backup, .copy, .takeover: "docs/runbook/data-unprotected.md"
             case .setAside: "docs/runbook/set-aside.md"
             case .update: "docs/runbook/failed-deploy.md"
+            case .guestToken: "docs/runbook/guests.md"
             case .certificate, .site: "docs/runbook/certificates.md"
             }
         }
     }
 
     package let kind: Kind
-    /// A workload as `NAMESPACE/NAME`, or a certificate; empty for a trouble of the host.
+    /// A workload as `NAMESPACE/NAME`, a certificate or a guest token; empty for a trouble of the host.
     package let name: String
     package let host: String
     package let text: String
@@ -61,6 +63,7 @@ package struct Trouble: Hashable, Sendable {
         case .takeover: "no host can take over \(name)"
         case .update: "the update of \(name) is failing"
         case .site: name.isEmpty ? "\(host) is not serving its sites" : "\(name) has no certificate"
+        case .guestToken: "guest token \(name) needs replacing"
         case .certificate: "the certificate of \(name) is expiring"
         }
     }

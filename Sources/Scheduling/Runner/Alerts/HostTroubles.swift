@@ -1,4 +1,4 @@
-// This host's troubles: those of its services, and those of its disk, memory, copies, backups and certificates.
+// This host's troubles: those of its services, and those of its disk, memory, copies, backups, certificates and guest tokens.
 
 import Identity
 import Orders
@@ -12,6 +12,7 @@ struct HostTroubles {
     private let paths: MeshPaths
     private var others: [Trouble]
     private var copies = CopyTroubles()
+    private var guestTokens = GuestTokenTroubles()
     private var reported = ReportedTroubles()
     private var memory = PressureWatch()
 
@@ -29,6 +30,7 @@ struct HostTroubles {
         as host: String, _ placings: [Placing], at now: MonotonicTime
     ) -> [(trouble: Trouble, isOver: Bool)] {
         var found = room(host, at: now) + backups(host, placings) + certificates(host, placings)
+        found += guestTokens.look(as: host, paths, at: now) { try? placings[0].trust.current().bundle }
         for placing in placings where placing.scope == .domain {
             found += copies.look(as: host, Array(placing.works.values), placing.facts, known: others, at: now)
         }

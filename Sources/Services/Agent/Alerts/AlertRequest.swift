@@ -80,7 +80,8 @@ struct AlertRequest {
                 case .hostLost: "mesh hosts"
                 case .unhealthy, .restarting, .failed: "mesh history \(trouble.name)"
                 case .disk, .memory: "mesh top"
-                case .backup, .copy, .setAside, .certificate, .waiting, .takeover, .update, .site:
+                case .backup, .copy, .setAside, .certificate, .waiting, .takeover, .update, .site,
+                    .guestToken:
                     "mesh check on \(trouble.host)"
                 }
             lines = [

@@ -65,6 +65,10 @@ package struct LogsReport {
         if let workload = view.workloads(called: name).first, program == nil {
             return CommandError("no logs for \(workload) on the queried hosts", fix: "see mesh ps")
         }
+        if let guests = GuestInstance.named(name, in: view.paths).redirection() {
+            return CommandError(
+                guests.what, fix: "read its containers' output with docker logs or kubectl logs")
+        }
         guard !isGroup else {
             return CommandError(
                 "no logs for \(name.isEmpty ? "any workload" : name)", fix: "run mesh ps to list workloads")

@@ -15,15 +15,18 @@ package enum PsReport {
     ///   - runner: nil where no workload is managed.
     ///   - showsPorts: whether the table has a column for ports and sites, which scripts don't expect.
     package static func answer(
-        _ runner: RunnerClient?, hosts: HostSelection, isJSON: Bool, showsPorts: Bool = false
+        _ runner: RunnerClient?, _ paths: MeshPaths, hosts: HostSelection, isJSON: Bool,
+        showsPorts: Bool = false
     ) throws
         -> CommandOutput
     {
+        let guests: [GuestInstance] = hosts.isWholeDomain ? GuestInstance.all(in: paths) : []
+        let guestTable: String = guests.isEmpty ? "" : "\n" + guests.table
         guard let runner else {
             return CommandOutput(
                 text: isJSON
-                    ? "\(JSON.object(["workloads": .list([])]))\n"
-                    : "No managed workloads. Run mesh apply FILE to deploy a workload.\n")
+                    ? "\(JSON.object([.init(key: "workloads", value: .list([]))] + guests.members))\n"
+                    : "No managed workloads. Run mesh apply FILE to deploy a workload.\n" + guestTable)
         }
         runner.keepAnswers()
         let domain = (try? DomainHosts(runner)) ?? nil
@@ -47,10 +50,11 @@ package enum PsReport {
                     "sites": .list(entrances[$0.kept.workload]?.sites.map(JSON.text) ?? []),
                 ])
             }
-            return CommandOutput(
-                text:
-                    "\(JSON.object(["workloads": .list(members), "waiting": .list(waiting.map(\.json))]))\n",
-                exitCode: exitCode)
+            let lists: [JSON.Member] = [
+                .init(key: "workloads", value: .list(members)),
+                .init(key: "waiting", value: .list(waiting.map(\.json))),
+            ]
+            return CommandOutput(text: "\(JSON.object(lists + guests.members))\n", exitCode: exitCode)
         }
         let hasHosts = view.known.contains { $0.hostStatus.host != view.own }
         let hasPorts: Bool = rows.contains { entrances[$0.kept.workload]?.text.isEmpty == false }
@@ -71,7 +75,8 @@ package enum PsReport {
         let scales = rows.map(\.kept).filter { !$0.scale.isEmpty }.map { "\($0.workload): \($0.scale)" }
         let troubles = (scales + list.setbacks + rows.compactMap(\.trouble)).map { Table.visible($0) + "\n" }
         return CommandOutput(
-            text: table.text + troubles.joined() + waiting.map(\.text).joined(), exitCode: exitCode)
+            text: table.text + troubles.joined() + waiting.map(\.text).joined() + guestTable,
+            exitCode: exitCode)
     }
 
     /// The instances of all hosts.

@@ -18,6 +18,8 @@ package struct HostSelection {
         self.local = local
         self.host = host
     }
+
+    package var isWholeDomain: Bool { !local && host == nil }
 }
 
 package struct DomainView {

@@ -11,19 +11,23 @@ package struct WhyReport {
     package var view: DomainView
     private let workload: String?
     private let placed: PlacedReasons?
+    private let guests: [GuestInstance]
     private let reports: [(host: String?, report: JSON)]
 
     /// Asks the hosts.
     package init(about workload: String?, hosts: HostSelection, _ paths: MeshPaths) throws {
         self.workload = workload
         placed = try workload.flatMap { try PlacedReasons($0, paths) }
+        guests = workload.map { GuestInstance.named($0, in: paths) } ?? []
         view = try DomainView(hosts, paths, about: workload) {
             HostReports(paths: paths).knows(workload ?? "")
         }
         reports = try view.gather(HostQuery(kind: .refusals, name: workload))
     }
 
-    package var knowsWorkload: Bool { placed != nil || reports.contains { $0.report["known"].bool == true } }
+    package var knowsWorkload: Bool {
+        placed != nil || !guests.isEmpty || reports.contains { $0.report["known"].bool == true }
+    }
 
     package func answer(last: Int, isJSON: Bool) throws -> CommandOutput {
         let paths: MeshPaths = view.paths
@@ -44,6 +48,7 @@ package struct WhyReport {
         if isJSON {
             var members =
                 [JSON.Member(key: "refusals", value: .list(told.map(\.json)))] + (placed?.members ?? [])
+                + guests.members
             let troubles = reports.flatMap { host, report in report["states"].list.map { $0.from(host) } }
             if !troubles.isEmpty { members.append(.init(key: "states", value: .list(troubles))) }
             let egress: [JSON] = reports.flatMap { host, report in report["egress"].list.map { $0.from(host) }
@@ -52,12 +57,12 @@ package struct WhyReport {
             return view.completing(CommandOutput(text: "\(JSON.object(members))\n"))
         }
         let states = Table.visibleLines(reports.compactMap { $0.report["text"].text }.joined())
-        let none =
-            Table.visible("No refused connections recorded\(workload.map { " for \($0)" } ?? "").") + "\n"
+        let scope: String = (workload.map { " for \($0)" } ?? "") + (guests.isEmpty ? "" : " on the hosts")
+        let none: String = Table.visible("No refused connections recorded\(scope).") + "\n"
         let now = WallTime.currentSeconds()
         return view.completing(
             CommandOutput(
-                text: (placed?.text ?? "") + states
+                text: (placed?.text ?? "") + guests.note("for its own refusals, run mesh why") + states
                     + (told.isEmpty ? none : told.map { $0.text(at: now) }.joined())))
     }
 }

@@ -8,7 +8,7 @@ import Testing
 @Suite("Guests", .scheduled(.medium))
 struct GuestTests {
     /// Echoes on TCP and UDP port 7000 of the loopback address.
-    private static let echo = """
+    static let echo = """
         import socket, threading
         def serve(peer):
             while part := peer.recv(65536):
@@ -29,7 +29,7 @@ struct GuestTests {
         """
 
     /// Keeps a connection open until it is reset, or sends a last megabyte on SIGUSR1.
-    private static let holder = """
+    static let holder = """
         import signal, socket, sys, threading
         def finish():
             peer.sendall(b"x" * 1000000)
@@ -44,38 +44,43 @@ struct GuestTests {
             print("reset")
         """
 
-    private static let options = [
+    static let options = [
         "--name", "web", "--serve", "7000", "--serve", "7000/udp", "--accept", "client", "--call", "db:7000",
         "--publish", "127.0.0.2:7001:db:7000",
     ]
 
-    private func start(on pod: Host, tokens: String...) async throws -> Running {
-        let file = try pod.mesh.write(tokens.joined(separator: "\n"), to: "token")
-        let sidecar = try pod.start(
-            ["mesh-launch", "--beside"] + Self.options, as: "web", environment: ["MESH_JOIN_FILE": file])
+    func launch(on pod: Host, token: String) throws -> Running {
+        try pod.start(
+            ["mesh-launch", "--beside"] + Self.options, as: "web",
+            environment: ["MESH_JOIN_FILE": try pod.mesh.write(token, to: "token")])
+    }
+
+    @discardableResult
+    func start(on pod: Host, tokens: String...) async throws -> Running {
+        let sidecar = try launch(on: pod, token: tokens.joined(separator: "\n"))
         try await eventually("the guest to be ready: \(sidecar.error)") { try await isReady(pod) }
         return sidecar
     }
 
-    private func isReady(_ pod: Host) async throws -> Bool {
+    func isReady(_ pod: Host) async throws -> Bool {
         try await pod.start(["mesh-launch", "--ready"], as: "ready").outcome().isSuccess
     }
 
     @discardableResult
-    private func serve(on pod: Host) async throws -> Running {
+    func serve(on pod: Host) async throws -> Running {
         let program = try pod.start(pod.mesh.python("echo", Self.echo), as: "echo")
         try await program.says("listening")
         return program
     }
 
-    private func call(from host: Host) async throws -> Running {
+    func call(from host: Host) async throws -> Running {
         let client = try host.launch(
             "client", ["--call", "web:7000"], host.mesh.python("holder", Self.holder, "web.mesh", "7000"))
         try await client.says("open")
         return client
     }
 
-    private func guests(at host: Host) async throws -> [JSON] {
+    func guests(at host: Host) async throws -> [JSON] {
         try JSON(parsing: try await host.does(["hosts", "--guests", "--json"])).list
     }
 
@@ -154,21 +159,19 @@ struct GuestTests {
         }
     }
 
-    @Test("a guest renews its certificate at another manager when its inviter is lost")
+    @Test("a guest renews its certificate at a manager that its token doesn't name, when its inviter is lost")
     func renewal() async throws {
         try await LocalNetwork.with("a", "b", "pod") { hosts in
             let (a, b, pod) = (hosts[0], hosts[1], hosts[2])
             let brief = ["MESH_ISSUER_SECONDS": "40"]
-            try await b.does(["join", try await a.does(["invite", "--managers"], environment: brief).code])
+            let token = try await a.does(["invite", "--guests", "--may-run", "web"], environment: brief).code
+            try await b.does(["join", try await a.invite("--managers")])
             try await serve(on: pod)
-            let first = try await a.invite("--guests", "--may-run", "web")
-            let second = try JSON(
-                parsing: try await b.does(["invite", "--guests", "--may-run", "web", "--json"]))
-            let sidecar = try await start(on: pod, tokens: first, second["code"].text ?? "")
+            let sidecar = try await start(on: pod, tokens: token)
             let client = try await call(from: b)
             await a.stopHard()
             try await eventually("a renewal at b: \(sidecar.error)", within: .seconds(90)) {
-                try await guests(at: b).map { $0["token"].text } == [second["id"].text]
+                try await isReady(pod) && b.nodeLog.contains("joined from")
             }
             #expect(client.output == "open\n")
 

@@ -112,7 +112,7 @@ struct LaunchArgumentsTests {
     @Test("every option is in the help, and taken")
     func help() throws {
         let keys = ConfigurationKey.all.compactMap(\.flag?.name)
-        #expect(keys.count == 28)
+        #expect(keys.count == 29)
         for name in keys + LaunchOption.all.map(\.name) {
             #expect(Usage.text.contains("\n  \(name) ") || Usage.text.contains("\n  \(name)\n"), "\(name)")
             // Without a value, an option that wants one says so; it is never unknown.

@@ -13,7 +13,8 @@ struct LaunchFlagsTests {
     /// All of them, as their texts.
     private static let texts = [
         "version": ["2"], "user": ["www-data"], "datapath": ["slirp"], "consistency": ["eventual"],
-        "records": ["required"], "otlp": ["none"], "serves": ["80"], "accepts": ["client:80"],
+        "records": ["required"], "records-kept": ["8MiB"], "otlp": ["none"], "serves": ["80"],
+        "accepts": ["client:80"],
         "calls": ["web:81"], "egress": ["example.com:443"], "sockets": ["/run/a"],
         "addresses": ["private"], "lan": ["discover"], "run-directories": ["/run/app/"],
         "listen": ["127.0.0.1:7000"], "advertise": ["127.0.0.1:7001"],

@@ -3,48 +3,6 @@
 import Identity
 import Primitives
 
-/// A guest, as the host that it is connected to describes it.
-package struct KnownGuest: Hashable, Sendable {
-    package let name: String
-    package let issuerKeyID: [UInt8]
-    package let tokenID: [UInt8]
-    /// The workloads that the guest may run.
-    package let names: [IdentityPattern]
-    package var host: String
-    package var version: String = ""
-    /// When the guest connected to that host.
-    package var since: WallTime
-
-    /// Nil unless the certificate is that of a guest's issuer.
-    package init?(_ issuer: Certificate, host: String, since: WallTime) {
-        guard let name = issuer.hostName, let tokenID = issuer.guestTokenID else { return nil }
-        self.name = name
-        issuerKeyID = issuer.signingKey.keyID
-        self.tokenID = tokenID
-        names = issuer.names
-        self.host = host
-        self.since = since
-    }
-
-    fileprivate var item: CBOR {
-        .array([
-            .text(name), .bytes(issuerKeyID), .bytes(tokenID), .texts(names.map(\.description)), .text(host),
-            .text(version), since.item,
-        ])
-    }
-
-    fileprivate init(_ item: CBOR) throws(CBORError) {
-        let fields = try CBORFields(array: item, of: "guest", atLeast: 7)
-        name = try fields.text(0, maximum: Limits.nameBytesMaximum)
-        issuerKeyID = try fields.bytes(1, count: 16)
-        tokenID = try fields.bytes(2, count: 16)
-        names = try fields.patterns(3)
-        host = try fields.text(4, maximum: Limits.nameBytesMaximum)
-        version = try fields.text(5, maximum: Limits.versionBytesMaximum)
-        since = try fields.wallTime(6)
-    }
-}
-
 package enum GuestMessage: Hashable, Sendable {
     /// From a guest to its host: the filter of the topics that it listens to, and its version of mesh.
     case listens(topics: [UInt8], version: String)
@@ -59,8 +17,13 @@ package enum GuestMessage: Hashable, Sendable {
     case left(issuerKeyID: [UInt8])
     /// To `mesh`: the next guests by key ID, and the hosts whose guests this node can't know. An empty page is the last.
     case page([KnownGuest], unlistedHosts: [String])
+    /// From a guest's node to its sidecars: no host accepts the guest at the moment.
+    case disconnected
+    /// From a guest to its host: the sidecars that run in the guest.
+    case runs([KnownGuest.Instance])
+    case token(GuestTokenMessage)
 
-    static let kinds: ClosedRange<UInt64> = 100...106
+    static let kinds: ClosedRange<UInt64> = 100...113
 
     var items: [CBOR] {
         switch self {
@@ -71,6 +34,9 @@ package enum GuestMessage: Hashable, Sendable {
         case .arrived(let guest): [.unsigned(104), guest.item]
         case .left(let keyID): [.unsigned(105), .bytes(keyID)]
         case .page(let guests, let hosts): [.unsigned(106), .array(guests.map(\.item)), .texts(hosts)]
+        case .disconnected: [.unsigned(107)]
+        case .runs(let instances): [.unsigned(108), .array(instances.map(\.item))]
+        case .token(let message): message.items
         }
     }
 
@@ -87,9 +53,14 @@ package enum GuestMessage: Hashable, Sendable {
         case 103: self = .connected(host: try fields.text(0, "host", maximum: Limits.nameBytesMaximum))
         case 104: self = .arrived(try KnownGuest(fields.item(0)))
         case 105: self = .left(issuerKeyID: try fields.bytes(0, "issuer", count: 16))
-        default:
+        case 106:
             self = try .page(
                 fields.array(0, "guests").map(KnownGuest.init), unlistedHosts: fields.texts(1, "hosts"))
+        case 107: self = .disconnected
+        case 108:
+            self = .runs(
+                try fields.list(0, atMost: Limits.nodeRecordBytesMaximum, as: KnownGuest.Instance.init))
+        default: self = .token(try GuestTokenMessage(kind, fields))
         }
     }
 }

@@ -1,5 +1,5 @@
-// The guest tokens that a manager has created. Guests themselves are never stored: a guest renews its certificate by
-// joining again with the same key.
+// The guest tokens that a manager has created. Other hosts know them as `SharedGuestToken`s. Guests themselves are never
+// stored: a guest renews its certificate by joining again with the same key.
 //
 // On disk: `[1, [[hash of the proof, [pattern…], created, expires, cancelled, bundle]…]]`.
 
@@ -7,7 +7,7 @@ import Identity
 import Primitives
 
 package struct GuestRegister: Equatable, Sendable {
-    package struct Token: Equatable, Sendable {
+    package struct Token: Hashable, Sendable {
         let proofHash: [UInt8]
         /// The workloads that the guests may run.
         package let names: [IdentityPattern]
@@ -100,28 +100,29 @@ extension GuestRegister.Token {
 
 // MARK: - Encoding
 
-extension GuestRegister {
-    package func encoded() -> [UInt8] {
-        let items: [CBOR] = tokens.map {
-            .array([
-                .bytes($0.proofHash), .texts($0.names.map(\.description)), $0.created.item, $0.expires.item,
-                .bool($0.isCancelled), .bytes($0.bundle),
-            ])
-        }
-        return CBOR.array([.unsigned(1), .array(items)]).encoded()
+extension GuestRegister.Token {
+    var item: CBOR {
+        .array([
+            .bytes(proofHash), .texts(names.map(\.description)), created.item, expires.item,
+            .bool(isCancelled), .bytes(bundle),
+        ])
     }
+
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "guest token", atLeast: 6)
+        try self.init(
+            proofHash: fields.bytes(0, count: 32), names: fields.patterns(1), created: fields.wallTime(2),
+            expires: fields.wallTime(3), isCancelled: fields.bool(4), bundle: fields.bytes(5))
+    }
+}
+
+extension GuestRegister {
+    package func encoded() -> [UInt8] { CBOR.array([.unsigned(1), .array(tokens.map(\.item))]).encoded() }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         let (schema, file) = try CBORFields.message(bytes, of: "guest tokens")
         try file.require(schema == 1)
-        for item in try file.array(0, atMost: Limits.guestTokensMaximum) {
-            let fields = try CBORFields(array: item, of: "guest token", atLeast: 6)
-            tokens.append(
-                try Token(
-                    proofHash: fields.bytes(0, count: 32), names: fields.patterns(1),
-                    created: fields.wallTime(2),
-                    expires: fields.wallTime(3), isCancelled: fields.bool(4), bundle: fields.bytes(5)))
-        }
+        tokens = try file.array(0, atMost: Limits.guestTokensMaximum).map(Token.init)
     }
 
     /// The node's file of the tokens' secrets: `[1, [secret…]]`.

@@ -1,0 +1,228 @@
+// A host's part in admitting the guests of every manager.
+//
+// Theory of operation
+//
+//   guest ──signed request──▶ any host ──▶ its own issuer, if the host is a manager
+//                                      └─▶ otherwise all neighbours that are managers; the first certificate is used
+//
+//   The host adds the token's trust bundle and the later statements, from which the guest verifies the signer.
+
+import Identity
+import Logging
+import NIOCore
+import NodeLogic
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+final class GuestTokenService {
+    private struct Question {
+        var managers: Set<TopicTable.Neighbour>
+        let reply: (HostReply?) -> Void
+    }
+
+    /// The secrets of the guests' join sessions, by the name that a first flight has for them.
+    private(set) var sessionSecrets: [TrustDomainID: InvitationSecret] = [:]
+    private unowned let node: Neighbours
+    private let file: String
+    private var store: GuestTokenStore?
+    private var exchange = GuestTokenExchange()
+    private var saveRetry: Scheduled<Void>?
+    private var questions: [UInt64: Question] = [:]
+    private var lastQuestion: UInt64 = 0
+    /// From this time on, the node has the domain's current policy, or has stopped waiting for it.
+    private var caughtUpAt: MonotonicTime = .current() + .seconds(10)
+
+    private static let questionsMaximum: Int = 1_024
+
+    init(_ node: Neighbours, _ paths: MeshPaths) {
+        self.node = node
+        file = paths.sharedGuestTokensFile
+    }
+
+    // MARK: Tokens
+
+    /// Reads the saved tokens, and shares the tokens of this manager that `fbf1f80b` has created.
+    func start(secrets: some Sequence<InvitationSecret>, endpoints: [Endpoint]) {
+        guard let domain = node.delegate.bundle?.id, store?.domain != domain else { return }
+        do {
+            let bytes: [UInt8]? = try FileBytes.readPrivate(file, limit: Limits.guestTokenStoreBytesMaximum)
+            store = try bytes.map(GuestTokenStore.init(canonical:))
+        } catch {
+            node.logger.error("ignoring \(file): \(error); the other hosts send their guest tokens again")
+        }
+        if store?.domain != domain { store = GuestTokenStore(domain: domain) }
+        updateSecrets()
+        let shared: Set<[UInt8]> = Set(store?.records.map(\.terms.id) ?? [])
+        // That release didn't store a token's addresses, which are the manager's own by default.
+        for secret in secrets where !shared.contains(secret.tokenID) {
+            share(secret, addresses: endpoints.map { .endpoint($0) })
+        }
+    }
+
+    func share(_ secret: InvitationSecret, addresses: [JoinToken.Address]) {
+        let announced: Set<JoinToken.Address> = Set(
+            (node.delegate.hosts.flatMap(\.endpoints) + node.presence.endpoints).map { .endpoint($0) })
+        let order: HostOrder = .shareGuestToken(
+            tokenID: secret.tokenID, verifier: secret.guestKey.publicKey,
+            addresses: addresses.map { .init($0, isOfHost: announced.contains($0)) })
+        node.ask(order) { [self] reply in
+            guard case .guestToken(let bytes)? = reply, let token = try? SharedGuestToken(canonical: bytes)
+            else {
+                return
+            }
+            node.delegate.trustIsThere()
+            insert(token, from: nil)
+        }
+    }
+
+    private func insert(_ token: SharedGuestToken, from sender: TopicTable.Neighbour?) {
+        guard let bundle = node.delegate.bundle,
+            store?.insert(token, bundle, isRevoked: node.delegate.revokedKeyIDs.contains, at: .current())
+                == true
+        else { return }
+        updateSecrets()
+        for neighbour in node.established where neighbour != sender {
+            send(.offer([token.recordID]), to: neighbour)
+        }
+        save()
+    }
+
+    private func updateSecrets() {
+        let secrets: [InvitationSecret] =
+            store?.records.map { InvitationSecret(sessionOf: $0.verifier) } ?? []
+        sessionSecrets = Dictionary(secrets.map { ($0.place, $0) }) { $1 }
+        node.changeKeys()
+    }
+
+    private func save() {
+        let isRetry: Bool = saveRetry != nil
+        saveRetry.take()?.cancel()
+        do throws(FileError) {
+            try Directory.makePrivate(Directory.parent(of: file))
+            try FileBytes.replace(file, with: store?.encoded() ?? [])
+        } catch {
+            if !isRetry {
+                node.logger.error("cannot save the guest tokens yet: \(error); retrying every 2 s")
+            }
+            saveRetry = node.eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { self.save() }
+        }
+    }
+
+    // MARK: Neighbours
+
+    func connected(_ neighbour: TopicTable.Neighbour) {
+        caughtUpAt = min(caughtUpAt, .current() + .milliseconds(500))
+        offer(to: neighbour)
+    }
+
+    func offer(to neighbour: TopicTable.Neighbour) {
+        guard let store, !store.records.isEmpty, let roster = node.delegate.bundle?.roster else { return }
+        // Cancelled tokens are offered too, so that every host that signs a policy keeps their revocations.
+        let now: WallTime = .current()
+        let current: [SharedGuestToken] = store.records.filter {
+            $0.state(in: roster, isRevoked: { _ in false }, at: now) == .active
+        }
+        for message in GuestTokenExchange.offers(of: current) { send(message, to: neighbour) }
+    }
+
+    func left(_ neighbour: TopicTable.Neighbour) {
+        exchange.left(neighbour)
+        for number in questions.keys { answered(number, nil, by: neighbour) }
+    }
+
+    func received(_ message: GuestTokenMessage, from neighbour: TopicTable.Neighbour) {
+        guard let store else { return }
+        switch message {
+        case .certify(let number, let id, let request):
+            func reply(_ reply: HostReply?) {
+                send(.certified(number: number, reply: (reply ?? .done).encoded()), to: neighbour)
+            }
+            guard let token = store.record(id) else { return reply(nil) }
+            node.ask(.certifyGuest(token: token.encoded, request: request), reply)
+        case .certified(let number, let reply):
+            answered(number, try? HostReply(canonical: reply), by: neighbour)
+        case .offer, .fetch, .part:
+            switch exchange.receive(message, from: neighbour, store) {
+            case .reply(let messages): for message in messages { send(message, to: neighbour) }
+            case .token(let token): insert(token, from: neighbour)
+            }
+        }
+    }
+
+    private func send(_ message: GuestTokenMessage, to neighbour: TopicTable.Neighbour) {
+        node.send(.guest(.token(message)), to: neighbour)
+    }
+
+    // MARK: Guests
+
+    /// Delays an admission just after the node's start, because its disk may be older than a token's cancellation.
+    func afterCatchingUp(_ body: @escaping () -> Void) {
+        guard MonotonicTime.current() < caughtUpAt, node.delegate.hosts.contains(where: { !$0.isOwn }) else {
+            return body()
+        }
+        node.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(100)) { self.afterCatchingUp(body) }
+    }
+
+    /// - Parameter reply: gets nil if the request is malformed.
+    func admit(_ message: [UInt8], in session: InvitationSecret, then reply: @escaping (GuestAnswer?) -> Void)
+    {
+        afterCatchingUp { [self] in
+            guard let request = try? GuestRequest(canonical: message), let bundle = node.delegate.bundle,
+                let token = token(of: session, bundle)
+            else { return reply(nil) }
+            do throws(JoinRefusal) {
+                _ = try token.check(
+                    request, in: bundle.roster, isRevoked: node.delegate.revokedKeyIDs.contains,
+                    at: .current())
+            } catch { return reply(GuestAnswer(refusing: error)) }
+            certify(request, by: token) { [self] in reply(answer(from: $0, token)) }
+        }
+    }
+
+    /// A removed manager may have signed a second record with the verifier of another manager's token.
+    private func token(of session: InvitationSecret, _ bundle: TrustBundle) -> SharedGuestToken? {
+        let found = store?.records.filter { InvitationSecret(sessionOf: $0.verifier) == session } ?? []
+        return found.first { $0.isVerified(by: bundle) } ?? found.first
+    }
+
+    private func answer(from reply: HostReply?, _ token: SharedGuestToken) -> GuestAnswer {
+        if case .refused(let reason)? = reply { return GuestAnswer(.refused(reason)) }
+        guard case .certificate(let bytes)? = reply, let issuer = try? Certificate(canonical: bytes),
+            let first = try? TrustBundle(canonical: token.terms.bundle), let key = node.discoveryKey,
+            let name = node.ownName, let roster = node.delegate.bundle?.roster
+        else { return GuestAnswer(refusing: .noManagerForGuests) }
+        return GuestAnswer(
+            .admitted(TrustGrant(bundle: first, discoveryKey: key, issuer: issuer), by: name),
+            statements: roster.statements.filter { !first.roster.statements.contains($0) })
+    }
+
+    private func certify(
+        _ request: GuestRequest, by token: SharedGuestToken, then reply: @escaping (HostReply?) -> Void
+    ) {
+        node.ask(.certifyGuest(token: token.encoded, request: request.encoded)) { [self] own in
+            if case .certificate? = own { return reply(own) }
+            let managers: [TopicTable.Neighbour] = node.connectedManagers
+            guard !managers.isEmpty, questions.count < Self.questionsMaximum else { return reply(own) }
+            lastQuestion += 1
+            let number: UInt64 = lastQuestion
+            questions[number] = Question(managers: Set(managers), reply: reply)
+            node.eventLoop.assumeIsolated().scheduleTask(in: .seconds(5)) {
+                self.questions.removeValue(forKey: number)?.reply(nil)
+            }
+            for manager in managers {
+                send(
+                    .certify(number: number, recordID: token.recordID, request: request.encoded), to: manager)
+            }
+        }
+    }
+
+    private func answered(_ number: UInt64, _ reply: HostReply?, by manager: TopicTable.Neighbour) {
+        guard questions[number]?.managers.remove(manager) != nil else { return }
+        let isCertificate: Bool = if case .certificate? = reply { true } else { false }
+        if isCertificate || questions[number]?.managers.isEmpty == true {
+            questions.removeValue(forKey: number)?.reply(reply)
+        }
+    }
+}

@@ -1,0 +1,20 @@
+import Logging
+import Primitives
+import SystemIO
+
+/// Logs at most one refusal a second, because unauthenticated peers can cause refusals.
+struct RefusalLog {
+    private var last: MonotonicTime?
+    private var more = 0
+
+    mutating func note(_ text: @autoclosure () -> String, _ logger: Logger) {
+        let now = MonotonicTime.current()
+        if let last, now - last < .seconds(1) {
+            more &+= 1
+            return
+        }
+        logger.notice("\(text())\(more > 0 ? " (and \(more) earlier)" : "")")
+        last = now
+        more = 0
+    }
+}

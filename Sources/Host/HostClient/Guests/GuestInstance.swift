@@ -1,0 +1,99 @@
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+/// A workload's instance in a guest. Hosts know that its sidecar runs, but can't query it.
+package struct GuestInstance {
+    package let workload: WorkloadName
+    package let id: InstanceID
+    package let guest: KnownGuest
+
+    /// The guests that this host's node knows; empty if no node runs.
+    package static func guests(_ paths: MeshPaths, includingStranded: Bool = false) -> [KnownGuest] {
+        // A node of an earlier release would let the query time out.
+        guard KnownHosts.saved(paths).values.contains(where: \.acceptsGuests) else { return [] }
+        return (try? NodeQuery.guests(paths, includingStranded: includingStranded).guests) ?? []
+    }
+
+    package static func all(in paths: MeshPaths) -> [GuestInstance] {
+        // Commands in a domain without guest tokens don't query the node.
+        guard FileStatus(paths.sharedGuestTokensFile) != nil else { return [] }
+        return guests(paths).flatMap { guest in
+            guest.instances.map { GuestInstance(workload: $0.workload, id: $0.id, guest: guest) }
+        }.sorted { ($0.workload, $0.guest.name) < ($1.workload, $1.guest.name) }
+    }
+
+    /// - Parameter text: `NAME`, `NAMESPACE/NAME`, or the beginning of an instance's ID.
+    package static func named(_ text: String, in paths: MeshPaths) -> [GuestInstance] {
+        let name: String = MeshNames.dashed(text)
+        return all(in: paths).filter {
+            [$0.workload.description, $0.workload.name].contains(name)
+                || name.count >= 4 && $0.id.bytes.hex.hasPrefix(name.lowercased())
+        }
+    }
+
+    package var json: JSON {
+        .object([
+            "workload": .text(workload.description), "instance": .text(id.bytes.hex),
+            "guest": .text(guest.name),
+            "host": .text(guest.host), "token": .text(guest.tokenID.hex), "version": .text(guest.version),
+            "since": .text(since),
+        ])
+    }
+
+    fileprivate var since: String { WallTime.rfc3339(seconds: Int(guest.since.seconds)) }
+}
+
+extension [GuestInstance] {
+    package var table: String {
+        guard !isEmpty else { return "" }
+        var table = Table(["WORKLOAD", "INSTANCE", "GUEST", "CONNECTED TO", "SINCE"])
+        for instance in self {
+            table.add([
+                instance.workload.description, instance.id.bytes.prefix(4).hex, instance.guest.name,
+                instance.guest.host, instance.since,
+            ])
+        }
+        return table.text
+    }
+
+    /// The member for a JSON report, which is absent if there are no guests.
+    package var members: [JSON.Member] {
+        isEmpty ? [] : [JSON.Member(key: "guests", value: .list(map(\.json)))]
+    }
+
+    /// Tells where these instances run, and where to look instead; nil if there are none.
+    package func redirection(for what: String = "run this command") -> CommandError? {
+        guard !isEmpty else { return nil }
+        let workloads: String = Set(map(\.workload.description)).sorted().joined(separator: ", ")
+        let guests: [String] = Set(map(\.guest.name)).sorted()
+        let list: String =
+            guests.prefix(3).joined(separator: ", ")
+            + (guests.count > 3 ? " and \(guests.count - 3) more" : "")
+        return CommandError(
+            "\(workloads) runs in \(guests.count == 1 ? "guest" : "guests") \(list), which hosts can't query",
+            fix: "\(what) in the guest's sidecar container, with docker exec or kubectl exec")
+    }
+
+    /// The same as a line of text; empty if there are no instances.
+    package func note(_ what: String) -> String {
+        redirection(for: what).map { Table.visible("\($0.what); \($0.fix)") + "\n" } ?? ""
+    }
+}
+
+extension GuestTokenStore {
+    /// The guest tokens that this host's node has saved for its current domain.
+    package static func tokens(_ paths: MeshPaths) throws(CommandError) -> [SharedGuestToken] {
+        let file: String = paths.sharedGuestTokensFile
+        guard FileStatus(file) != nil else { return [] }
+        let bytes: [UInt8] = try FileContent.read(file, atMost: Limits.guestTokenStoreBytesMaximum)
+        guard let store = try? GuestTokenStore(canonical: bytes) else {
+            throw CommandError(
+                "the list of guest tokens in \(file) is damaged",
+                fix: "remove the file, and run mesh node stop; the other hosts send the tokens again")
+        }
+        return try TrustFiles(paths)?.bundle.id == store.domain ? store.tokens : []
+    }
+}

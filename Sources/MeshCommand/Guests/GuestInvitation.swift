@@ -1,0 +1,91 @@
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+/// The last part of `mesh invite --guests`: shares the new token with the other hosts, and prints it.
+struct GuestInvitation {
+    let names: [IdentityPattern]
+    let life: MonotonicTime.Duration
+    let paths: MeshPaths
+    let isJSON: Bool
+
+    func issue(
+        _ secret: InvitationSecret, _ bundle: TrustBundle, at own: [JoinToken.Address], addsOtherHosts: Bool,
+        _ node: RunningNode
+    ) throws(CommandError) -> CommandOutput {
+        let others: [KnownHost] = try otherHosts()
+        func isManager(_ host: KnownHost) -> Bool {
+            bundle.roster.managers.contains { $0.hostKeyID == host.issuerKeyID }
+        }
+        let addresses: [JoinToken.Address] =
+            addsOtherHosts ? GuestToken.addresses(own: own, others: others, isManager: isManager) : own
+        let token = GuestToken(
+            secret, bundle: bundle, addresses: Array(addresses.prefix(Limits.guestAddressesMaximum)))
+        try node.expect(.inviteGuests(secret, addresses: token.addresses))
+        try awaitSharing(of: token.id)
+        var answer: CommandOutput = answer(token, domain: bundle.trustDomain)
+        let unaware: [KnownHost] = others.filter { isManager($0) && !($0.isHere && $0.sharesGuestTokens) }
+        if !unaware.isEmpty {
+            answer.warning +=
+                "mesh: these managers honour the token only once they are connected and run this release: "
+                + unaware.map(\.name).joined(separator: ", ") + "\n"
+        }
+        return answer
+    }
+
+    private func otherHosts() throws(CommandError) -> [KnownHost] {
+        let saved: [String: KnownHost] = try KnownHosts.read(paths)
+        return try NodeQuery.hosts(paths).filter { !$0.isOwn }.map { current in
+            var host: KnownHost = saved[current.name] ?? current
+            host.isHere = current.isHere
+            return host
+        }
+    }
+
+    /// The node offers the token to its neighbours before it saves the token.
+    private func awaitSharing(of id: [UInt8]) throws(CommandError) {
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + 10_000
+        while try !GuestTokenStore.tokens(paths).contains(where: { $0.terms.id == id }) {
+            guard MonotonicTime.awakeMilliseconds() < deadline else {
+                throw CommandError(
+                    "the node has not shared the token with the other hosts",
+                    fix:
+                        "see \(paths.nodeLog); if the node runs an earlier release, run mesh node stop and try again"
+                )
+            }
+            usleep(20_000)
+        }
+    }
+
+    private func answer(_ token: GuestToken, domain: String) -> CommandOutput {
+        let end = WallTime.rfc3339(seconds: WallTime.currentSeconds() + Int(life.milliseconds / 1000))
+        let addresses: [String] = token.addresses.map(\.description)
+        if isJSON {
+            let facts: JSON = .object([
+                "code": .text(token.text), "expires": .text(end), "hosts": .null,
+                "trust_domain": .text(domain),
+                "addresses": .list(addresses.map(JSON.text)),
+                "may_run": .list(names.map { .text($0.description) }),
+                "id": .text(token.id.hex),
+            ])
+            return CommandOutput(text: "\(facts)\n")
+        }
+        // Only the token is on standard output, so that it can be redirected into a secret file.
+        return CommandOutput(
+            text: token.text + "\n",
+            warning: """
+                Guests may join \(domain) with this token until \(end).
+                They may run \(names.map(\.description).joined(separator: ", ")).
+                They join at \(addresses.joined(separator: " or ")) over TCP.
+                To cancel the token and cut their connections: mesh invite --cancel \(SharedGuestToken.shortID(token.id))
+                \(NodeUnit(paths).enable().map { $0 + "\n" } ?? "")Save the token in a secret file, and set \
+                MESH_JOIN_FILE to its path in each container.
+
+                """)
+    }
+}

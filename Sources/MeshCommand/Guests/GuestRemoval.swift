@@ -1,0 +1,170 @@
+// The effect of a manager's removal on guests.
+//
+// Theory of operation
+//
+//   The manager has held the secrets of its own tokens, so the policy revokes them, unless the user keeps them. Kept
+//   tokens are listed in the statement that ends the root.
+//
+//   The root has also signed certificates for guests of other tokens. These guests renew elsewhere once the policy revokes the
+//   manager, and the removal waits for them before it ends the root. The statement keeps the keys of late guests only
+//   if the manager wasn't stolen, because a thief could have connected such a guest.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+struct GuestRemoval {
+    private let host: String
+    private let keeps: Bool
+    private let paths: MeshPaths
+    private let tokens: [SharedGuestToken]
+    /// The manager's tokens that may still have guests.
+    private let own: [SharedGuestToken]
+    private let guests: [KnownGuest]
+    private let roots: [[UInt8]]
+    /// The guests that keep their token, but still have a certificate by the ending root.
+    private var late: [KnownGuest] = []
+
+    private static let renewalTimeout: Int = 10_000
+    /// Each kept key takes room from the earlier removals in the trust bundle.
+    private static let keptGuestsMaximum: Int = 64
+
+    init(_ removal: HostRemoval, keeps: Bool, _ paths: MeshPaths) throws(CommandError) {
+        (host, self.keeps, self.paths, roots) = (removal.host.name, keeps, paths, removal.managerRoots)
+        let (revoked, now): (Set<[UInt8]>, WallTime) = (HeldPolicy.revokedKeyIDs(paths), KeyFiles.now())
+        tokens = try GuestTokenStore.tokens(paths).filter {
+            [.active, .expired].contains($0.state(in: removal.roster, isRevoked: revoked.contains, at: now))
+                && $0.mayHaveGuests(at: now)
+        }
+        own = tokens.filter { [roots] in roots.contains($0.signer) }
+        guests = (roots.isEmpty ? [] : GuestInstance.guests(paths, includingStranded: true)).filter {
+            !revoked.contains($0.tokenID)
+        }
+        guard !keeps || own.count <= removal.roomToKeep else {
+            throw CommandError(
+                "\(host) has \(own.count) guest tokens, but its removal can keep only \(removal.roomToKeep); nothing has changed",
+                fix: "cancel the tokens that aren't needed: see mesh invite --list")
+        }
+    }
+
+    /// The IDs of the tokens that the policy has to revoke.
+    var revokedIDs: [[UInt8]] { keeps ? [] : own.map(\.terms.id) }
+
+    /// Guests whose certificate the manager has signed by a token that it never shared.
+    private var unshared: [KnownGuest] {
+        guests.filter { guest in
+            roots.contains(guest.rootKeyID) && !tokens.contains { $0.terms.id == guest.tokenID }
+        }
+    }
+
+    /// Names the guests that the removal cuts off, and asks at a terminal.
+    func confirm(isConfirmed: Bool) throws(CommandError) {
+        guard !keeps, !own.isEmpty || !unshared.isEmpty else { return }
+        let ids: [[UInt8]] = own.map(\.terms.id) + Set(unshared.map(\.tokenID))
+        let parts: [String] = ids.map { id in
+            let users: [KnownGuest] = guests.filter { $0.tokenID == id }
+            let list: String =
+                users.isEmpty ? "no guest is connected" : GuestTokenChecks.list(users, limit: 50)
+            return "\(SharedGuestToken.shortID(id)) (\(list))"
+        }
+        try Confirmation.ask(
+            "removing \(host) ends the guest tokens that it created, and cuts their guests' connections: "
+                + "\(parts.joined(separator: ", ")); if \(host) wasn't stolen, --keep-guests keeps them",
+            isConfirmed: isConfirmed)
+    }
+
+    /// Waits until the remaining guests have certificates from other managers. Call this after the policy's revocation.
+    mutating func awaitRenewals() {
+        let staying: Set<[UInt8]> = Set(tokens.map(\.terms.id)).subtracting(revokedIDs)
+        let ownIDs: Set<[UInt8]> = Set(own.map(\.terms.id))
+        func isLate(_ guest: KnownGuest) -> Bool {
+            // A host of an earlier release doesn't report a guest's root, which is usually that of the token's manager.
+            staying.contains(guest.tokenID)
+                && (guest.rootKeyID.isEmpty
+                    ? ownIDs.contains(guest.tokenID) : roots.contains(guest.rootKeyID))
+        }
+        var pending: [[UInt8]: KnownGuest] = [:]
+        var seen: [KnownGuest] = guests
+        var hasWarned: Bool = false
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + Self.renewalTimeout
+        while true {
+            // A guest is unlisted for a moment while it moves, so only a new certificate ends the wait for it.
+            for guest in seen { pending[guest.issuerKeyID] = isLate(guest) ? guest : nil }
+            guard pending.values.contains(where: \.renewsAnywhere),
+                MonotonicTime.awakeMilliseconds() < deadline
+            else {
+                break
+            }
+            if !hasWarned, MonotonicTime.awakeMilliseconds() > deadline - Self.renewalTimeout + 2_000 {
+                hasWarned = true
+                Notices.send("waiting up to 10 s for guests to renew their certificates at another manager\n")
+            }
+            seen = GuestInstance.guests(paths, includingStranded: true)
+            // The pause also lets a renewed guest's sidecars show the new certificate to their peers.
+            usleep(500_000)
+        }
+        late = pending.values.sorted { $0.name < $1.name }
+    }
+
+    /// The IDs that the statement about the root has to keep.
+    func keptIDs(room: Int) -> [[UInt8]] {
+        guard keeps else { return [] }
+        let keys: [[UInt8]] = (late + unshared).prefix(Self.keptGuestsMaximum).map(\.issuerKeyID)
+        return Array((own.map(\.termsID) + keys).prefix(room))
+    }
+
+    /// The manager's tokens, for the command's JSON output.
+    var json: JSON? {
+        guard !own.isEmpty else { return nil }
+        return .list(
+            own.map { token in
+                .object([
+                    "id": .text(token.terms.id.hex), "kept": .bool(keeps),
+                    "guests": .list(guests.filter { $0.tokenID == token.terms.id }.map { .text($0.name) }),
+                ])
+            })
+    }
+
+    /// Describes the outcome. Call this after the root has ended.
+    func notes() throws(CommandError) -> [String] {
+        guard !tokens.isEmpty || !guests.isEmpty, let roster = try TrustFiles(paths)?.bundle.roster else {
+            return []
+        }
+        func ids(_ tokens: [SharedGuestToken]) -> String { tokens.map(\.shortID).joined(separator: ", ") }
+        var notes: [String] = []
+        if !own.isEmpty {
+            notes.append(
+                keeps
+                    ? "its guest tokens stay valid: \(ids(own))"
+                    : "its guest tokens have ended: \(ids(own)); give their guests new tokens: mesh invite --guests"
+            )
+        }
+        let cut: [KnownGuest] = late.filter { guest in
+            roster.isRemoved(guest.rootKeyID) && !roster.keeps(guest.issuerKeyID, of: guest.rootKeyID)
+        }
+        if case let renewing = cut.filter(\.renewsAnywhere), !renewing.isEmpty {
+            notes.append(
+                "cut off until another manager renews the certificate: \(GuestTokenChecks.list(renewing, limit: 50))"
+            )
+        }
+        if case let bound = late.filter({ !$0.renewsAnywhere }) + (keeps ? unshared : []), !bound.isEmpty {
+            notes.append(
+                "only \(host) could renew the certificates of \(GuestTokenChecks.list(bound, limit: 50)), because of an "
+                    + "earlier release; put a new token into their secret file today")
+        }
+        let forgotten: [SharedGuestToken] = tokens.filter {
+            !own.contains($0) && $0.state(in: roster, isRevoked: { _ in false }, at: KeyFiles.now()) == .ended
+        }
+        if !forgotten.isEmpty {
+            notes.append(
+                "the trust bundle no longer has room for the guest tokens of managers that were removed earlier: "
+                    + "\(ids(forgotten)); replace them today, as mesh check says")
+        }
+        return notes
+    }
+}

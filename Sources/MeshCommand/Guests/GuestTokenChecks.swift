@@ -1,0 +1,148 @@
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+/// `mesh check` on a host: names the guest tokens that will stop working, or that depend on one host.
+struct GuestTokenChecks {
+    let bundle: TrustBundle
+    let hosts: [KnownHost]
+    let tokens: [SharedGuestToken]
+    let guests: [KnownGuest]
+    let revoked: Set<[UInt8]>
+    let now: WallTime
+
+    static func findings(_ paths: MeshPaths) -> [Finding] {
+        do throws(CommandError) {
+            let tokens: [SharedGuestToken] = try GuestTokenStore.tokens(paths)
+            let guests: [KnownGuest] = GuestInstance.guests(paths)
+            guard !tokens.isEmpty || !guests.isEmpty, let files = try TrustFiles(paths) else { return [] }
+            let present: Set<String> = Set((try? NodeQuery.hosts(paths))?.filter(\.isHere).map(\.name) ?? [])
+            let hosts: [KnownHost] = try KnownHosts.read(paths).values.map { saved in
+                var host: KnownHost = saved
+                host.isHere = present.contains(host.name)
+                return host
+            }
+            return GuestTokenChecks(
+                bundle: files.bundle, hosts: hosts.sorted { $0.name < $1.name }, tokens: tokens,
+                guests: guests,
+                revoked: HeldPolicy.revokedKeyIDs(paths), now: KeyFiles.now()
+            ).findings
+        } catch { return [.bad("guests", error.what, fix: error.fix)] }
+    }
+
+    var findings: [Finding] {
+        var review = GuestTokenReview(bundle, hosts: hosts, revoked: revoked, at: now)
+        let known: Set<[UInt8]> = Set(tokens.map(\.terms.id))
+        let unshared = Dictionary(grouping: guests.filter { !known.contains($0.tokenID) }, by: \.tokenID)
+        let earlier: [KnownGuest] = guests.filter(\.isOfEarlierRelease)
+        return tokens.compactMap { finding(on: $0, &review) }
+            + unshared.sorted { $0.key.hex < $1.key.hex }.map { id, guests in
+                .note(
+                    "guests",
+                    "token \(SharedGuestToken.shortID(id)) of \(Self.list(guests)) is known only to the manager that "
+                        + "created it, or is no longer valid",
+                    fix: "run mesh upgrade, or " + Self.replacement(id, guests[0].names))
+            }
+            + (earlier.isEmpty
+                ? []
+                : [
+                    .note(
+                        "guests",
+                        "an earlier release renews only at the manager and the address that created its token: "
+                            + Self.list(earlier),
+                        fix: "restart these guests with an image of this release")
+                ])
+    }
+
+    private func finding(on token: SharedGuestToken, _ review: inout GuestTokenReview) -> Finding? {
+        let users: [KnownGuest] = guests.filter { $0.tokenID == token.terms.id }
+        let subject: String = "token \(token.shortID)" + (users.isEmpty ? "" : " of \(Self.list(users))")
+        let fix: String = Self.replacement(token.terms.id, token.terms.names)
+        if review.state(of: token) == .ended, !users.isEmpty {
+            return .bad(
+                "guests",
+                "\(subject) ended with the root of \(token.manager), and its guests stop working within a day",
+                fix: fix)
+        }
+        let earlier: [KnownGuest] = users.filter(\.isOfEarlierRelease)
+        let isManagerAtAddress: Bool =
+            token.addresses.contains { !$0.isOfHost }
+            || review.entrances(of: token).contains { $0.name == token.manager }
+        if !earlier.isEmpty, review.state(of: token) == .active,
+            !bundle.roster.isActive(token.signer) || !isManagerAtAddress
+                || !hosts.contains(where: { $0.name == token.manager && $0.isHere })
+        {
+            return .bad(
+                "guests",
+                "only \(token.manager) can renew the certificates of \(Self.list(earlier)), because of an earlier release, "
+                    + "and it is no longer at the address in token \(token.shortID); calls stop within a day",
+                fix: "use an image of this release, or " + fix)
+        }
+        if let problem = review.problem(of: token) {
+            let text: String = "\(subject) \(token.text(of: problem))"
+            let isHarmless: Bool =
+                [.expiresSoon, .managerRemoved].contains(problem) || problem == .expired && users.isEmpty
+            return isHarmless ? .note("guests", text, fix: fix) : .bad("guests", text, fix: fix)
+        }
+        guard review.state(of: token) == .active else { return nil }
+        return dependency(of: token, subject, entrances: review.entrances(of: token), fix: fix)
+    }
+
+    private func dependency(
+        of token: SharedGuestToken, _ subject: String, entrances: [KnownHost], fix: String
+    )
+        -> Finding
+    {
+        let unchecked: [String] = token.addresses.filter { !$0.isOfHost }.map { "\($0.value)" }
+        let names: String = entrances.map(\.name).joined(separator: ", ")
+        if unchecked.isEmpty, !entrances.contains(where: \.isHere) {
+            return .bad(
+                "guests",
+                "\(subject) leads only to unreachable hosts (\(names)), so guests can't start without state",
+                fix: "start one of these hosts, or " + fix)
+        }
+        let managers: [KnownHost] = hosts.filter { host in
+            host.sharesGuestTokens && bundle.roster.managers.contains { $0.hostKeyID == host.issuerKeyID }
+        }
+        if hosts.count > 1, managers.count < 2 {
+            return .note(
+                "guests",
+                "\(subject) depends on the manager \(managers.first?.name ?? token.manager): without it, no guest can "
+                    + "start without state, and the others stop within a day",
+                fix: bundle.roster.managers.count > 1
+                    ? "run mesh upgrade" : "add a manager: mesh hosts promote NAME")
+        }
+        if hosts.count > 1, entrances.count + unchecked.count < 2 {
+            return .note(
+                "guests",
+                "\(subject) leads only to \(unchecked.first ?? names): without it, no guest can start without state",
+                fix: fix)
+        }
+        let places: [String] = entrances.map(\.name) + unchecked.map { "\($0) (not checked)" }
+        return .ok(
+            "guests",
+            "\(subject) is valid until \(token.terms.expires.rfc3339) at \(places.joined(separator: ", "))")
+    }
+
+    static func list(_ guests: [KnownGuest], limit: Int = 3) -> String {
+        let rest: String = guests.count > limit ? " and \(guests.count - limit) more" : ""
+        return (guests.count == 1 ? "guest " : "guests ")
+            + guests.prefix(limit).map(\.name).joined(separator: ", ") + rest
+    }
+
+    static func replacement(_ id: [UInt8], _ names: [IdentityPattern]) -> String {
+        let options: String = names.map { " --may-run " + ("\($0)".contains("*") ? "'\($0)'" : "\($0)") }
+            .joined()
+        return
+            "replace the token in its guests' secret file with that of mesh invite --guests\(options), and then run "
+            + "mesh invite --cancel \(SharedGuestToken.shortID(id))"
+    }
+}
+
+extension KnownGuest {
+    /// False also if the guest's host is too old to tell.
+    fileprivate var isOfEarlierRelease: Bool { !rootKeyID.isEmpty && !renewsAnywhere }
+}

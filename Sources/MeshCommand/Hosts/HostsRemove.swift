@@ -1,0 +1,130 @@
+import AgentLogic
+import ArgumentParser
+import Deployments
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Inspection
+import Orders
+import Primitives
+import SidecarProtocol
+import Volumes
+import Workloads
+
+struct HostsRemove: Command {
+    static let configuration = CommandConfiguration(
+        commandName: "remove", abstract: "Permanently remove a host from the trust domain.",
+        discussion: """
+            Revokes the host's issuer, operator key and policy key in the domain's signed policy. Sessions \
+            and flows with its programs are closed immediately, and no host accepts its keys, or copies of \
+            them, again. Its current deployment orders are signed again on this host, so workloads keep \
+            running. A manager's root is also revoked, and stays valid only for the remaining hosts. To \
+            return, the host must join again (mesh join --leave).
+
+            The guest tokens that a manager has created end with it, because it has held their secrets. If \
+            the manager was retired or destroyed, and not stolen, --keep-guests keeps them. Guests of the \
+            remaining tokens get up to 10 s to renew their certificates at another manager.
+
+            A standby that removes the last manager takes over. If it has no policy key, it must wait until \
+            no manager has responded for ten minutes.
+
+            Exit codes: 0 removed; 1 failed, a local sidecar does not enforce the removal yet, or the host was \
+            removed but one of its services can't start elsewhere.
+            """)
+
+    @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var name: String
+
+    @Option(help: "Reason to show in flow records and in mesh policy show.") var reason = ""
+
+    @Flag(
+        help: "Replace a lost manager with this host; confirm on each other host with mesh hosts accept."
+    )
+    var takeOver = false
+
+    @Flag(help: "Keep the guest tokens that this manager has created. Don't use this for a stolen host.")
+    var keepGuests: Bool = false
+
+    @Flag(name: .shortAndLong, help: "Don't ask before ending guest tokens.") var yes: Bool = false
+
+    @OptionGroup var options: ReportOptions
+
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
+        var removal = try HostRemoval(name, paths, isForced: takeOver)
+        let host = removal.host
+        let place = options.directories.arguments
+        var guests = try GuestRemoval(removal, keeps: keepGuests, paths)
+        try guests.confirm(isConfirmed: yes)
+        try removal.prepare()
+        // Before anything is changed.
+        _ = try PolicyKey.installed(paths)
+        let ending = try removal.revokedKeys()
+        let doubtful = removal.doubtfulKeys
+        SignatureRenewal.listen(options.directories)
+        let exposed = ExposedSecrets.note(of: host, in: paths)
+        let left = try removal.signOrdersAgain(revoking: ending)
+        let words =
+            (ending + guests.revokedIDs).map { "issuer:\($0.hex)" } + [
+                "--reason", reason.isEmpty ? "host \(host.name)" : reason,
+            ]
+        var (services, failure): ([WorkloadName], String) = ([], "")
+        if let domain = DomainHosts.running(paths), domain.key != nil {
+            // The host is revoked even if its order can't be written, for example on a full disk.
+            do {
+                services = try LostHome.services(of: host.name, domain)
+                try domain.changeHost(host.name, keyID: host.issuerKeyID) {
+                    ($0.duty, $0.labels) = (PlacementOrder.removedDuty, [:])
+                }
+            } catch {
+                let advice: String = "run mesh hosts drain \(host.name) --off"
+                failure =
+                    Table.visible("mesh: cannot release its services: \(CommandError(error).what); \(advice)")
+                    + "\n"
+            }
+        }
+        // An interruption between the revocation and the end of the root would leave the root trusted.
+        if !removal.managerRoots.isEmpty {
+            for number in [SIGINT, SIGHUP, SIGPIPE] { signal(number, SIG_IGN) }
+        }
+        var answer = try IdentityRevoke.parse(words + place + (options.json ? ["--json"] : [])).answer()
+        guests.awaitRenewals()
+        let ended: [String] = try removal.endRoots(
+            revoking: ending, keeping: guests.keptIDs(room: removal.roomToKeep))
+        signal(SIGINT, SIG_DFL)
+        let notes: String = try (ended + guests.notes() + removal.takeoverNotes).map {
+            Table.visible($0) + "\n"
+        }.joined()
+        answer.warning += HostsRemove.notes(
+            left, doubtful + (try SignatureRenewal.strangeKeys(paths, besides: removal.hosts)))
+        answer.warning += exposed + failure
+        let (work, areRunning) = LostHome.afterRemoval(of: host.name, services: services, paths)
+        if !areRunning || !failure.isEmpty { answer.exitCode = 1 }
+        guard !options.json else {
+            if let tokens = guests.json, let report = JSON(parsing: Array(answer.text.utf8)) {
+                answer.text = "\(report.adding(["guest_tokens": tokens]))\n"
+            }
+            answer.warning += notes + (areRunning ? "" : work)
+            return answer
+        }
+        return CommandOutput(
+            text: "host \(host.name) is removed: all traffic to and from its programs is blocked\n"
+                + answer.text + notes + work, exitCode: answer.exitCode, warning: answer.warning)
+    }
+
+    /// - Parameter doubtful: keys that several hosts call their own, or none.
+    private static func notes(_ left: [String], _ doubtful: [[UInt8]]) -> String {
+        var notes: [String] = []
+        if !left.isEmpty {
+            notes.append(
+                "\(left.joined(separator: ", ")) depended on the removed host's operator key, which this "
+                    + "host's key can't replace: the workload runs only until its host restarts; apply it "
+                    + "again on a host that may operate the domain")
+        }
+        notes += doubtful.map {
+            "the key \($0.hex) is still valid, because its host is unknown; if it belongs to the removed "
+                + "host, run mesh identity revoke issuer:\($0.hex)"
+        }
+        return notes.map { Table.visible("mesh: \($0)") + "\n" }.joined()
+    }
+}

@@ -1,0 +1,95 @@
+// Decides whether a guest token will keep working, for `mesh check` and for alerts.
+
+import Identity
+import Primitives
+
+package struct GuestTokenReview {
+    package enum Problem: Hashable, Sendable {
+        case expiresSoon
+        /// Certificates that were signed before the expiry may still be in use.
+        case expired
+        /// No host that admits guests has any of the token's addresses.
+        case addressesGone
+        /// A new guest can't derive the current managers from the token's trust bundle.
+        case managersChanged
+        /// The trust bundle will soon drop the removal that keeps the token.
+        case managerRemoved
+    }
+
+    private let bundle: TrustBundle
+    private let hosts: [KnownHost]
+    private let revoked: Set<[UInt8]>
+    private let now: WallTime
+    /// The results of `provesManagers` by trust bundle, because each result takes several signature checks.
+    private var proofs: [[UInt8]: Bool] = [:]
+
+    package init(_ bundle: TrustBundle, hosts: [KnownHost], revoked: Set<[UInt8]>, at now: WallTime) {
+        self.bundle = bundle
+        self.hosts = hosts.filter { $0.sharesGuestTokens && !revoked.contains($0.issuerKeyID) }
+        self.revoked = revoked
+        self.now = now
+    }
+
+    package func state(of token: SharedGuestToken) -> SharedGuestToken.State {
+        token.state(in: bundle.roster, isRevoked: revoked.contains, at: now)
+    }
+
+    /// The hosts at the token's addresses, at which a guest without state can join.
+    package func entrances(of token: SharedGuestToken) -> [KnownHost] {
+        let addresses: Set<JoinToken.Address> = Set(token.addresses.map(\.value))
+        return hosts.filter { $0.endpoints.contains { addresses.contains(.endpoint($0)) } }
+    }
+
+    /// Returns the most urgent problem.
+    package mutating func problem(of token: SharedGuestToken) -> Problem? {
+        switch state(of: token) {
+        case .cancelled, .ended: return nil
+        case .expired: return token.mayHaveGuests(at: now) ? .expired : nil
+        case .active: break
+        }
+        if !token.addresses.isEmpty, token.addresses.allSatisfy(\.isOfHost), entrances(of: token).isEmpty {
+            return .addressesGone
+        }
+        if !provesManagers(token.terms.bundle) { return .managersChanged }
+        if bundle.roster.forgetsSoon(token.signer) { return .managerRemoved }
+        return token.terms.expiresSoon(at: now) ? .expiresSoon : nil
+    }
+
+    private mutating func provesManagers(_ first: [UInt8]) -> Bool {
+        if let known = proofs[first] { return known }
+        func activeRoots(_ bundle: TrustBundle) -> Set<[UInt8]> {
+            Set(bundle.roots.map(\.signingKey.keyID).filter(bundle.roster.isActive))
+        }
+        let derived: TrustBundle? = try? TrustBundle(canonical: first).asGuest(
+            taking: bundle.roster.statements)
+        let isProved: Bool = derived.map(activeRoots) == activeRoots(bundle)
+        proofs[first] = isProved
+        return isProved
+    }
+}
+
+extension SharedGuestToken {
+    /// The beginning of a token's ID, as commands show it.
+    package static func shortID(_ id: [UInt8]) -> String { id.prefix(6).hex }
+
+    package var shortID: String { Self.shortID(terms.id) }
+
+    /// Whether a certificate that was signed for the token could still be valid.
+    package func mayHaveGuests(at now: WallTime) -> Bool { now < terms.expires + Limits.guestLifetime }
+
+    /// Continues a sentence whose subject is the token.
+    package func text(of problem: GuestTokenReview.Problem) -> String {
+        switch problem {
+        case .expiresSoon:
+            "expires at \(terms.expires.rfc3339), and its guests stop working within a day of that"
+        case .expired: "expired at \(terms.expires.rfc3339), and its guests stop working within a day of that"
+        case .addressesGone:
+            "names only addresses that no host has any more (\(addresses.map { "\($0.value)" }.joined(separator: ", ")))"
+                + ", so guests can't start without state"
+        case .managersChanged:
+            "is too old to verify the current managers, so guests can't rely on starting without state"
+        case .managerRemoved:
+            "was created by the removed manager \(manager), and can end with one of the next two removals of managers"
+        }
+    }
+}

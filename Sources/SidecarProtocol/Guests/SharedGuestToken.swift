@@ -1,0 +1,127 @@
+// A guest token as every host knows it, signed by the root of the manager that created it.
+//
+// Theory of operation
+//
+//   A guest derives a signing key from the token's secret. Hosts hold only the public key, the verifier, so any manager
+//   can check a guest's request, and no host can make a request from what it holds.
+//
+//   The token is valid while its signer is an active root. The removal of that root keeps the token by listing its
+//   `termsID`, in the same way as it keeps the keys of the remaining hosts.
+//
+// Signed body: `[1, token, verifier, manager, signer's key ID, [[address, is a host's]…]]`.
+
+import Identity
+import Primitives
+
+package struct SharedGuestToken: Hashable, Sendable {
+    /// An address in the token's text.
+    package struct Address: Hashable, Sendable {
+        package let value: JoinToken.Address
+        /// Whether a host announced it. mesh can't tell where other addresses lead, such as names and forwarded ports.
+        package let isOfHost: Bool
+
+        package init(_ value: JoinToken.Address, isOfHost: Bool) {
+            self.value = value
+            self.isOfHost = isOfHost
+        }
+
+        var item: CBOR { .array([value.item, .bool(isOfHost)]) }
+
+        init?(_ item: CBOR) {
+            guard let parts = item.asArray, parts.count >= 2, let value = JoinToken.Address(parts[0]),
+                let isOfHost = parts[1].asBool
+            else { return nil }
+            self.init(value, isOfHost: isOfHost)
+        }
+    }
+
+    package enum State: String, Sendable {
+        case active, expired, cancelled
+        /// The signer's root was removed or replaced.
+        case ended
+    }
+
+    package let terms: GuestRegister.Token
+    package let verifier: SigningPublicKey
+    /// The name of the manager that created the token, and that holds its secret.
+    package let manager: String
+    /// The key ID of that manager's root.
+    package let signer: [UInt8]
+    package let addresses: [Address]
+    /// Names these bytes between hosts.
+    package let recordID: [UInt8]
+    private let signed: SignedBytes
+
+    package init(
+        _ terms: GuestRegister.Token, verifier: SigningPublicKey, manager: String, addresses: [Address],
+        signedBy root: SigningKeyPair
+    ) throws(CBORError) {
+        let body: CBOR = .array([
+            .unsigned(1), terms.item, .bytes(verifier.bytes), .text(manager), .bytes(root.publicKey.keyID),
+            .array(addresses.map(\.item)),
+        ])
+        try self.init(
+            canonical: SignedBytes(body: body.encoded(), context: .guestToken, signedBy: root).encoded())
+    }
+
+    /// Checks only the form; see `isVerified`.
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        signed = try SignedBytes(canonical: bytes)
+        let (schema, fields) = try CBORFields.message(
+            signed.body, of: "shared guest token", maximum: Limits.sharedGuestTokenBytesMaximum)
+        try fields.require(schema == 1)
+        terms = try GuestRegister.Token(fields.item(0))
+        verifier = try fields.bytes(1, "verifier", as: SigningPublicKey.init)
+        manager = try fields.text(2, "manager", maximum: Limits.nameBytesMaximum)
+        signer = try fields.bytes(3, "signer", count: 16)
+        addresses = try fields.list(4, atMost: Limits.guestAddressesMaximum, as: Address.init)
+        recordID = Array(SHA256.hash(signed.body).prefix(16))
+    }
+
+    package var encoded: [UInt8] { signed.encoded() }
+
+    /// Covers the rights and the lifetime, so that a removed root can't widen a token that its removal has kept.
+    package var termsID: [UInt8] { Array(SHA256.hash(terms.item.encoded() + verifier.bytes).prefix(16)) }
+
+    package func isVerified(by bundle: TrustBundle) -> Bool {
+        isSignerTrusted(bundle.roster)
+            && bundle.roots.contains {
+                $0.signingKey.keyID == signer && signed.isValid(context: .guestToken, signedBy: $0.signingKey)
+            }
+    }
+
+    private func isSignerTrusted(_ roster: ManagerRoster) -> Bool {
+        roster.isActive(signer) || roster.keeps(termsID, of: signer)
+    }
+
+    /// - Parameter isRevoked: whether the policy revokes a key ID or a token's ID.
+    package func state(in roster: ManagerRoster, isRevoked: ([UInt8]) -> Bool, at now: WallTime) -> State {
+        if isRevoked(terms.id) { return .cancelled }
+        guard isSignerTrusted(roster) else { return .ended }
+        return now < terms.expires ? .active : .expired
+    }
+
+    /// Returns the guest's request for a certificate if this token entitles the guest to one.
+    package func check(
+        _ request: GuestRequest, in roster: ManagerRoster, isRevoked: ([UInt8]) -> Bool, at now: WallTime
+    ) throws(JoinRefusal) -> TrustRequest {
+        guard request.isSigned(by: verifier) else { throw .unknown }
+        switch state(in: roster, isRevoked: isRevoked, at: now) {
+        case .active: break
+        case .expired: throw .guestTokenExpired(terms.expires)
+        case .cancelled: throw .guestTokenCancelled
+        case .ended: throw .guestTokenEnded
+        }
+        // This also limits the time in which a host that has seen the request can repeat it.
+        if let refusal = JoinRefusal.ofClock(request.time, at: now) { throw refusal }
+        guard !isRevoked(request.trustRequest.issuerKey.keyID) else { throw .guestRevoked }
+        try GuestRegister.validate(terms.names)
+        return request.trustRequest
+    }
+}
+
+extension Limits {
+    /// The largest trust bundle has room.
+    package static let sharedGuestTokenBytesMaximum: Int = 16_384
+    package static let guestAddressesMaximum: Int = 10
+}
