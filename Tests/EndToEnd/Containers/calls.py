@@ -65,10 +65,17 @@ def start_database(host):
 
 @contextlib.contextmanager
 def load(host, interval):
-    """Calls shop/web continuously. Yields a function that returns [time, verdict, detail] for each call so far."""
-    log = Path("logs/caller.log")
+    """Calls shop/web continuously."""
+    with calling("caller", f"{host.prefix} {CLIENT}", "web.mesh 8080", interval) as calls:
+        yield calls
+
+
+@contextlib.contextmanager
+def calling(name, prefix, server, interval):
+    """Yields a function that returns [time, verdict, detail] for each call so far."""
+    log = Path(f"logs/{name}.log")
     log.write_text("")
-    caller = start("caller", f"{host.prefix} {CLIENT} python3 '{HERE}/caller' {interval}")
+    caller = start(name, f"{prefix} python3 '{HERE}/caller' {interval} {server}")
     try:
         yield lambda: re.findall(r"([\d.]+) (ok|failed) (.*)\n", log.read_text())
     finally:

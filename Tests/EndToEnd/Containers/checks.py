@@ -25,7 +25,7 @@ def run_checks(name, checks, subject):
             print(f"FAILED {check.__name__}: {error}\n{''.join(traceback.format_tb(error.__traceback__))}")
     if failed:
         logs = f"{os.environ.get('MESH_TEST_LOGS', '/tmp/mesh-test-logs')}/{os.path.basename(os.getcwd())}"
-        subprocess.run("find h[0-9] /var/log/pods -name '*.log' -exec cp --parents -t logs {} +",
+        subprocess.run("find h[0-9]* /var/log/pods -name '*.log' -exec cp --parents -t logs {} +",
                        shell=True, capture_output=True, check=False)
         print("LOGS:", shutil.copytree("logs", logs))
     print(f"{name}: {passed} passed, {failed} failed")

@@ -17,11 +17,11 @@ COMPOSE = f"'{COMPOSE_PROGRAM}' --project-name shop --project-directory . --file
 PROFILE = f"--security-opt 'seccomp={EXAMPLES}/seccomp.json'"
 UNMASKED = "--security-opt systempaths=unconfined"
 RESTRICTED = "--cap-drop ALL --security-opt no-new-privileges --read-only --tmpfs /mesh:mode=1777"
-BESIDE = f"{MESH} {SIDECAR} --publish 127.0.0.2:5432:db:5432"
+BESIDE = f"{MESH} {SIDECAR}"
 
 
-def secret(name="mesh-token"):
-    return f"--volume {Path.cwd()}/secrets/{name}:/run/secrets/mesh-token:ro"
+def secret(name="mesh"):
+    return f"--volume {Path.cwd()}/secrets/{name}:/run/secrets:ro"
 
 
 def logs(name, engine="docker"):
@@ -102,20 +102,23 @@ def docker_calls_and_policy(host):
     calls_and_policy(host, "docker")
 
 
-def docker_compose_drains(host):
+def docker_compose_order(host):
+    """The application runs only while its sidecar is ready, and a token that is replaced by a rename takes effect."""
     with project() as (app, sidecar):
         both_ways(host, f"docker exec -i {app}")
-        until("health", lambda: run(f"docker inspect -f {{{{.State.Health.Status}}}} {sidecar}") == "healthy")
+        expect(run(f"docker inspect -f {{{{.State.Health.Status}}}} {sidecar}") == "healthy", "it isn't healthy")
         expect_no_token(host, [logs(sidecar), run(f"docker inspect {sidecar}"), run(f"{COMPOSE} config")])
+        expect("shop/db:5432/tcp at 127.0.0.2:5432" in logs(sidecar), f"the address isn't printed: {logs(sidecar)}")
+        metrics = run(f"docker exec {app} wget -qO- http://127.0.0.1:9464/metrics")
+        expect("# TYPE mesh_" in metrics and "shop/db" in metrics, f"the call isn't counted: {metrics[:2000]}")
         with inbound(host) as transfer:
-            stopping = start("compose", f"{COMPOSE} stop")
-            until("the drain to begin", lambda: not succeeds(f"docker exec {sidecar} mesh-launch --ready"))
+            token = host.invite_guests()
+            until("the guest to use the new token", lambda: token in host.run("mesh hosts --guests --json"))
             transfer.echo(blocks=128)
-            # A request in progress may still need the database.
-            with Connection(f"docker exec -i {app}"):
-                pass
+        run(f"{COMPOSE} stop --timeout 2")
+        ends = [run(f"docker inspect -f {{{{.State.FinishedAt}}}} {name}") for name in (app, sidecar)]
+        expect(ends == sorted(ends), f"the sidecar has ended before the application: {ends}")
         expect(run(f"docker wait {sidecar}") == "0", f"the sidecar has failed: {logs(sidecar)}")
-        stopping.wait(TIMEOUT)
 
 
 def docker_restarts(host):
@@ -170,9 +173,9 @@ def docker_other_users(host):
 
 def docker_two_networks(host):
     """docker isolates its networks from each other, so a host has to relay between these guests."""
-    Path("secrets/client").write_text(host.run("mesh invite --guests --may-run shop/client"))
-    os.chmod("secrets/client", 0o644)
-    arguments = "--name shop/client --call web:8080 --publish 127.0.0.2:8080:web:8080"
+    os.mkdir("secrets/client")
+    Path("secrets/client/mesh-token").write_text(host.run("mesh invite --guests --may-run shop/client"))
+    arguments = "--name shop/client --call web:8080"
     with project(), container(f"{secret('client')} {MESH} {arguments}") as client:
         wait_ready(client)
         with Connection(f"docker run --rm -i --network container:{client} {WEB}", "127.0.0.2:8080") as connection:
@@ -243,6 +246,6 @@ def podman_full_launch(host):
     expect_advice("podman run", "", "unmask", "--beside")
 
 
-BRIEF = [docker_calls_and_policy, docker_compose_drains]
+BRIEF = [docker_calls_and_policy, docker_compose_order]
 ALL = [*BRIEF, docker_restarts, docker_cancelled_token, docker_second_signal, docker_other_users, docker_forward,
        docker_two_networks, docker_full_launch, docker_missing_settings, podman_calls_and_policy, podman_full_launch]

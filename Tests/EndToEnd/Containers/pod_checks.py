@@ -2,11 +2,13 @@
 
 import functools
 import json
+import time
+from pathlib import Path
 
 import cluster
 from calls import both_ways, expect_no_token, inbound, load
 from images import WEB_SERVER
-from world import EXAMPLES, KUBERNETES, Unavailable, attempt, expect, run, succeeds, until
+from world import EXAMPLES, KUBERNETES, TOKEN_FILE, Unavailable, attempt, expect, run, start, succeeds, until
 
 APPLY = f"kubectl apply --warnings-as-errors --validate=strict -f '{EXAMPLES}/deployment.yaml'"
 
@@ -22,7 +24,7 @@ def provide_control_plane():
 def provide_deployment():
     provide_control_plane()
     cluster.start_node()
-    run("kubectl create secret generic mesh-token --from-file=secrets/mesh-token")
+    run(f"kubectl create secret generic mesh-token --from-file={TOKEN_FILE}")
     run(APPLY)
     run("kubectl rollout status deployment/web")
 
@@ -89,5 +91,33 @@ def kubernetes_slow_application(host):
     roll_out(host, f"kubectl patch deployment/web --patch '{json.dumps(patch)}'")
 
 
+def kubernetes_outgoing_calls(host):
+    """The application calls its database until it exits, and once more in its SIGTERM handler."""
+    script = f"""{WEB_SERVER} &
+        call() {{ echo ping | socat -t 5 - TCP:db:5432 | grep -q ping && echo "$1 ok" || echo "$1 failed"; }}
+        trap 'sleep 1; call last; exit' TERM
+        while :; do call regular; sleep 0.1; done"""
+    patch = {"spec": {"template": {"spec": {"containers": [{"name": "app", "command": ["sh", "-c", script]}]}}}}
+    Path("patch.json").write_text(json.dumps(patch))
+    roll_out(host, "kubectl patch deployment/web --patch-file patch.json")
+    followers = {pod: start(pod, f"kubectl logs --follow {pod} -c app") for pod in pods()}
+    roll_out(host, "kubectl rollout restart deployment/web")
+    for pod, follower in followers.items():
+        follower.wait(60)
+        lines = Path(f"logs/{pod}.log").read_text().splitlines()
+        print(f"  {pod} made {len(lines)} outgoing calls")
+        expect(set(lines) == {"regular ok", "last ok"}, f"outgoing calls were lost: {set(lines)}")
+
+
+def kubernetes_idle_pod(_):
+    provide_deployment()
+    pod, begun = min(pods()), time.monotonic()
+    run(f"kubectl delete pod {pod}")
+    seconds = time.monotonic() - begun
+    print(f"  an idle Pod ended after {seconds:.1f} s")
+    # The hook's timeout is 25 s, and the margin allows for a loaded machine.
+    expect(seconds < 20, "the Pod has waited for a timeout")
+
+
 ALL = [kubernetes_admission, kubernetes_calls, kubernetes_sidecar_restart, kubernetes_rolling_restart,
-       kubernetes_slow_application]
+       kubernetes_slow_application, kubernetes_outgoing_calls, kubernetes_idle_pod]

@@ -5,6 +5,8 @@ processes with it. That network namespace is the engines' machine; each mesh hos
 switch. The hosts can't reach the containers, which are behind their engine's NAT.
 """
 
+import contextlib
+import itertools
 import json
 import os
 import shlex
@@ -23,6 +25,7 @@ ENGINE = Path(os.environ.get("MESH_TEST_DOCKER", CHECKOUT / ".build/docker")).re
 KUBERNETES = CHECKOUT / ".build/tools/kubernetes/bin"
 MACHINE_ADDRESS = "10.79.0.100"
 TIMEOUT = 120
+TOKEN_FILE = Path("secrets/mesh/mesh-token")
 
 
 class Failure(Exception):
@@ -164,16 +167,24 @@ def plug_in(namespace, address):
         run(f"ip -n {namespace} link set {device} up")
 
 
+def kill(host):
+    """Kills the processes in the host's network namespace, and their descendants."""
+    while family := run(f"ip netns pids {host.name}").split():
+        children = family
+        while children := attempt(f"pgrep -P {','.join(children)}").stdout.split():
+            family += children
+        for number, process in itertools.product((signal.SIGSTOP, signal.SIGKILL), set(family)):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(int(process), number)
+
+
 class Host:
-    def __init__(self, number):
-        self.name, self.address = f"h{number}", f"10.79.0.{number}"
+    def __init__(self, number, address=None):
+        self.name, self.address = f"h{number}", address or f"10.79.0.{number}"
         self.tokens = []
         run(f"ip netns add {self.name}")
         plug_in(self.name, self.address)
-        # Like a real router, this absent one drops packets for the containers' addresses without an error.
-        run(f"ip -n {self.name} neighbour add 10.79.0.254 lladdr 02:00:00:00:00:01 dev eth0")
-        for network in ("172.16.0.0/12", "10.80.0.0/12"):
-            run(f"ip -n {self.name} route add {network} via 10.79.0.254")
+        self.add_routes()
         self.prefix = f"nsenter --net=/run/netns/{self.name} env " + " ".join(
             f"MESH_{kind.upper()}_DIR={Path.cwd()}/{self.name}/{kind}"
             for kind in ("runtime", "state", "config", "cache"))
@@ -181,11 +192,31 @@ class Host:
     def run(self, command):
         return run(f"{self.prefix} {command}")
 
-    def invite_guests(self):
-        """Writes a new token to secrets/mesh-token, and returns its id."""
+    def add_routes(self):
+        # Like a real router, this absent one drops packets for the containers' addresses without an error.
+        run(f"ip -n {self.name} neighbour replace 10.79.0.254 lladdr 02:00:00:00:00:01 dev eth0")
+        for network in ("172.16.0.0/12", "10.80.0.0/12"):
+            run(f"ip -n {self.name} route replace {network} via 10.79.0.254")
+
+    def change_address(self, address):
+        run(f"ip -n {self.name} address flush dev eth0")
+        run(f"ip -n {self.name} address add {address}/24 dev eth0")
+        self.address = address
+        self.add_routes()
+
+    def switch_off(self):
+        """No peer gets a reset, as after a power cut."""
+        run(f"ip -n switch link set dev {self.name} nomaster")
+        kill(self)
+
+    def invite_guests(self, file=TOKEN_FILE):
+        """Replaces the file with a new token, and returns its id."""
         token = json.loads(self.run("mesh invite --guests --may-run shop/web --json"))
         self.tokens.append(token["code"])
         os.makedirs("secrets", mode=0o700, exist_ok=True)
-        Path("secrets/mesh-token").write_text(token["code"] + "\n")
-        os.chmod("secrets/mesh-token", 0o644)
+        file.parent.mkdir(mode=0o755, exist_ok=True)
+        draft = file.with_name("draft")
+        draft.write_text(token["code"] + "\n")
+        draft.chmod(0o644)
+        draft.rename(file)
         return token["id"]
