@@ -21,10 +21,13 @@ import Workloads
 struct GuestRemoval {
     private let host: String
     private let keeps: Bool
+    private let isStranding: Bool
     private let paths: MeshPaths
     private let tokens: [SharedGuestToken]
     /// The manager's tokens that may still have guests.
     private let own: [SharedGuestToken]
+    /// The tokens of other lost managers, whose guests can't follow the takeover.
+    private let stranded: [SharedGuestToken]
     private let guests: [KnownGuest]
     private let roots: [[UInt8]]
     /// The guests that keep their token, but still have a certificate by the ending root.
@@ -45,6 +48,13 @@ struct GuestRemoval {
         guests = (roots.isEmpty ? [] : GuestInstance.guests(paths, includingStranded: true)).filter {
             !revoked.contains($0.tokenID)
         }
+        isStranding = removal.strandsGuests
+        stranded = isStranding ? tokens.filter { [roots] in !roots.contains($0.signer) } : []
+        guard !keeps || !isStranding else {
+            throw CommandError(
+                "guests cannot verify a takeover by a host that is no standby, so their tokens cannot be kept; nothing has changed",
+                fix: "omit --keep-guests, and then give all guests new tokens: mesh invite --guests")
+        }
         guard !keeps || own.count <= removal.roomToKeep else {
             throw CommandError(
                 "\(host) has \(own.count) guest tokens, but its removal can keep only \(removal.roomToKeep); nothing has changed",
@@ -53,7 +63,7 @@ struct GuestRemoval {
     }
 
     /// The IDs of the tokens that the policy has to revoke.
-    var revokedIDs: [[UInt8]] { keeps ? [] : own.map(\.terms.id) }
+    var revokedIDs: [[UInt8]] { keeps ? [] : (own + stranded).map(\.terms.id) }
 
     /// Guests whose certificate the manager has signed by a token that it never shared.
     private var unshared: [KnownGuest] {
@@ -64,17 +74,23 @@ struct GuestRemoval {
 
     /// Names the guests that the removal cuts off, and asks at a terminal.
     func confirm(isConfirmed: Bool) throws(CommandError) {
-        guard !keeps, !own.isEmpty || !unshared.isEmpty else { return }
-        let ids: [[UInt8]] = own.map(\.terms.id) + Set(unshared.map(\.tokenID))
+        guard !keeps, !revokedIDs.isEmpty || !unshared.isEmpty else { return }
+        let ids: [[UInt8]] = revokedIDs + Set(unshared.map(\.tokenID))
         let parts: [String] = ids.map { id in
             let users: [KnownGuest] = guests.filter { $0.tokenID == id }
             let list: String =
                 users.isEmpty ? "no guest is connected" : GuestTokenChecks.list(users, limit: 50)
             return "\(SharedGuestToken.shortID(id)) (\(list))"
         }
+        let (cause, advice): (String, String) =
+            isStranding
+            ? ("this takeover ends all guest tokens", "guests can verify only the takeover of a standby")
+            : (
+                "removing \(host) ends the guest tokens that it created",
+                "if \(host) wasn't stolen, --keep-guests keeps them"
+            )
         try Confirmation.ask(
-            "removing \(host) ends the guest tokens that it created, and cuts their guests' connections: "
-                + "\(parts.joined(separator: ", ")); if \(host) wasn't stolen, --keep-guests keeps them",
+            "\(cause), and cuts their guests' connections: \(parts.joined(separator: ", ")); \(advice)",
             isConfirmed: isConfirmed)
     }
 
@@ -137,11 +153,11 @@ struct GuestRemoval {
         }
         func ids(_ tokens: [SharedGuestToken]) -> String { tokens.map(\.shortID).joined(separator: ", ") }
         var notes: [String] = []
-        if !own.isEmpty {
+        if !own.isEmpty || !stranded.isEmpty {
             notes.append(
                 keeps
                     ? "its guest tokens stay valid: \(ids(own))"
-                    : "its guest tokens have ended: \(ids(own)); give their guests new tokens: mesh invite --guests"
+                    : "its guest tokens have ended: \(ids(own + stranded)); give their guests new tokens: mesh invite --guests"
             )
         }
         let cut: [KnownGuest] = late.filter { guest in

@@ -80,6 +80,9 @@ struct HostRemoval {
         managers.waits(besides: hasKey ? [host.issuerKeyID] : [])
     }
 
+    /// Whether this host takes over without having been a standby. No signature connects its root to a guest's token.
+    var strandsGuests: Bool { isForced && !managers.isManager && !managers.isStandby }
+
     private var mayTakeOver: Bool { managers.isStandby && isOfManager && waits.isEmpty }
 
     private func mustTakeOver() throws(CommandError) -> Bool {

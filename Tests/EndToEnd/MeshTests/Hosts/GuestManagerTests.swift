@@ -106,6 +106,28 @@ extension GuestTests {
         }
     }
 
+    @Test("a takeover by a host that is no standby ends all tokens, and a new token heals the guest")
+    func takeover() async throws {
+        try await LocalNetwork.with("a", "b", "pod") { hosts in
+            let (a, b, pod) = (hosts[0], hosts[1], hosts[2])
+            try await join(b, to: a, "--may-run", "client")
+            let first = try await a.ownName()
+            try await serve(on: pod)
+            try await start(on: pod, tokens: try await a.invite("--guests", "--may-run", "web"))
+            try await eventually("the token to spread") { try await tokens(at: b) == ["active"] }
+            await a.stopHard()
+            let keeping = try await b.mesh("hosts", "remove", first, "--take-over", "--keep-guests")
+            #expect(!keeping.isSuccess && keeping.error.contains("omit --keep-guests"), "\(keeping)")
+            try await eventually("the takeover", within: .seconds(90)) {
+                try await b.mesh("hosts", "remove", first, "--take-over").output.contains("tokens have ended")
+            }
+            try await eventually("the guest to be unready") { try await !isReady(pod) }
+            try pod.mesh.write(try await b.invite("--guests", "--may-run", "web"), to: "token")
+            try await eventually("the guest to return") { try await isReady(pod) }
+            try await call(from: b).end()
+        }
+    }
+
     @Test("a cancelled token stays cancelled at a manager that returns with an older disk")
     func olderDisk() async throws {
         try await LocalNetwork.with("a", "b", "pod") { hosts in
