@@ -65,6 +65,14 @@ package struct ManagerRoster: Hashable, Sendable {
         return encodedSize + 2 * (largest + 2 * admission) > Limits.managerRosterBytesMaximum
     }
 
+    /// Whether the root was admitted after the last removal. Guests that were attached to the lost manager may not know it yet.
+    package func isNewcomer(_ root: [UInt8]) -> Bool {
+        guard let removal = statements.lastIndex(where: { $0.kind == .removal }),
+            let admission = statements.firstIndex(where: { $0.admits && $0.subject == root })
+        else { return false }
+        return admission > removal
+    }
+
     private var encodedSize: Int { statements.reduce(0) { $0 + $1.encoded.count + 3 } }
 
     /// The active roots, and then the removed ones, the last removal first.

@@ -51,8 +51,9 @@ struct HostSigner {
     /// The root that has signed a certificate gets some time to renew it, and so does the first host's.
     func isTurn(after former: Certificate?) -> Bool {
         guard let former, domain.rootKey == nil, domain.bundle.root(of: former) != nil else { return true }
+        let roster: ManagerRoster = domain.bundle.roster
         return former.issuerKeyID == root.publicKey.keyID || now >= CertificateLifetime(of: former).handover
-            || domain.bundle.roster.forgetsSoon(former.issuerKeyID)
+            || roster.forgetsSoon(former.issuerKeyID) && !roster.isNewcomer(root.publicKey.keyID)
     }
 
     func certificate(_ host: HostRegister.Host) throws -> Certificate {
