@@ -79,6 +79,7 @@ def expect_stolen_token_ends(stack, stolen, remover, worker):
     """The stolen manager keeps running, and doesn't hear of its removal."""
     stolen.invite_guests(Path("secrets/stolen/mesh-token"))
     guest = Guest(stack, "stolen", "stolen")
+    name = logs(guest.sidecar).split("this is guest ")[1].split()[0]
     until("the guest to be listed", lambda: remover.run("mesh hosts --guests").count("shop/web") > 2 * GUESTS)
     for host in listed(remover).values():
         if host["host"] != stolen.listed_name:
@@ -91,7 +92,9 @@ def expect_stolen_token_ends(stack, stolen, remover, worker):
         time.sleep(10)
         called = attempt(f"docker exec -i {guest.app} socat -T 10 - TCP:db:5432", stdin="ping\n")
         expect("ping" not in called.stdout, "a guest of the removed manager's token has called shop/db")
-        expect(worker.run("mesh hosts --guests --json").count('"name"') == GUESTS, "a host has accepted the guest")
+        names = [entry["name"] for entry in json.loads(worker.run("mesh hosts --guests --json"))]
+        print(f"  {len(set(names))} guests are listed in {len(names)} rows")
+        expect(names and name not in names, f"a host has accepted {name}: {names}")
         attempt(f"docker restart {guest.sidecar}")
 
 
