@@ -93,8 +93,8 @@ def expect_stolen_token_ends(stack, stolen, remover, worker):
         called = attempt(f"docker exec -i {guest.app} socat -T 10 - TCP:db:5432", stdin="ping\n")
         expect("ping" not in called.stdout, "a guest of the removed manager's token has called shop/db")
         names = [entry["name"] for entry in json.loads(worker.run("mesh hosts --guests --json"))]
-        print(f"  {len(set(names))} guests are listed in {len(names)} rows")
-        expect(names and name not in names, f"a host has accepted {name}: {names}")
+        expect(name not in names, f"a host has accepted {name}: {names}")
+        expect(len(names) == GUESTS, f"{len(names)} guests are listed, and not {GUESTS}: {names}")
         attempt(f"docker restart {guest.sidecar}")
 
 
