@@ -1,6 +1,6 @@
 // Spreads guest tokens between hosts.
 //
-// A host offers the IDs of its active tokens when a neighbour connects or changes its trust bundle, and the ID of each
+// A host offers the IDs of its unexpired tokens when a neighbour connects or changes its trust bundle, and the ID of each
 // token that it learns later. The neighbour fetches the tokens that it lacks. A domain without tokens sends nothing.
 
 import Identity

@@ -3,7 +3,7 @@ import Primitives
 
 /// The messages by which hosts share guest tokens, and ask managers for their guests' certificates.
 package enum GuestTokenMessage: Hashable, Sendable {
-    /// The sender holds the active tokens with these record IDs.
+    /// The sender holds the unexpired tokens with these record IDs.
     case offer([[UInt8]])
     case fetch([[UInt8]])
     /// The next bytes of a `SharedGuestToken`, which may be larger than a message.
