@@ -26,17 +26,18 @@ def roll(domain, name, hosts, count, rollouts, protocols=BOTH, **keys):
 
     with (domain.workload(name, **version(0)), clients(domain.other, name, protocols) as readers,
           clients(domain.other, name) as writers):
-        for client in readers:
-            client.begin("GET /slow?mark")
-        for client in writers:
-            client.begin("POST /slow?mark order")
+        loads = [("GET" if client.protocol == "http" else "call", client, "GET /slow?mark") for client in readers]
+        loads += [("POST", client, "POST /slow?mark order") for client in writers]
+        # A fast host stops the first version before a load's first request, so each client calls that version beforehand.
+        first = {client: client.send(request) for _, client, request in loads}
+        for _, client, request in loads:
+            client.begin(request)
         for number in range(rollouts):
             domain.apply(config(name, **version(number + 1)))
             if count < len(hosts):
                 await_exit(version(number)["command"])
                 time.sleep(0.5)
-        loads = [("GET" if client.protocol == "http" else "call", client) for client in readers]
-        return [(method, client, client.stop()) for method, client in loads + [("POST", each) for each in writers]]
+        return [(method, client, first[client] + client.stop()) for method, client, _ in loads]
 
 
 def expect_no_loss(domain, name, hosts, count, rollouts=ROLLOUTS, protocols=BOTH):
