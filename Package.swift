@@ -350,8 +350,8 @@ let testTargets: [Target] = [
         "Simulation/DomainWorld",
         [
             "Agent", "AgentLogic", "Applications", "Deployments", "HostClient", "HostSupport", "Identity",
-            "InterceptedCalls", "Orders", "Placement", "Planning", "Primitives", "SidecarProtocol",
-            "Simulator", "SystemIO", "Volumes", "Workloads",
+            "InterceptedCalls", "Orders", "Placement", "Planning", "Primitives", "Runner",
+            "SidecarProtocol", "Simulator", "SystemIO", "Volumes", "Workloads",
         ], settings: busy),
     tests("Simulation/PlannerTests", ["PlannerWorld", "Planning", "Primitives"]),
     tests(

@@ -19,7 +19,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-final class Runner {
+package final class Runner {
     let files: ManagedFiles
     let launch: Launch
     let log: (String) -> Void
@@ -102,7 +102,7 @@ final class Runner {
     // MARK: The loop
 
     /// Runs until no workload is managed or the runner is asked to exit. Programs keep running.
-    func run() {
+    package func run() {
         adoptRunningInstances()
         carriedVolumes.load(supervisor)
         var tokens = [UInt64](repeating: 0, count: 64)
@@ -210,7 +210,7 @@ final class Runner {
         let left: MonotonicTime.Duration? = next.map { $0 - now }
         // A timer's work maps megabytes of code again, which a long wait doesn't need.
         if isOver || trimMemoryAt == nil && left.map({ $0 > .seconds(5) }) != false {
-            mesh_release_start_memory()
+            launch.platform.releaseMemory()
         }
         return left.map { $0.nanoseconds == 0 ? 0 : Int32(clamping: $0.milliseconds + 1) } ?? -1
     }

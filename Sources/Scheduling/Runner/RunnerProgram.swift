@@ -45,18 +45,15 @@ package enum RunnerProgram {
                 return 0
             }
             try SessionMove.run(from: session, to: paths)
-            let files = ManagedFiles(paths: paths)
-            let launch = Launch(
-                files: files, program: try launcher(), environment: LaunchEnvironment.own(), lock: lock)
-            let listener = try RunnerSocket.listen(at: paths.runnerSocket)
-            let signals = awaitedSignals()
-            if let ready {
+            let runner: Runner = try makeRunner(paths, holding: lock, on: LinuxPlatform(), log: note) {
+                () throws(RunnerFailure) in
+                guard let ready else { return }
                 try takeLog(paths.runnerLog)
                 _ = write(ready, [1], 1)
                 close(ready)
             }
-            Runner(files: files, launch: launch, listener: listener, signals: signals, log: note).run()
-            if launch.holdsLock { unlink(paths.runnerSocket) }
+            runner.run()
+            if runner.launch.holdsLock { unlink(paths.runnerSocket) }
             return 0
         } catch {
             printError(error.description)
@@ -64,8 +61,25 @@ package enum RunnerProgram {
         }
     }
 
+    /// Opens the control socket, and loads the stored orders.
+    ///
+    /// - Parameter whenListening: runs before the orders are loaded, which may take long and may write to the log.
+    package static func makeRunner(
+        _ paths: MeshPaths, holding lock: Int32, on platform: any RunnerPlatform,
+        log: @escaping (String) -> Void, whenListening: () throws(RunnerFailure) -> Void = {}
+    ) throws(RunnerFailure) -> Runner {
+        let files = ManagedFiles(paths: paths)
+        let launch = Launch(
+            files: files, program: try launcher(), environment: LaunchEnvironment.own(), lock: lock,
+            platform: platform)
+        let listener: Int32 = try RunnerSocket.listen(at: paths.runnerSocket)
+        let signals: Int32 = awaitedSignals()
+        try whenListening()
+        return Runner(files: files, launch: launch, listener: listener, signals: signals, log: log)
+    }
+
     /// Held until this process ends, and by launches that are just beginning. Nil where another runner serves.
-    static func lock(_ paths: MeshPaths) throws(RunnerFailure) -> Int32? {
+    package static func lock(_ paths: MeshPaths) throws(RunnerFailure) -> Int32? {
         let lock = open(paths.runnerLock, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard lock >= 0 else { throw RunnerFailure("cannot create \(paths.runnerLock)", code: errno) }
         for _ in 0..<2_000 {

@@ -2,13 +2,16 @@
 //
 // Theory of operation
 //
-//   The product's own steps examine, copy, adopt, move, back up and delete the data, and its planner runs the commands. They run as
-//   simulated processes (`Kernel`), whose system calls reach disks that lose unsynced changes, and links that break. The world
-//   imitates only the runner and its programs, around the product's placer and leases (`Hosts`).
+//   Each host runs the product's runner. The product's own steps examine, copy, adopt, move, back up and delete the data, and its
+//   planner runs the commands. All of them run as simulated processes (`Kernel`), whose system calls reach disks that lose unsynced
+//   changes, and links that break. The world provides the launcher, the programs and the network between the runners (`Hosts`).
 //
-//   A tick is a second, and a process takes no time until it waits. Heartbeats and leases repeat themselves while nothing happens,
-//   so `skip` moves only the wall clock and the schedule of jobs. That is how minutes pass between two copies.
+//   A process takes no time until it waits, and the clock then jumps to the next deadline. Faults and writes happen at whole seconds.
+//   Heartbeats and leases repeat themselves while nothing happens, so `skip` moves only the wall clock and the schedule of jobs.
+//   That is how minutes pass between two copies.
 
+import Glibc
+import Placement
 import Primitives
 import Workloads
 
@@ -16,6 +19,7 @@ final class DomainWorld {
     static let paths = MeshPaths(
         runtime: "/run", state: "/state", config: "/etc/mesh", cache: "/var/cache/mesh")
     static let firstSecond: Int = 1_800_000_000
+    private static let firstMillisecond: Int = 1_000_000
     /// The kernel writes all changes to the disk at this interval.
     private static let writebackSeconds: Int = 30
 
@@ -32,7 +36,13 @@ final class DomainWorld {
     /// The typed command is killed at its next request about an order, or its next wait, but so many.
     var interruption: Int?
     private(set) var processes: [SimulatedProcess] = []
-    private(set) var time: Int = 0
+    /// The contents of the store that the hosts' disks refer to.
+    var savedReplicas: [[String: StoreReplica.Entry]] = []
+    /// The checks read the same records of volumes every second.
+    var decodedRecords: [[UInt8]: VolumeRecord] = [:]
+    /// The monotonic clock of all hosts.
+    private(set) var milliseconds: Int = DomainWorld.firstMillisecond
+    private var timers: [(milliseconds: Int, action: () -> Void)] = []
     private var skipped: Int = 0
     private var wallNanoseconds: Int = 0
     private var numbers: Int = 1
@@ -43,8 +53,7 @@ final class DomainWorld {
         random = SeededRandom(seed: scenario.seed)
         let shared: SimulatedDisk = makeDisk()
         hosts = (0..<scenario.hosts).map {
-            DomainMachine(
-                index: $0, installHost($0, machine: UInt64($0 + 1)), runtime: makeDisk(), shared: shared)
+            DomainMachine(index: $0, installHost($0, machine: UInt64($0 + 1)), shared: shared, in: self)
         }
         hosts.last?.isEarlier = scenario.hasEarlierHost
     }
@@ -54,7 +63,9 @@ final class DomainWorld {
     func host(_ name: String) -> DomainMachine? { hosts.first { $0.name == name } }
 
     func trace(_ host: DomainMachine?, _ text: @autoclosure () -> String) {
-        if isTraced { outcome.trace.append("\(time) \(host?.name ?? "--") \(text())") }
+        if isTraced {
+            outcome.trace.append("\(time).\("\(milliseconds)".suffix(3)) \(host?.name ?? "--") \(text())")
+        }
     }
 
     func count(_ event: DomainOutcome.Event) { outcome.counts[event, default: 0] += 1 }
@@ -69,7 +80,8 @@ final class DomainWorld {
 
     // MARK: Clocks
 
-    var milliseconds: Int { (time + 1_000) * 1_000 }
+    /// The seconds since the start of the history.
+    var time: Int { (milliseconds - DomainWorld.firstMillisecond) / 1_000 }
     var now: MonotonicTime { MonotonicTime(nanoseconds: UInt64(milliseconds) * 1_000_000) }
     var scheduleTime: MonotonicTime { now + .seconds(UInt64(skipped)) }
     /// In seconds since 1970.
@@ -77,7 +89,8 @@ final class DomainWorld {
 
     /// In nanoseconds since 1970. Each reading is later than the last one.
     func readWallClock() -> Int {
-        wallNanoseconds = max(wallNanoseconds + 20_000, wallSeconds * 1_000_000_000)
+        wallNanoseconds = max(
+            wallNanoseconds + 2_000, (wallSeconds * 1_000 + milliseconds % 1_000) * 1_000_000)
         return wallNanoseconds
     }
 
@@ -97,8 +110,6 @@ final class DomainWorld {
 
     func isFull(_ host: DomainMachine) -> Bool { time < host.fullUntil }
 
-    func isHeard(_ host: DomainMachine) -> Bool { host.isUp && host.memory.heardAt <= time }
-
     func areLinked(_ one: DomainMachine, _ other: DomainMachine) -> Bool {
         one.isUp && other.isUp && one.side == other.side
             && (one === other || !one.isRemoved && !other.isRemoved)
@@ -108,7 +119,8 @@ final class DomainWorld {
 
     @discardableResult
     func start(
-        _ title: String, on host: DomainMachine, origin: DomainLedger.Origin, _ body: @escaping () -> Int32
+        _ title: String, on host: DomainMachine, origin: DomainLedger.Origin,
+        _ body: @escaping (SimulatedProcess) -> Int32
     )
         -> SimulatedProcess
     {
@@ -118,9 +130,15 @@ final class DomainWorld {
         return process
     }
 
+    func process(_ id: pid_t, on host: DomainMachine) -> SimulatedProcess? {
+        processes.first { $0.id == id && $0.host === host }
+    }
+
     /// Runs code that never waits, with the system calls of a host.
-    func onHost<Value>(_ host: DomainMachine, _ work: () throws -> Value) rethrows -> Value {
-        try SimulatedProcess("the world", on: host, origin: .init(.other, at: time), in: self, body: nil)
+    func onHost<Value>(
+        _ host: DomainMachine, as kind: DomainLedger.Origin.Kind = .other, _ work: () throws -> Value
+    ) rethrows -> Value {
+        try SimulatedProcess("the world", on: host, origin: .init(kind, at: time), in: self, body: nil)
             .enter(work)
     }
 
@@ -140,7 +158,10 @@ final class DomainWorld {
     func end() {
         for host in hosts { kill(host, seconds: 0) }
         runProcesses()
-        for host in hosts { host.memory.examinations = [:] }
+        timers = []
+        for host in hosts {
+            (host.runnerProcess, host.relayProcess, host.agent, host.examinations) = (nil, nil, nil, .init())
+        }
     }
 
     // MARK: Time
@@ -149,28 +170,40 @@ final class DomainWorld {
         for _ in 0..<seconds where outcome.violation == nil { tick() }
     }
 
+    func after(milliseconds delay: Int, _ action: @escaping () -> Void) {
+        timers.append((milliseconds + delay, action))
+    }
+
+    /// Runs the processes and the timers that are due before the next whole second.
+    private func finishSecond() {
+        let end: Int = (milliseconds / 1_000 + 1) * 1_000
+        while true {
+            while let index = timers.firstIndex(where: { $0.milliseconds <= milliseconds }) {
+                timers.remove(at: index).action()
+            }
+            runProcesses()
+            let deadline: Int = processes.reduce(end) { min($0, $1.deadline) }
+            milliseconds = timers.reduce(deadline) { min($0, $1.milliseconds) }
+            if milliseconds == end { return }
+        }
+    }
+
     private func tick() {
-        time += 1
+        finishSecond()
+        checkWrites()
         outcome.ticks += 1
         if time % DomainWorld.writebackSeconds == 0 { writeBack() }
         for host in hosts { endFaults(of: host) }
         breakLinks()
         interruptCommands()
         for host in hosts where host.isUp {
-            host.disks.store = host.memory.store
-            write(on: host)
+            startRunner(on: host)
+            saveReplica(of: host)
+            for other in hosts where other !== host { repair(host, from: other) }
+            for program in host.programs { write(by: program) }
         }
         checkWrites()
-        for host in hosts where host.isUp { listen(on: host) }
-        tendLeases()
-        // An examination ends within the tick, and its program then starts.
-        for _ in 0..<2 {
-            for host in hosts where host.isUp { settle(host) }
-            runProcesses()
-        }
         checkWriters()
-        for host in hosts where isHeard(host) && !host.isEarlier { reconcile(host) }
         runProcesses()
-        checkWrites()
     }
 }

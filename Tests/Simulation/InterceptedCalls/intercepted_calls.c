@@ -4,7 +4,9 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <sched.h>
+#include <sys/epoll.h>
 #include <sys/syscall.h>
+#include <unistd.h>
 
 typedef long (*real_function)(long, long, long, long, long, long, long);
 
@@ -34,11 +36,26 @@ void intercepted_stay_on_processor(void) {
     sched_setaffinity(0, sizeof processors, &processors);
 }
 
-static long dispatch(InterceptedCall call, const long *arguments, long failure) {
-    // The Swift runtime takes its locks by syscall(2).
-    if (!current || (call == intercepted_syscall && arguments[0] != SYS_getrandom && arguments[0] != SYS_pidfd_open)) {
-        return intercepted_forward(call, arguments);
+unsigned long intercepted_event_token(const void *event) { return ((const struct epoll_event *)event)->data.u64; }
+
+void intercepted_set_event(void *events, long index, unsigned long token) {
+    ((struct epoll_event *)events)[index] = (struct epoll_event){.events = EPOLLIN, .data.u64 = token};
+}
+
+/// The Swift runtime takes its locks by syscall(2), and allocators ask sysconf(3) for the size of a page.
+static int is_simulated(InterceptedCall call, long first) {
+    switch (call) {
+    case intercepted_syscall:
+        return first == SYS_getrandom || first == SYS_pidfd_open || first == intercepted_epoll_wait_number;
+    case intercepted_sysconf:
+        return (int)first == _SC_PHYS_PAGES || (int)first == _SC_NPROCESSORS_ONLN;
+    default:
+        return 1;
     }
+}
+
+static long dispatch(InterceptedCall call, const long *arguments, long failure) {
+    if (!current || !is_simulated(call, arguments[0])) return intercepted_forward(call, arguments);
     int code = errno;
     void *process = intercepted_enter(0);
     long result = handler(process, call, arguments);

@@ -9,7 +9,7 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    func answer(_ request: RunnerRequest) -> RunnerAnswer {
+    package func answer(_ request: RunnerRequest) -> RunnerAnswer {
         do throws(RunnerFailure) {
             switch request {
             case .list: return .list(reports())

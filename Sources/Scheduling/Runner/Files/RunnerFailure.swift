@@ -1,10 +1,10 @@
 import Glibc
 
 /// An error of the runner: what failed, with which value, and what to do.
-struct RunnerFailure: Error, CustomStringConvertible {
+package struct RunnerFailure: Error, CustomStringConvertible {
     let what: String
     let fix: String
-    var description: String { fix.isEmpty ? what : "\(what); \(fix)" }
+    package var description: String { fix.isEmpty ? what : "\(what); \(fix)" }
 
     init(_ what: String, fix: String) {
         self.what = what

@@ -15,6 +15,7 @@ struct Launch {
     let environment: [String]
     /// The runner's lock, which the launch holds until its record is written.
     let lock: Int32
+    let platform: any RunnerPlatform
 
     /// - Parameters:
     ///   - isPlaced: whether another host's order is behind it, which permits this name alone.
@@ -33,13 +34,17 @@ struct Launch {
             [program, "--config", files.configuration(name), "--keep-changes"] + logged)
         let number = "\(MeshPaths.instanceNumberName)=\(instanceNumber(of: name))"
         let range = spec.hasPrivateAddresses ? [] : ["\(LaunchRanges.variable)=\(LaunchRanges.earlier)"]
-        let variables = CStrings(
-            Launch.merged([range, environment, spec.inheritedEnvironment, spec.environment, [number]]))
+        let merged: [String] = Launch.merged([
+            range, environment, spec.inheritedEnvironment, spec.environment, [number],
+        ])
+        let variables = CStrings(merged)
         defer {
             arguments.free()
             variables.free()
         }
-        let child: pid_t? = ChildProcess.fork { become(spec, output, arguments, variables) }
+        let child: pid_t? = platform.start(.launch(spec, variables: merged, record: files.launch(name))) {
+            become(spec, output, arguments, variables)
+        }
         guard let child else { throw RunnerFailure("cannot start mesh-launch", code: errno) }
         return child
     }
@@ -91,12 +96,14 @@ struct Launch {
 
     /// Starts one of `mesh`'s commands, whose errors go to the runner's log.
     func run(mesh words: [String], with variables: [String], parentDeathSignal: Int32? = nil) -> pid_t? {
-        ChildProcess.fork(parentDeathSignal: parentDeathSignal) { become(mesh: words, with: variables) }
+        platform.start(.command(words, variables: variables, parentDeathSignal: parentDeathSignal)) {
+            become(mesh: words, with: variables)
+        }
     }
 
     /// As `run(mesh:with:)`, in a process group, so that a signal to the group also ends the tools that the command calls.
     func runGroup(mesh words: [String], with variables: [String]) -> pid_t? {
-        let process: pid_t? = ChildProcess.fork {
+        let process: pid_t? = platform.start(.command(words, variables: variables, parentDeathSignal: nil)) {
             setpgid(0, 0)
             become(mesh: words, with: variables)
         }
@@ -140,6 +147,8 @@ struct Launch {
 
     /// The launch of the instance with this number.
     func at(_ number: UInt32) -> Launch {
-        Launch(files: files.at(number), program: program, environment: environment, lock: lock)
+        Launch(
+            files: files.at(number), program: program, environment: environment, lock: lock,
+            platform: platform)
     }
 }

@@ -13,13 +13,13 @@ import Glibc
 import Primitives
 import SystemIO
 
-struct LaunchRecord: Equatable {
+package struct LaunchRecord: Equatable {
     let process: pid_t
     /// The process's start time in clock ticks since the boot, with the boot id.
     let begun: String
 
     /// Nil where there is no such process.
-    init?(of process: pid_t) {
+    package init?(of process: pid_t) {
         guard let stat = FileBytes.read("/proc/\(process)/stat", limit: 4096),
             let end = stat.lastIndex(of: UInt8(ascii: ")")),
             let boot = FileBytes.read("/proc/sys/kernel/random/boot_id", limit: 64)
@@ -45,7 +45,7 @@ struct LaunchRecord: Equatable {
     }
 
     /// False with errno where it isn't written.
-    func write(to path: String) -> Bool {
+    package func write(to path: String) -> Bool {
         let file = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else { return false }
         defer { close(file) }

@@ -26,7 +26,7 @@ struct DomainLedger {
             case edit
             /// A change of a host's labels.
             case label
-            case apply, move, repair, command, other
+            case apply, move, repair, command, runner, other
         }
 
         let kind: Kind
@@ -39,7 +39,7 @@ struct DomainLedger {
             choosesNewestCopy || [.lostHome, .acceptance, .ownCopy, .backup, .apply].contains(kind)
         }
         var deliversEdits: Bool { kind == .apply || kind == .edit }
-        var isTyped: Bool { ![.takeover, .repair, .recording, .other].contains(kind) }
+        var isTyped: Bool { ![.takeover, .repair, .recording, .runner, .other].contains(kind) }
     }
 
     /// The writes of earlier epochs that aren't in `kept` were given up.
@@ -54,6 +54,8 @@ struct DomainLedger {
     var decisions: [Decision] = []
     /// The instances of all volumes at the last check, each with its host.
     var instances: [Instance] = []
+    /// The home in the last accepted order of the first service.
+    var lastHome: String = ""
     /// The hosts that a person has declared off.
     var declaredOff: Set<String> = []
     /// When a fault last changed each host's disks.

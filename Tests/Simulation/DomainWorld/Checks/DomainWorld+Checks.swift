@@ -15,11 +15,11 @@ extension DomainWorld {
     }
 
     func checkWriters() {
-        for (index, others) in ledger.unheard where isHeard(hosts[index]) {
+        for (index, others) in ledger.unheard where hosts[index].isHeard {
             let left: Set<Int> = others.filter { !hasLongAnswered(hosts[$0], hosts[index]) }
             ledger.unheard[index] = left.isEmpty ? nil : left
         }
-        guard hosts.count(where: { $0.isUp && !$0.memory.instances.isEmpty }) > 1 else { return }
+        guard hosts.count(where: { !$0.programs.isEmpty }) > 1 else { return }
         for volume in volumes {
             let writers: [String] = hosts.filter { $0.isUp && $0.isInUse([volume]) }.map(\.name)
             guard writers.count > 1 else { continue }
@@ -59,7 +59,7 @@ extension DomainWorld {
         ledger.instances = hosts.flatMap { host -> [DomainLedger.Instance] in
             let isPlain: Bool =
                 host.isEarlier
-                || host.memory.facts.details.copies(of: volumes).contains(where: \.lineages.isEmpty)
+                || host.copyRecords(of: volumes).contains(where: \.lineages.isEmpty)
             return host.instances.map { ($0.log, host, !isPlain, $0.isCommitted) }
         }
     }
@@ -91,7 +91,7 @@ extension DomainWorld {
                 decide(for: volume, on: host, over: ledger.writes[newer].epoch + 1)
                 instances = []
             }
-            if other !== host, lineageRecord(of: volume, on: other)?.lineage != nil {
+            if other !== host, other.lineageRecord(of: volume)?.lineage != nil {
                 instances += [WriteLog(in: other.directory(of: volume))].compactMap { $0 }
             }
             for instance in instances {
@@ -108,7 +108,7 @@ extension DomainWorld {
     {
         if scenario.hasEarlierHost, host === hosts.last, !ledger.damagedAt.isEmpty { return true }
         return ledger.damagedAt[host.name] != nil
-            && other.memory.facts.details.copies(of: [volume]).contains(where: \.lineages.isEmpty)
+            && other.copyRecords(of: [volume]).contains(where: \.lineages.isEmpty)
     }
 
     /// Whether the two hosts have been connected for long enough to have each other's statuses.
@@ -127,7 +127,7 @@ extension DomainWorld {
         var kept: [WriteLog] = [WriteLog(in: target.directory(of: volume))].compactMap { $0 }
         // If the home waits for another host's writes, all copies of its own branch are given up.
         let isBranched: Bool = hosts.contains {
-            [.behind, .foreign].contains(lineageRecord(of: volume, on: $0)?.hold?.reason)
+            [.behind, .foreign].contains($0.lineageRecord(of: volume)?.hold?.reason)
         }
         let chosen: [WriteLog] = copies(of: volume, on: target) + kept
         for host in hosts where viewer.map({ hasLongAnswered(host, $0) }) == true {
@@ -138,12 +138,13 @@ extension DomainWorld {
         ledger.decisions.append(DomainLedger.Decision(volume: volume, epoch: epoch, kept: kept))
     }
 
-    /// Is called before a runner takes these orders.
-    func noteOrders(_ orders: [PlacementOrder], on host: DomainMachine, by origin: DomainLedger.Origin) {
-        let specs: [WorkloadSpec] = orders.compactMap(\.spec)
-        if origin.kind == .apply { return checkHomes(after: specs, among: host.memory.works) }
-        for spec in specs {
-            guard let former = host.order(of: spec.workload)?.spec?.placement,
+    /// Is called when a runner accepts these orders.
+    func noteOrders(_ batch: OrderSubmission.Batch, on host: DomainMachine, by origin: DomainLedger.Origin) {
+        if origin.kind == .apply {
+            return checkHomes(after: batch.orders.compactMap(\.order.spec), among: batch.formerWorks)
+        }
+        for (order, _, formerOrder) in batch.orders {
+            guard let spec = order.spec, let former = formerOrder?.spec?.placement,
                 spec.placement.data.epoch > former.data.epoch, let target = self.host(spec.placement.home)
             else { continue }
             count(DomainOutcome.Event(origin.kind))

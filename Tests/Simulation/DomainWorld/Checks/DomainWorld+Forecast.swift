@@ -24,14 +24,14 @@ extension DomainWorld {
             if isAtRest, outcome.counts[.copy] == copies { break }
         }
         let living: [DomainMachine] = hosts.filter(\.isUp)
-        guard outcome.violation == nil, isAtRest, let group = living[0].memory.groups.first,
+        guard outcome.violation == nil, isAtRest, let group = living[0].groups.first,
             let home = host(group.home), home.isInUse(group.volumes)
         else { return }
         let lost: DomainMachine = number(below: 3) == 0 ? living[number(below: living.count)] : home
         guard let viewer = living.first(where: { $0 !== lost && !$0.isEarlier }),
-            let status = view(of: viewer).status(of: lost.name)
+            let status = viewer.view.status(of: lost.name)
         else { return }
-        let forecast: LossForecast.Outcome? = LossForecast(losing: status, [group], view(of: viewer)).lines
+        let forecast: LossForecast.Outcome? = LossForecast(losing: status, [group], viewer.view).lines
             .first?.outcome
         let text: String = forecast.map { "\($0)" } ?? "no change"
         trace(viewer, "FORECAST for the loss of \(lost.name): \(text)")
@@ -43,7 +43,7 @@ extension DomainWorld {
         fail(.forecastHolds, "the loss of \(lost.name) was to end as \(text)")
     }
 
-    private var isAtRest: Bool { processes.isEmpty }
+    private var isAtRest: Bool { processes.allSatisfy { $0.host.isLasting($0) } }
 
     private func holds(
         _ forecast: LossForecast.Outcome?, for group: VolumeGroup, losing lost: DomainMachine,

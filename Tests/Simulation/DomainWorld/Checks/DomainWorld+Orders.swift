@@ -6,11 +6,13 @@ import Orders
 import Workloads
 
 extension DomainWorld {
-    /// Is called before a runner takes an order.
-    func checkHostOrder(_ order: PlacementOrder, on host: DomainMachine, by origin: DomainLedger.Origin) {
+    /// Is called when a runner accepts an order.
+    func checkHostOrder(
+        _ order: PlacementOrder, after former: PlacementOrder?, on host: DomainMachine,
+        by origin: DomainLedger.Origin
+    ) {
         guard case .host(let name, let duty, let labels) = order.subject,
-            case .host(_, let formerDuty, let formerLabels)? = host.memory.store.orders[order.key]?.order
-                .subject,
+            case .host(_, let formerDuty, let formerLabels)? = former?.subject,
             formerDuty != PlacementOrder.removedDuty
         else { return }
         if origin.kind == .label && duty != formerDuty
@@ -23,7 +25,7 @@ extension DomainWorld {
     /// The paused services that share their snapshots with a volume, but don't mount it.
     func pauses(on host: DomainMachine, besides volume: String) -> [WorkloadName: PlacementOrder] {
         guard
-            let group = host.memory.groups.flatMap(view(of: host).units).first(where: {
+            let group = host.groups.flatMap(host.view.units).first(where: {
                 $0.volumes.contains(volume)
             })
         else { return [:] }

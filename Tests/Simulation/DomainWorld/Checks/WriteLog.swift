@@ -62,7 +62,7 @@ extension DomainWorld {
 
     /// The volume's content in the host's committed copies.
     func copies(of volume: String, on host: DomainMachine) -> [WriteLog] {
-        guard !host.memory.facts.details.copies(of: [volume]).isEmpty else { return [] }
+        guard !host.copyRecords(of: [volume]).isEmpty else { return [] }
         return host.volumes.inode.stores.filter { $0["index"] != nil && $0["offer"] == nil }.flatMap {
             store in
             // The files of a transfer are younger than its note.

@@ -69,6 +69,8 @@ struct DomainScenario: CustomStringConvertible {
     let hasEarlierHost: Bool
     /// Whether the volume `data` is a bind in the project's directory, of which each host has a checkout.
     let hasBind: Bool
+    /// The hosts that weren't invited to run the project.
+    let uninvited: [Int] = []
     /// The services, as their file has them.
     let workloads: [AppliedWorkload]
     let names: [WorkloadName]

@@ -24,7 +24,7 @@ extension DomainWorld {
         _ command: @escaping (DomainHosts) throws -> Void
     ) -> SimulatedProcess {
         trace(host, "TYPES mesh \(title)")
-        return start("mesh " + title, on: host, origin: .init(kind, at: time)) {
+        return start("mesh " + title, on: host, origin: .init(kind, at: time)) { _ in
             DomainWorld.exitCode { try command(try DomainHosts.needed(MeshDirectories())) }
         }
     }
@@ -116,8 +116,8 @@ extension DomainWorld {
     func declareOff(_ name: String, insists: Bool = false, confirms: Bool, on host: DomainMachine)
         -> SimulatedProcess
     {
-        let waiting: [VolumeGroup] = insists ? host.memory.groups.filter { $0.home == name } : []
-        let view: VolumeView = view(of: host)
+        let waiting: [VolumeGroup] = insists ? host.groups.filter { $0.home == name } : []
+        let view: VolumeView = host.view
         let copies: [VolumeCopies] = waiting.map { view.copies(of: $0.volumes, home: name) }
         let ages: [String?] = copies.map { all in all.living(but: name).map(all.typedAge) }
         let pairs: [(String?, String)] = Array(zip(ages, waiting.map { $0.workloads[0] }))
@@ -138,10 +138,18 @@ extension DomainWorld {
             kill(other, seconds: 5 + seconds)
             run(seconds: 5)
         }
-        guard isHeard(host), finish(declareOff(other.name, confirms: false, on: host), within: 0) else {
+        guard host.isHeard, finish(declareOff(other.name, confirms: false, on: host), within: 2), !other.isUp
+        else {
             return
         }
+        let keyID: [UInt8] = knownHost(other.index, joins: other.joins).issuerKeyID
+        let removal: SimulatedProcess = type("hosts remove \(other.name)", on: host) { hosts in
+            try hosts.changeHost(other.name, keyID: keyID) {
+                ($0.duty, $0.labels) = (PlacementOrder.removedDuty, [:])
+            }
+        }
         other.isRemoved = true
+        finish(removal, within: 2)
     }
 
     // MARK: Volumes
@@ -166,8 +174,8 @@ extension DomainWorld {
 
     @discardableResult
     func restore(_ volume: String, on host: DomainMachine) -> SimulatedProcess {
-        let home: String? = host.memory.groups.first { $0.volumes.contains(volume) }?.home
-        let isLiving: Bool = home.map(view(of: host).isAlive) == true
+        let home: String? = host.groups.first { $0.volumes.contains(volume) }?.home
+        let isLiving: Bool = home.map(host.view.isAlive) == true
         return type("volume restore \(volume)", as: isLiving ? .restoration : .ownCopy, on: host) {
             [unowned self] _ in
             let paused: [WorkloadName: PlacementOrder] = pauses(on: host, besides: volume)
@@ -187,7 +195,8 @@ extension DomainWorld {
 
     /// On a host that the file excludes mesh only warns, and the person would have to remove the restored data again.
     private func mayRestore(on host: DomainMachine) -> Bool {
-        !scenario.workloads.flatMap(\.spec.placement.conditions).contains { $0.value == host.name }
+        !scenario.uninvited.contains(host.index)
+            && !scenario.workloads.flatMap(\.spec.placement.conditions).contains { $0.value == host.name }
     }
 
     /// Restores an older backup of the running project on this host.
@@ -195,15 +204,15 @@ extension DomainWorld {
         guard mayRestore(on: host) else { return }
         // The planned interruption is meant for the restore.
         let planned: Int? = interruption.take()
-        let homes: [String] = host.memory.groups.map(\.home)
+        let homes: [String] = host.groups.map(\.home)
         for _ in 0..<2 where backups.count < 2 {
-            for home in hosts where homes.contains(home.name) && isHeard(home) && !home.isEarlier {
+            for home in hosts where homes.contains(home.name) && home.isHeard && !home.isEarlier {
                 finish(backUp(on: home), within: 3)
             }
             run(seconds: 2)
         }
         interruption = planned
-        guard backups.count > 1, isHeard(host) else { return }
+        guard backups.count > 1, host.isHeard else { return }
         let backup: StoredBackup = backups[number(below: backups.count - 1)]
         let command: SimulatedProcess = type(
             "volume restore --backup shop --at \(backup.id)", as: .backup, on: host

@@ -42,29 +42,6 @@ extension DomainWorld {
         parent.disk.syncAll()
     }
 
-    /// A root with as much of `/proc` as `FilesInUse` reads. Only the commands that deliver edits see it, since snapshots would try
-    /// to pause its processes.
-    func processFiles(of host: DomainMachine) -> DiskPlace? {
-        guard scenario.hasBind else { return nil }
-        let disk: SimulatedDisk = makeDisk()
-        let root = DiskPlace(disk: disk, inode: disk.root)
-        let mounts: String = "1 0 0:1 / / rw - ext4 disk rw\n"
-        var texts: [(String, String)] = [
-            ("self/mountinfo", mounts), ("1/cmdline", "launch"), ("1/task/1/children", "2"),
-            ("2/cmdline", "launch"),
-            ("2/status", "NSpid:\t2\t1\n"), ("2/task/2/children", "3"), ("3/cmdline", "app"),
-            ("3/mountinfo", mounts),
-        ]
-        if let inode = host.memory.instances.values.compactMap(\.openFile).first?.inode.number {
-            texts.append(
-                scenario.seed % 16 < 8
-                    ? ("3/fdinfo/3", "pos:\t0\nflags:\t02\nmnt_id:\t1\nino:\t\(inode)\n")
-                    : ("3/maps", "1-2 rw-s 0 00:01 \(inode) /data/held\n"))
-        }
-        for (path, text) in texts { put(Array(text.utf8), at: "proc/" + path, in: root) }
-        return root
-    }
-
     /// Is called before the worker of an edit renames a file over this one.
     func checkReplacement(of inode: Inode?, by process: SimulatedProcess) {
         count(.editDelivered)
@@ -73,8 +50,8 @@ extension DomainWorld {
             fail(.sparesFiles, "an edit replaces a database on \(process.host.name)")
         }
         // A program that starts during a delivery writes to the version that is set aside.
-        if process.host.memory.instances.values.compactMap(\.openFile).contains(where: {
-            $0.inode === inode && $0.since < Int(process.id)
+        if process.host.programs.compactMap(\.openFile).contains(where: {
+            $0.inode === inode && $0.since < Int(process.id) / 4
         }) {
             fail(.sparesFiles, "an edit replaces an open file on \(process.host.name)")
         }

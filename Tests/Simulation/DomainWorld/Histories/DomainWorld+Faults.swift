@@ -5,6 +5,7 @@ import Orders
 import Placement
 import Planning
 import Primitives
+import SystemIO
 import Workloads
 
 extension DomainWorld {
@@ -13,25 +14,23 @@ extension DomainWorld {
         trace(host, "STEP \(step), other \(find(step.other).name)")
         if !step.kind.isCommand {
             strike(step, host)
-        } else if isHeard(host), !host.isEarlier || step.kind == .stop || step.kind == .restart {
+        } else if host.isHeard, !host.isEarlier || step.kind == .stop || step.kind == .restart {
             interruption = step.interruption
             enter(step, on: host)
             runProcesses()
             let wasKilled: Bool = interruption == nil
             interruption = nil
-            if wasKilled, step.interruption.map({ $0 % 2 }) == 1, isHeard(host) { enter(step, on: host) }
+            if wasKilled, step.interruption.map({ $0 % 2 }) == 1, host.isHeard { enter(step, on: host) }
         }
         runProcesses()
     }
 
     private func find(_ target: DomainStep.Target) -> DomainMachine {
-        let orders: [PlacementOrder] = hosts.compactMap { $0.order(of: scenario.names[0]) }
-        let last: PlacementOrder? = orders.max { $0.issuedAt < $1.issuedAt }
-        let home: DomainMachine = last?.spec.flatMap { host($0.placement.home) } ?? hosts[0]
+        let home: DomainMachine = host(ledger.lastHome) ?? hosts[0]
         switch target {
         case .home: return home
         case .holder:
-            return hosts.first { $0 !== home && !$0.memory.facts.details.copies(of: volumes).isEmpty }
+            return hosts.first { $0 !== home && !$0.copyRecords(of: volumes).isEmpty }
                 ?? hosts[(home.index + 1) % hosts.count]
         case .host(let index): return hosts[index]
         }
@@ -80,11 +79,11 @@ extension DomainWorld {
         case .takeImages: takeImages()
         case .bootAhead:
             kill(host, seconds: step.seconds)
-            host.clockLead = 60 * 86_400_000
+            host.clockLead = 60 * 86_400
         case .crash:
-            for name in scenario.names { endProgram(name, on: host) }
+            for program in host.programs { program.exitCode = program.exitCode ?? 1 }
             if step.variant % 3 != 0 {
-                host.memory.cleanup = (volumes[step.variant % volumes.count], time + 5)
+                host.cleanup = (volumes[step.variant % volumes.count], time + 5)
             }
         default:
             kill(host, seconds: step.seconds)
@@ -113,7 +112,7 @@ extension DomainWorld {
             host.disks = host.image.image()
             ledger.noteAmnesia(of: host.index, among: hosts.count)
         default:
-            host.disks = installHost(host.index, machine: random.next() | 1)
+            host.disks = installHost(host.index, joins: host.joins, machine: random.next() | 1)
             host.image = host.disks.image()
             ledger.noteAmnesia(of: host.index, among: hosts.count)
         }
@@ -131,22 +130,23 @@ extension DomainWorld {
     ///
     /// If that examination came first, mesh would have to assume that the program has emptied the directory itself.
     func cleanUp(before request: VolumeExamination, on host: DomainMachine) {
-        guard let (volume, until) = host.memory.cleanup, time < until, request.volumes.contains(volume),
+        guard let (volume, until) = host.cleanup, time < until, request.volumes.contains(volume),
             !host.isInUse([volume]),
-            host.memory.examinations.values.allSatisfy({ $0.isIdle(at: time) })
+            !host.examinations.running.contains(where: \.isAlive),
+            host.examinations.admittedUntil.values.allSatisfy({ $0 <= time })
         else { return }
         trace(host, "has \(volume) emptied")
         checkWrites()
         empty(volume, on: host)
-        (host.memory.cleanup, ledger.damagedAt[host.name]) = (nil, time)
+        (host.cleanup, ledger.damagedAt[host.name]) = (nil, time)
         noteInstances()
     }
 
-    func takeImages() {
-        for host in hosts {
-            host.image = host.disks.image()
-            ledger.pendingAtImage[host.index] = host.memory.instances.values.flatMap(\.pending)
-        }
+    func takeImages() { hosts.forEach(takeImage) }
+
+    private func takeImage(of host: DomainMachine) {
+        host.image = host.disks.image()
+        ledger.pendingAtImage[host.index] = host.programs.flatMap(\.pending)
     }
 
     // MARK: Power
@@ -158,7 +158,7 @@ extension DomainWorld {
             for disk in [host.disks.system, host.disks.data] {
                 disk.losePower(keeping: [0, 0, number(below: 100), 100][number(below: 4)])
             }
-            host.memory.instances = [:]
+            (host.submissions, host.cleanup, host.examinations) = ([], nil, .init())
         }
         (host.isUp, host.fuse, host.bootsAt) = (false, nil, time + seconds)
     }
@@ -181,7 +181,9 @@ extension DomainWorld {
         if let until = host.unmountedUntil, until <= time {
             // Nobody mounts a disk over files that are in use.
             if host.isUp, host.isInUse(volumes) { kill(host, seconds: 1) }
-            if !processes.contains(where: { $0.host === host && !$0.isKilled }) || time > until + 3 {
+            if !processes.contains(where: { $0.host === host && $0.isAlive && !host.isLasting($0) })
+                || time > until + 3
+            {
                 mount(host)
             }
         }
@@ -190,22 +192,30 @@ extension DomainWorld {
         {
             rejoin(host)
         }
+        // The clock is set a moment after the boot.
+        if host.isUp, host.clockLead != 0 { (host.clockLead, host.steadySince) = (0, time + 2) }
         guard !host.isUp, host.bootsAt <= time else { return }
         trace(host, "boots")
-        let begun: UInt64 = UInt64(readWallClock() / 1_000_000) + host.clockLead
-        host.memory = DomainMachine.Memory(
-            placer: HostPlacer(host: host.name, begun: begun), run: random.next(), heardAt: time + 1)
-        (host.isUp, host.steadySince, host.clockLead, host.runtime) = (true, time, 0, makeDisk())
-        merge(host.disks.store, into: host)
+        (host.isUp, host.steadySince, host.runtime, host.replica) = (true, time, makeDisk(), StoreReplica())
+        mountProcessFiles(on: host)
         forgetLineages(on: host)
     }
 
-    /// As `Runner.handleDismissal` at the first contact, and `mesh join --leave` some seconds later. Volumes, copies and their records stay.
+    /// A user runs `mesh join --leave` at the host's first contact. Volumes, copies and their records stay.
     private func rejoin(_ host: DomainMachine) {
         trace(host, "hears of its removal")
         kill(host, seconds: 1 + number(below: 12))
-        (host.isRemoved, host.joinedAt) = (false, Int64(readWallClock() / 1_000_000) + 10)
-        host.disks.store = StoreReplica()
+        (host.isRemoved, host.joins) = (false, host.joins + 1)
+        installKeys(of: host.index, joins: host.joins, in: host.root)
+        let paths: MeshPaths = DomainWorld.paths
+        let directories: [String] = [
+            paths.ordersDirectory(.domain), paths.stateDataDirectory(.domainStore),
+            paths.managedDirectory + "/shop",
+        ]
+        onHost(host) { for directory in directories { _ = try? removeTree(directory) } }
+        host.disks.system.syncAll()
+        // An older disk would have the revoked key.
+        takeImage(of: host)
         ledger.noteAmnesia(of: host.index, among: hosts.count)
         count(.rejoining)
     }
@@ -213,7 +223,7 @@ extension DomainWorld {
     private func mount(_ host: DomainMachine) {
         guard host.unmountedUntil != nil else { return }
         trace(host, "has its data disk again")
-        (host.unmountedUntil, host.memory.surveysAt) = (nil, 0)
+        host.unmountedUntil = nil
         (host.steadySince, ledger.damagedAt[host.name]) = (time, time)
     }
 }

@@ -24,7 +24,7 @@ extension DomainWorld {
         takeImages()
         // The forecast warns of a project that starts in several parts.
         ledger.mayDifferInTime =
-            hosts[0].memory.groups.count > 1 && defect != .dropsGroups || scenario.hasEarlierHost
+            hosts[0].groups.count > 1 && defect != .dropsGroups || scenario.hasEarlierHost
     }
 
     func heal() {
@@ -32,7 +32,7 @@ extension DomainWorld {
         lossyUntil = 0
         for host in hosts {
             (host.bootsAt, host.cutUntil, host.fullUntil, host.fuse) = (0, 0, 0, nil)
-            host.memory.cleanup = nil
+            host.cleanup = nil
             host.unmountedUntil = host.unmountedUntil.map { min($0, time) }
         }
         run(seconds: 3)
@@ -59,23 +59,22 @@ extension DomainWorld {
 
     /// Takes back the person's own orders.
     private func startServices(from host: DomainMachine) {
-        guard isHeard(host) else { return }
+        guard host.isHeard else { return }
         for other in hosts {
-            let order: PlacementOrder? = host.memory.store.orders[PlacementOrder.key(ofHost: other.name)]?
-                .order
+            let order: PlacementOrder? = host.order(ofHost: other.name)
             if case .host(_, let duty, _)? = order?.subject, duty != HostStatus.Duty.open.rawValue {
                 set(other.name, to: .open, on: host)
             }
         }
-        guard host.memory.works.count(where: \.isWanted) < scenario.names.count else { return }
+        guard host.works.count(where: \.isWanted) < scenario.names.count else { return }
         // The refusal of an edit names this command.
         if scenario.hasBind { finish(decideEdits(overwrites: false, on: host), within: 3) }
         guard
-            !finish(apply(on: host), within: 5), host.memory.works.count < scenario.names.count
+            !finish(apply(on: host), within: 5), host.works.count < scenario.names.count
         else { return }
         // The refusal names this command.
         for volume in volumes {
-            guard let newest = view(of: host).copies(of: [volume], home: "").all.first, newest.held != nil,
+            guard let newest = host.view.copies(of: [volume], home: "").all.first, newest.held != nil,
                 let holder = self.host(newest.host)
             else { continue }
             upgrade(holder)
@@ -86,15 +85,15 @@ extension DomainWorld {
 
     /// The first volume of each group that `mesh ps` shows as waiting.
     private func heldVolumes(seenFrom host: DomainMachine) -> [(VolumeGroup, String)] {
-        host.memory.groups.flatMap(view(of: host).units).compactMap { group in
-            let records: [String: LineageRecord]? = view(of: host).status(of: group.home)?.details.lineages
+        host.groups.flatMap(host.view.units).compactMap { group in
+            let records: [String: LineageRecord]? = host.view.status(of: group.home)?.details.lineages
             return group.volumes.first { records?[$0]?.hold != nil }.map { (group, $0) }
         }
     }
 
     /// Types one of the commands of `HeldVolume.advice`.
     private func decide(about volume: String, of group: VolumeGroup, on host: DomainMachine) {
-        let hasCopy: Bool = view(of: host).copies(of: [volume], home: group.home).all.contains {
+        let hasCopy: Bool = host.view.copies(of: [volume], home: group.home).all.contains {
             $0.held != nil
         }
         let command: SimulatedProcess =
@@ -104,9 +103,9 @@ extension DomainWorld {
 
     /// A holder with a copy of a later epoch refuses a running home's offers, and names `mesh volume remove`.
     private func removeNewerCopies(seenFrom host: DomainMachine) {
-        for group in host.memory.groups where self.host(group.home)?.isInUse(group.volumes) == true {
+        for group in host.groups where self.host(group.home)?.isInUse(group.volumes) == true {
             for holder in hosts {
-                for record in holder.memory.facts.details.copies(of: group.volumes)
+                for record in holder.copyRecords(of: group.volumes)
                 where record.epoch > group.epoch {
                     checkWrites()
                     type("volume remove", on: holder) { _ in
@@ -122,14 +121,14 @@ extension DomainWorld {
 
     /// Whether all services run on their homes, and enough other hosts have copies with writes from `first` on.
     private func isWhole(since first: Int) -> Bool {
-        let groups: [VolumeGroup] = hosts[0].memory.groups
+        let groups: [VolumeGroup] = hosts[0].groups
         guard groups.flatMap(\.volumes).sorted() == volumes,
             groups.flatMap(\.members).count == scenario.names.count
         else { return false }
         return groups.allSatisfy { group in
             guard let home = host(group.home),
-                group.members.allSatisfy({
-                    home.memory.instances[$0.spec.workload]?.launch.standing == .ready
+                group.members.allSatisfy({ member in
+                    home.programs.contains { $0.spec.workload == member.spec.workload && $0.exitCode == nil }
                 })
             else { return false }
             return group.volumes.allSatisfy { volume in
@@ -149,16 +148,16 @@ extension DomainWorld {
 
     private var summary: String {
         hosts.map { host in
-            let instances: [String] = host.memory.instances.map { "\($0.key) \($0.value.launch.standing)" }
-            let copies: [String] = host.memory.facts.details.copies(of: volumes).map {
+            let instances: [String] = host.programs.map { "\($0.spec.workload) running" }
+            let copies: [String] = host.copyRecords(of: volumes).map {
                 "a copy of epoch \($0.epoch)"
             }
-            let view: VolumeView = view(of: host)
-            let leases: [String] = host.memory.works.filter { $0.home == host.name }.compactMap { work in
+            let view: VolumeView = host.view
+            let leases: [String] = host.works.filter { $0.home == host.name }.compactMap { work in
                 view.list.lease(of: work.workload, view.hosts).map { "a lease that is \($0.verdict)" }
             }
             return
-                "\(host.name) has \(instances.sorted() + host.memory.facts.volumes.sorted() + copies + leases)"
+                "\(host.name) has \(instances.sorted() + volumes.filter { host.directory(of: $0) != nil } + copies + leases)"
         }.joined(separator: "; ")
     }
 }

@@ -4,30 +4,55 @@ import Agent
 import AgentLogic
 import HostClient
 import HostSupport
+import Identity
 import Placement
 import Primitives
+import SidecarProtocol
 import Workloads
+
+/// The jobs of a running agent.
+private final class AgentState {
+    var schedule = JobSchedule<AgentJob.Key>()
+    var hasFinishedJob: Bool = false
+}
 
 extension DomainWorld {
     /// Looks at the host when `HostAgent` would: after a change, and when a job is due.
-    func reconcile(_ host: DomainMachine) {
-        let controller: VolumeController = host.memory.jobs.controller
-        let next: MonotonicTime = min(
-            host.memory.schedule.next(after: host.memory.reconciledAt) ?? scheduleTime + .seconds(1),
-            host.memory.reconciledAt + .seconds(30))
-        let isDue: Bool = host.memory.isAgentDue || controller.isWaiting || next <= scheduleTime
-        guard controller.isTakeoverPending || isDue && (time + host.index) % 2 == 0 else { return }
-        (host.memory.isAgentDue, host.memory.reconciledAt) = (false, scheduleTime)
-        var jobs: VolumeJobs = host.memory.jobs
-        let wanted: [AgentJob]? = try? onHost(host) {
-            let domain: DomainHosts? = DomainHosts.ofVolumes(DomainWorld.paths)
-            return jobs.desiredJobs(for: try domain?.groups() ?? [], domain, try domain?.volumeView())
+    func startAgent(on host: DomainMachine) -> SimulatedProcess {
+        let agent: SimulatedProcess = start("agent", on: host, origin: .init(.other, at: time)) {
+            [unowned self] process in
+            var jobs = VolumeJobs(DomainWorld.paths)
+            let (state, watch): (AgentState, RevisionWatch) = (AgentState(), RevisionWatch(DomainWorld.paths))
+            while !process.isKilled {
+                let reconciledAt: MonotonicTime = scheduleTime
+                state.hasFinishedJob = false
+                watch.waitForChange(milliseconds: 0)
+                if !host.isEarlier { try? reconcile(&jobs, state, as: process) }
+                process.wait(milliseconds: jobs.controller.isTakeoverPending ? 500 : 2_000)
+                if jobs.controller.isTakeoverPending || jobs.controller.isWaiting { continue }
+                let latest: MonotonicTime = reconciledAt + .seconds(30)
+                let next: MonotonicTime = min(state.schedule.next(after: reconciledAt) ?? latest, latest)
+                let revisions: SocketEnd? = process.files[watch.descriptor]?.socket
+                process.wait { [unowned self] in
+                    state.hasFinishedJob || revisions?.hasInput != false || next <= scheduleTime
+                }
+            }
+            return 0
         }
-        host.memory.jobs = jobs
-        for job in wanted ?? [] { start(job, on: host) }
+        host.agent = agent
+        return agent
     }
 
-    private func start(_ job: AgentJob, on host: DomainMachine) {
+    private func reconcile(_ jobs: inout VolumeJobs, _ state: AgentState, as agent: SimulatedProcess) throws {
+        let domain: DomainHosts? = DomainHosts.ofVolumes(DomainWorld.paths)
+        let wanted: [AgentJob] = jobs.desiredJobs(
+            for: try domain?.groups() ?? [], domain, try domain?.volumeView())
+        guard !agent.isKilled else { return }
+        agent.outside { for job in wanted { start(job, state, of: agent) } }
+    }
+
+    private func start(_ job: AgentJob, _ state: AgentState, of agent: SimulatedProcess) {
+        let host: DomainMachine = agent.host
         var kind: DomainLedger.Origin.Kind = .other
         if case .volume(let decided) = job.key {
             if case .takeOver = decided.kind { kind = .takeover }
@@ -35,17 +60,18 @@ extension DomainWorld {
         }
         let clock: MonotonicTime = defect == .neverRetries ? MonotonicTime(nanoseconds: 0) : scheduleTime
         guard kind != .takeover || defect != .neverTakesOver,
-            host.memory.schedule.begin(
+            state.schedule.begin(
                 job.key, retry: job.retry, interval: job.interval, pause: job.pause, at: clock)
         else { return }
         trace(host, "starts \(job.subject)")
-        let process: SimulatedProcess = start(job.subject, on: host, origin: .init(kind, at: time)) {
+        let process: SimulatedProcess = start(job.subject, on: host, origin: .init(kind, at: time)) { _ in
             DomainWorld.exitCode(of: job.body)
         }
+        agent.adopt(process)
         process.atEnd.append { [unowned self, unowned process] in
             guard !process.isKilled else { return }
-            host.memory.schedule.end(job.key, hasSucceeded: process.exitCode == 0, at: scheduleTime)
-            host.memory.isAgentDue = true
+            state.schedule.end(job.key, hasSucceeded: process.exitCode == 0, at: scheduleTime)
+            state.hasFinishedJob = true
         }
     }
 
@@ -68,35 +94,42 @@ extension DomainWorld {
         precondition(Array(process.files.keys) == [SimulatedProcess.agentDescriptor])
     }
 
-    func service(at path: String) -> SocketEnd.Service? {
-        path == DomainWorld.paths.runnerSocket
-            ? .runner : path == DomainWorld.paths.topicsSocket ? .node : nil
-    }
-
     func serve(_ message: SocketEnd.Message, at socket: SocketEnd, for process: SimulatedProcess) {
         let reply: SocketEnd? = message.files.first?.socket?.peer
         switch socket.service {
-        case .runner?: answerAsRunner(Array(message.bytes.dropFirst(4)), at: socket, for: process)
         case .node?: answerAsNode(at: socket, on: process.host)
         case .agent?:
             reply?.inbox.append(.init(bytes: [1], files: [OpenFile(socket: SocketEnd(.caller)), OpenFile()]))
         case .caller?:
             guard let callee = host(String(decoding: message.bytes.dropFirst(), as: UTF8.self)),
-                areLinked(process.host, callee), isHeard(callee)
+                areLinked(process.host, callee), callee.agent?.isAlive == true
             else { return }
             reply?.inbox.append(.init(bytes: [1], files: [connect(process, to: callee)]))
         case nil: break
         }
     }
 
+    /// The only request to the node that has an answer is for its list of hosts.
+    private func answerAsNode(at socket: SocketEnd, on host: DomainMachine) {
+        let known: [KnownHost] = hosts.compactMap { other in
+            host.disks.seen[other.name].map { time in
+                var entry: KnownHost = knownHost(other.index, joins: other.joins)
+                entry.lastSeen = WallTime(seconds: Int64(time))
+                return entry
+            }
+        }
+        socket.inbox.append(.init(bytes: LengthPrefix.frame(NodeMessage.hosts(known).encoded())[...]))
+    }
+
     private func connect(_ caller: SimulatedProcess, to callee: DomainMachine) -> OpenFile {
         let (own, other): (OpenFile, OpenFile) = SocketEnd.pair()
         let router: SimulatedProcess = start(
             "a call of \(caller.host.name)", on: callee, origin: caller.origin
-        ) {
+        ) { _ in
             DomainWorld.exitCode { try RequestRouter(3, DomainWorld.paths).serve(in: RequestSlots()) }
         }
         router.files[3] = other
+        callee.agent?.adopt(router)
         if callee.isEarlier { router.atEnd.append { [unowned self] in forgetLineages(on: callee) } }
         if callee !== caller.host, let socket = own.socket {
             (socket.isRemote, other.socket!.isRemote) = (true, true)
@@ -127,13 +160,18 @@ extension DomainWorld {
             record.lineages = [:]
             file.current.content = record.item.encoded()
             host.volumes.disk.sync(file)
+            host.volumes.inode[".records"]?.touch(at: readWallClock())
         }
-        host.memory.surveysAt = 0
     }
 
     func upgrade(_ host: DomainMachine) {
         guard host.isEarlier else { return }
         trace(host, "is upgraded")
-        (host.isEarlier, host.memory.surveysAt) = (false, 0)
+        host.isEarlier = false
+        // The new runner writes a complete status.
+        after(milliseconds: 0) { [unowned self] in
+            killRunner(on: host)
+            startRunner(on: host)
+        }
     }
 }

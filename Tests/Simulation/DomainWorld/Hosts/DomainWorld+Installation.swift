@@ -4,6 +4,7 @@ import Glibc
 import Identity
 import Orders
 import Primitives
+import SidecarProtocol
 import Workloads
 
 /// The trust domain of every history. Each host is a manager.
@@ -20,18 +21,22 @@ enum DomainKeys {
         for: .seconds(30 * 86_400), serial: 2
     ).signed(by: rootKey)
 
-    /// The files of each host, by their paths.
-    static let files: [[String: [UInt8]]] = (0..<5).map { index in
+    static func issuerSeed(of index: Int, joins: Int) -> [UInt8] {
+        [UInt8](repeating: UInt8(10 + index), count: 31) + [UInt8(joins)]
+    }
+
+    /// The files of a host, by their paths.
+    static func files(of index: Int, joins: Int, names: [IdentityPattern]) -> [String: [UInt8]] {
         let paths: MeshPaths = DomainWorld.paths
-        let seed: [UInt8] = [UInt8](repeating: UInt8(10 + index), count: 32)
+        let seed: [UInt8] = issuerSeed(of: index, joins: joins)
         let issuer: Certificate = certificate(
-            .issuer, .host("h\(index)"), SigningKeyPair(seed: seed), names: [.everything])
+            .issuer, .host("h\(index)"), SigningKeyPair(seed: seed), names: names)
         return [
             paths.trustBundleFile: bundle.encoded, paths.issuerKeyFile: seed,
             paths.issuerCertificateFile: issuer.encoded, paths.placementKeyFile: operatorSeed,
             paths.placementCertificateFile: operatorCertificate.encoded,
-            "/usr/local/bin/mesh": [], "/usr/local/bin/mesh-launch": [], "/usr/bin/restic": [],
-            "\(paths.managedDirectory)/mesh/images-h\(index)/output": [],
+            "/usr/local/bin/mesh": [], "/usr/local/bin/mesh-launch": [], "/usr/local/bin/mesh-runner": [],
+            "/usr/bin/restic": [], "\(paths.managedDirectory)/mesh/images-h\(index)/output": [],
         ]
     }
 
@@ -54,18 +59,38 @@ extension DomainWorld {
 
     func makeDisk() -> SimulatedDisk { SimulatedDisk(root: makeInode(S_IFDIR | 0o700)) }
 
-    func installHost(_ index: Int, machine: UInt64) -> MachineDisks {
+    func installHost(_ index: Int, joins: Int = 0, machine: UInt64) -> MachineDisks {
         let system: SimulatedDisk = makeDisk()
         let root = DiskPlace(disk: system, inode: system.root)
-        for (path, bytes) in DomainKeys.files[index].sorted(by: { $0.key < $1.key }) {
-            put(bytes, at: path, in: root)
-        }
+        installKeys(of: index, joins: joins, in: root)
         put(Array("\(machine)".utf8), at: DomainWorld.paths.machineFile, in: root)
         for path in [DomainWorld.paths.volumesDirectory, DomainWorld.paths.runtime, "/backups"] {
             put(nil, at: path, in: root)
         }
         if scenario.hasBind { installCheckout(in: root) }
         return MachineDisks(system: system, data: makeDisk(), machine: machine)
+    }
+
+    func installKeys(of index: Int, joins: Int, in root: DiskPlace) {
+        var files: [String: [UInt8]] = DomainKeys.files(of: index, joins: joins, names: invitation(of: index))
+        var known = KnownHosts(domain: DomainKeys.bundle.id)
+        for other in 0..<scenario.hosts { _ = known.saw(knownHost(other, joins: other == index ? joins : 0)) }
+        files[DomainWorld.paths.knownHostsFile] = known.encoded()
+        for (path, bytes) in files.sorted(by: { $0.key < $1.key }) { put(bytes, at: path, in: root) }
+    }
+
+    /// The workloads that a host may run.
+    private func invitation(of index: Int) -> [IdentityPattern] {
+        guard scenario.uninvited.contains(index) else { return [.everything] }
+        return [.meshOwn, IdentityPattern(namespace: .exactly("other"), name: .any)]
+    }
+
+    /// A host as the nodes know it.
+    func knownHost(_ index: Int, joins: Int) -> KnownHost {
+        let key = SigningKeyPair(seed: DomainKeys.issuerSeed(of: index, joins: joins))
+        var host = KnownHost(name: "h\(index)", issuerKeyID: key.publicKey.keyID, at: WallTime(seconds: 1))
+        (host.names, host.readsSealedOrders) = (invitation(of: index), true)
+        return host
     }
 
     /// Writes and syncs a file, or makes a directory for nil.

@@ -1,136 +1,116 @@
-// The domain's store, by which orders and statuses spread. Follows `Placing`.
+// The network between the runners: the eventual state of `mesh/hosts`, and its messages. Nothing here interprets an order.
+//
+// Each replica is a map in which the last write wins. A write is sent to the connected hosts at once, and may be late or lost.
+// Connected replicas repair their differences every second. `GossipScenarioTests` covers the product's own replicas.
 
-import AgentLogic
 import Identity
 import Orders
 import Placement
 import Primitives
 import Workloads
 
+struct StoreReplica {
+    struct Entry {
+        let value: [UInt8]
+        /// A later write has a higher number.
+        let number: Int
+    }
+
+    var entries: [String: Entry] = [:]
+    /// Changes with each entry.
+    var revision: Int = 0
+    /// The revision that is on the disk.
+    var savedRevision: Int = 0
+    /// The revisions of the other hosts' replicas that this replica has merged.
+    var merged: [Int: Int] = [:]
+}
+
 extension DomainWorld {
-    /// Merges the replicas that the host reaches, and hears their heartbeats.
-    func listen(on host: DomainMachine) {
-        for other in hosts where other !== host && areLinked(host, other) {
-            if host.memory.merged[other.index] != other.memory.revision {
-                host.memory.merged[other.index] = other.memory.revision
-                merge(other.memory.store, into: host)
+    private static let replicaPath: String = paths.stateDataDirectory(.domainStore) + "/replica"
+    private static let messageKey: String = "beat"
+    private static let routeKey: String = "route"
+
+    /// Acts as `StoreRelay` and its sidecar, until the runner disconnects.
+    func runRelay(as process: SimulatedProcess) -> Int32 {
+        let (host, socket): (DomainMachine, SocketEnd) = (process.host, SocketEnd())
+        _ = process.add(OpenFile(socket: socket))
+        guard (try? process.connect(socket, to: DomainWorld.paths.runnerSocket)) != nil else { return 1 }
+        let file: Inode? = try? process.find(DomainWorld.replicaPath).inode
+        let index: Int? = file.flatMap { Int(String(decoding: $0.current.content, as: UTF8.self)) }
+        host.replica = StoreReplica(entries: index.map { savedReplicas[$0] } ?? [:], revision: nextNumber())
+        (host.relay, host.relayProcess) = (socket, process)
+        tell(.relay, host)
+        for (key, entry) in host.replica.entries { tell(.told(key: key, value: entry.value), host) }
+        tell(.told(key: "", value: []), host)
+        after(milliseconds: number(below: 500)) { [unowned self] in
+            for other in hosts where other !== host {
+                repair(host, from: other)
+                repair(other, from: host)
             }
-            if host.memory.placer.hear(other.name, beat: UInt64(time), at: now) {
-                host.memory.isOutdated = true
-            }
-            host.disks.seen[other.name] = wallSeconds
         }
+        while process.wait(until: { socket.hasInput }), !process.isKilled, !socket.inbox.isEmpty {
+            var bytes: [UInt8] = Array(socket.inbox.removeFirst().bytes)
+            while let frame = try! LengthPrefix.takeFrame(from: &bytes, atMost: .max) {
+                if case .tell(let key, let value) = try! RunnerAnswer(canonical: frame) {
+                    publish(value, under: key, from: host)
+                }
+            }
+        }
+        saveReplica(of: host)
+        return 0
     }
 
-    func merge(_ store: StoreReplica, into host: DomainMachine) {
-        for (name, status) in store.statuses {
-            if let known = host.memory.store.statuses[name],
-                (known.begun, known.number) >= (status.begun, status.number)
-            {
+    private func tell(_ request: RunnerRequest, _ host: DomainMachine) {
+        guard host.hasRelay else { return }
+        host.relay?.peer?.inbox.append(.init(bytes: LengthPrefix.frame(request.encoded())[...]))
+    }
+
+    private func publish(_ given: [UInt8], under key: String, from host: DomainMachine) {
+        guard key != DomainWorld.routeKey else { return }
+        let entry = StoreReplica.Entry(value: host.isEarlier ? earlier(given) : given, number: nextNumber())
+        for other in hosts where areLinked(host, other) {
+            if other !== host, time < lossyUntil, number(below: 8) == 0 { continue }
+            guard other !== host, number(below: 16) == 0 else {
+                deliver(entry, under: key, to: other)
                 continue
             }
-            host.memory.store.statuses[name] = status
-            host.memory.placer.take(status, at: now)
-            (host.memory.revision, host.memory.isOutdated) = (nextNumber(), true)
-        }
-        for (key, (order, bytes)) in store.orders {
-            if let known = host.memory.store.orders[key],
-                known.order.issuedAt == order.issuedAt
-                    ? !known.bytes.lexicographicallyPrecedes(bytes) : known.order.issuedAt > order.issuedAt
-            {
-                continue
+            after(milliseconds: number(below: 200)) { [unowned self] in
+                if areLinked(host, other) { deliver(entry, under: key, to: other) }
             }
-            follow(order, bytes, on: host, isNew: false)
         }
     }
 
-    /// Takes all of these signed orders, or none. An order to end a workload is taken on a full disk, too.
-    func take(_ batch: [[UInt8]], on host: DomainMachine, by origin: DomainLedger.Origin) -> RunnerAnswer {
-        let orders: [PlacementOrder] = batch.compactMap { PlacementOrder(accepted: $0) }
-        for order in orders {
-            if let known = host.memory.store.orders[order.key], known.order.issuedAt >= order.issuedAt {
-                return .refused("another host has just changed it", fix: "")
-            }
-            switch order.subject {
-            case .run(_, false, _), .host: if isFull(host) { return .refused("the disk is full", fix: "") }
-            case .run, .remove: break
-            }
+    private func deliver(_ entry: StoreReplica.Entry, under key: String, to host: DomainMachine) {
+        guard host.hasRelay else { return }
+        if key != DomainWorld.messageKey {
+            guard host.replica.entries[key]?.number ?? 0 < entry.number else { return }
+            (host.replica.entries[key], host.replica.revision) = (entry, nextNumber())
         }
-        burnFuse(of: host)
-        guard host.isUp else { return .done }
-        noteOrders(orders, on: host, by: origin)
-        for order in orders { checkHostOrder(order, on: host, by: origin) }
-        for (order, bytes) in zip(orders, batch) {
-            trace(host, "orders \(DomainWorld.wording(of: order))")
-            host.disks.store.orders[order.key] = (order, bytes)
-            follow(order, bytes, on: host, isNew: true)
-            // The store passes each order on at once, so a host that loses power may have spread a part of a batch.
-            for other in hosts where other !== host && areLinked(host, other) && number(below: 2) == 0 {
-                merge(host.memory.store, into: other)
-            }
-        }
-        return .done
+        tell(.told(key: key, value: entry.value), host)
     }
 
-    /// As `Placing.apply`.
-    private func follow(_ given: PlacementOrder, _ bytes: [UInt8], on host: DomainMachine, isNew: Bool) {
-        var (order, bytes): (PlacementOrder, [UInt8]) = (given, bytes)
-        if defect == .dropsGroups, case .run(var spec, let isStopped, let turn) = order.subject {
-            spec.placement.data.group = ""
-            order.subject = .run(spec, isStopped: isStopped, turn: turn)
-            bytes = order.signed(by: DomainKeys.operatorKey, certificate: DomainKeys.operatorCertificate)
-        }
-        host.memory.store.orders[order.key] = (order, bytes)
-        put(bytes, at: DomainWorld.paths.orderFile(order.key, .domain), in: host.root)
-        (host.memory.revision, host.memory.isOutdated) = (nextNumber(), true)
-        switch order.subject {
-        case .run(let spec, let isStopped, _):
-            var work = PlacedList.Work(spec.workload)
-            (work.version, work.volumes, work.placement) = (order.version, spec.volumes, spec.placement)
-            if isStopped { work.placement.count = .number(0) }
-            host.memory.placer.take(PlacedSpec(work), isNew: isNew)
-            setWork(work, of: spec.workload, on: host)
-            if host.memory.instances[spec.workload]?.launch.version == work.version {
-                host.memory.instances[spec.workload]?.spec = spec
-            }
-            if work.home == host.name { upgrade(host) }
-        case .remove(let name):
-            var placed = PlacedSpec(workload: name, version: 0)
-            placed.isRemoved = true
-            host.memory.placer.take(placed)
-            setWork(nil, of: name, on: host)
-        case .host(host.name, PlacementOrder.removedDuty, _) where order.issuedAt.milliseconds < host.joinedAt:
-            host.memory.placer.begin(after: order.lastGivenUpRun)
-        case .host(host.name, let duty, let labels):
-            host.memory.facts.duty = HostStatus.Duty(rawValue: duty) ?? .cordoned
-            host.memory.facts.labels = labels
-        case .host(let name, PlacementOrder.removedDuty, _):
-            host.memory.placer.forget(name, before: order.lastGivenUpRun)
-        case .host(let name, _, _):
-            host.memory.placer.readmit(name)
-            if let status = host.memory.store.statuses[name] { host.memory.placer.take(status, at: now) }
-        }
+    func repair(_ host: DomainMachine, from other: DomainMachine) {
+        guard areLinked(host, other), host.hasRelay, other.hasRelay else { return }
+        host.disks.seen[other.name] = wallSeconds
+        guard host.replica.merged[other.index] != other.replica.revision else { return }
+        host.replica.merged[other.index] = other.replica.revision
+        for (key, entry) in other.replica.entries { deliver(entry, under: key, to: host) }
     }
 
-    private func setWork(_ work: PlacedList.Work?, of name: WorkloadName, on host: DomainMachine) {
-        let others: [PlacedList.Work] = host.memory.works.filter { $0.workload != name }
-        host.memory.works = (others + (work.map { [$0] } ?? [])).sorted { $0.workload < $1.workload }
-        host.memory.groups = VolumeGroup.all(
-            of: host.memory.works.compactMap { work in
-                guard case .run(let spec, let isStopped, let turn)? = host.order(of: work.workload)?.subject
-                else { return nil }
-                return VolumeGroup.Member(spec: spec, isStopped: isStopped, turn: turn)
-            })
-        (host.memory.areLeasesOutdated, host.memory.surveysAt) = (true, 0)
+    /// The file holds an index into `savedReplicas`, so the replica shares the fate of the disk.
+    func saveReplica(of host: DomainMachine) {
+        guard host.isUp, !isFull(host), host.replica.savedRevision != host.replica.revision else { return }
+        host.replica.savedRevision = host.replica.revision
+        put(Array("\(savedReplicas.count)".utf8), at: DomainWorld.replicaPath, in: host.root)
+        savedReplicas.append(host.replica.entries)
     }
 
-    private static func wording(of order: PlacementOrder) -> String {
-        switch order.subject {
-        case .run(let spec, let isStopped, _):
-            "\(spec.workload) \(isStopped ? "stopped " : "")on \(spec.placement.home) in epoch"
-                + " \(spec.placement.data.epoch) \(spec.placement.data.group)"
-        case .remove(let name): "\(name) removed"
-        case .host(let name, let duty, _): "\(name) \(duty)"
-        }
+    /// Removes the fields that 0.2.0 lacks from a host status, and leaves other values unchanged.
+    private func earlier(_ value: [UInt8]) -> [UInt8] {
+        guard var status = try? HostStatus(canonical: value) else { return value }
+        let blank = HostStatus.Details()
+        (status.details.operates, status.details.machine) = (blank.operates, blank.machine)
+        (status.details.generation, status.details.lineages) = (blank.generation, blank.lineages)
+        return status.encoded()
     }
 }

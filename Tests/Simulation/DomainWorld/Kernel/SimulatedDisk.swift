@@ -25,6 +25,8 @@ final class Inode {
     fileprivate(set) weak var parent: Inode?
     /// The holder of its flock(2).
     weak var lock: AnyObject?
+    /// The socket that is bound to this inode.
+    weak var listener: SocketEnd?
 
     init(number: UInt64, mode: mode_t, content: [UInt8] = [], at time: Int) {
         (self.number, self.mode, current.content) = (number, mode, content)

@@ -35,11 +35,13 @@ extension SimulatedProcess {
     /// - Returns: the result, or a negated errno.
     func answer(_ call: InterceptedCall, _ given: CallArguments) -> Int {
         if let result = answerWithoutEffect(call, given) { return result }
+        if let result = answerAboutSignals(call, given) { return result }
         guard !isKilled else { return fence(call) }
         do throws(Failure) {
             if let result = try answerAboutNames(call, given) { return result }
             if let result = try answerAboutFiles(call, given) { return result }
             if let result = try answerAboutSockets(call, given) { return result }
+            if let result = try answerAboutEvents(call, given) { return result }
             if let result = try answerAboutProcesses(call, given) { return result }
             preconditionFailure("\(title) makes the call \(call.rawValue), which has no answer here")
         } catch { return -Int(error.code) }
@@ -50,13 +52,18 @@ extension SimulatedProcess {
         switch call {
         case .getpid: return Int(id)
         case .getppid: return 1
-        case .geteuid, .signal, .setsid: return 0
+        case .geteuid, .signal, .setsid, .setpgid: return 0
+        case .sysconf: return given.int(0) == Int32(_SC_PHYS_PAGES) ? 1 << 20 : 2
+        case .gethostname:
+            given.buffer(0, count: given[1]).copyBytes(from: Array(host.name.utf8) + [0])
+            return 0
         // All simulated processes share one real environment, so a variable meant for a child would reach later seeds too.
         case .setenv: return 0
-        case .time: return world.wallSeconds + lead
+        case .time: return world.wallSeconds + host.clockLead + lead
         case .clock_gettime:
             let time: Int =
-                given.int(0) == CLOCK_REALTIME ? world.readWallClock() : Int(world.now.nanoseconds)
+                given.int(0) == CLOCK_REALTIME
+                ? world.readWallClock() + host.clockLead * 1_000_000_000 : Int(world.now.nanoseconds)
             given.pointer(1)?.pointee = timespec(nanoseconds: time + lead * 1_000_000_000)
             return 0
         // The keys of every handshake are the same, so that `CryptoCache` knows its results.
@@ -77,7 +84,8 @@ extension SimulatedProcess {
     {
         switch call {
         case .sleep: wait(milliseconds: Int(given.int(0)) * 1_000)
-        case .usleep: wait(milliseconds: Int(given.int(0) + 999) / 1_000)
+        // Short sleeps belong to loops that poll, and would take most of a history's time.
+        case .usleep: wait(milliseconds: max(250, Int(given.int(0) + 999) / 1_000))
         case .posix_spawn_file_actions_adddup2: inherited[given.int(2)] = files[given.int(1)]
         case .posix_spawnp:
             var words: [String] = []
@@ -90,14 +98,18 @@ extension SimulatedProcess {
             guard let child = children[given.int(0)] else { throw Failure(ECHILD) }
             wait(milliseconds: given.int(2) & WNOHANG == 0 ? -1 : 0) { child.exitCode != nil }
             guard let code = child.exitCode else { return 0 }
-            given.pointer(1)?.pointee = code << 8
+            given.pointer(1)?.pointee = child.isKilled ? SIGKILL : code << 8
             children[child.id] = nil
             return Int(child.id)
-        case .kill: children[given.int(0)]?.kill()
+        case .kill:
+            guard let target = world.process(abs(given.int(0)), on: host) else { throw Failure(ESRCH) }
+            target.receive(signal: given.int(1))
         // This is pidfd_open(2).
         case .syscall:
-            guard let child = children[given.int(1)] else { throw Failure(ESRCH) }
-            return add(OpenFile(process: child))
+            guard let target = children[given.int(1)] ?? world.process(given.int(1), on: host) else {
+                throw Failure(ESRCH)
+            }
+            return add(OpenFile(process: target))
         default: return nil
         }
         return 0
@@ -118,7 +130,9 @@ extension SimulatedProcess {
 
     /// A busy host delays a process now and then, so that others come between its steps.
     func mayLag(oneIn count: Int) throws(Failure) {
-        if world.number(below: count) == 0 { wait(milliseconds: 1) }
+        if world.number(below: count) == 0 {
+            wait(milliseconds: 1 + world.number(below: origin.kind == .runner ? 400 : 1_000))
+        }
         guard !isKilled else { throw Failure(EIO) }
     }
 }

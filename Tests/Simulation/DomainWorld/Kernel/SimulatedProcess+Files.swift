@@ -22,6 +22,9 @@ extension SimulatedProcess {
         switch call {
         case .close: files[given.int(0)] = nil
         case .dup: return add(try file(given.int(0)))
+        case .dup2:
+            files[given.int(1)] = try file(given.int(0))
+            return Int(given.int(1))
         case .fcntl, .fallocate, .flistxattr: break
         case .ioctl: throw Failure(EOPNOTSUPP)
         case .memfd_create:
@@ -115,6 +118,7 @@ extension SimulatedProcess {
         guard end <= (size + 4_095) / 4_096 * 4_096 || hasRoom(on: place.disk) else { throw Failure(ENOSPC) }
         resize(place, to: max(size, end))
         place.inode.current.content.replaceSubrange(offset..<end, with: bytes)
+        if origin.kind == .runner { world.observeWrite(of: bytes, on: host) }
         return bytes.count
     }
 

@@ -125,8 +125,8 @@ extension SimulatedProcess {
         guard var place = descriptor == AT_FDCWD ? host.root : try file(descriptor).place else {
             throw Failure(ENOTDIR)
         }
-        if descriptor == AT_FDCWD, parts.first?.elementsEqual("proc".utf8) == true, origin.deliversEdits {
-            place = world.processFiles(of: host) ?? place
+        if descriptor == AT_FDCWD, parts.first?.elementsEqual("proc".utf8) == true, seesProcesses {
+            place = DiskPlace(disk: host.processFiles, inode: host.processFiles.root)
         }
         for (index, part) in parts.enumerated() {
             guard place.inode.isDirectory else { throw Failure(ENOTDIR) }
@@ -153,6 +153,10 @@ extension SimulatedProcess {
         guard place.inode.isDirectory || flags & O_DIRECTORY == 0 else { throw Failure(ENOTDIR) }
         if flags & O_TRUNC != 0 { resize(place, to: 0) }
         return OpenFile(place)
+    }
+
+    func createSocketFile(at path: String) throws(Failure) -> Inode {
+        try create(try name(path), mode: S_IFSOCK | 0o600).inode
     }
 
     private func create(_ name: Name, mode: mode_t) throws(Failure) -> DiskPlace {

@@ -20,6 +20,12 @@ extension SimulatedProcess {
     func program(_ given: [String]) -> () -> Int32 {
         // The simulated project isn't in a repository.
         if given.first == "git" { return { 128 } }
+        if given.first?.hasSuffix("/mesh-runner") == true {
+            return { [self] in
+                outside { world.startRunner(on: host) }
+                return wait(milliseconds: 5_000) { [host] in host.runner != nil } ? 0 : 1
+            }
+        }
         var words: ArraySlice<String> = given.dropFirst()
         // These are the options of mesh-launch.
         while let option = words.first, option.hasPrefix("--") {

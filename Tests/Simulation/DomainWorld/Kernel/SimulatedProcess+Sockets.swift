@@ -2,6 +2,14 @@
 
 import Glibc
 import InterceptedCalls
+import Workloads
+
+extension CallArguments {
+    /// The path in a `sockaddr_un`.
+    fileprivate func socketPath(_ index: Int) -> String {
+        String(decoding: buffer(index, count: 110).dropFirst(2).prefix { $0 != 0 }, as: UTF8.self)
+    }
+}
 
 extension SimulatedProcess {
     /// The offset of the descriptors in a control message.
@@ -9,22 +17,34 @@ extension SimulatedProcess {
 
     func answerAboutSockets(_ call: InterceptedCall, _ given: CallArguments) throws(Failure) -> Int? {
         switch call {
-        case .socket: return add(OpenFile(socket: SocketEnd()))
+        case .socket:
+            let socket = SocketEnd()
+            socket.isBlocking = given.int(1) & Int32(SOCK_NONBLOCK.rawValue) == 0
+            return add(OpenFile(socket: socket))
         case .socketpair:
             let (one, other): (OpenFile, OpenFile) = SocketEnd.pair()
             given.pointer(3)?.update(from: [Int32(add(one)), Int32(add(other))], count: 2)
-        case .connect:
-            let path = String(
-                decoding: given.buffer(1, count: 110).dropFirst(2).prefix { $0 != 0 }, as: UTF8.self)
-            guard let service = world.service(at: path) else { throw Failure(ENOENT) }
-            try socket(given.int(0)).service = service
-        case .bind: throw Failure(EACCES)
+        case .connect: try connect(try socket(given.int(0)), to: given.socketPath(1))
+        case .bind:
+            guard origin.kind == .runner else { throw Failure(EACCES) }
+            let socket: SocketEnd = try socket(given.int(0))
+            try createSocketFile(at: given.socketPath(1)).listener = socket
+            socket.owner = id
+        case .listen: break
+        case .accept4:
+            let listener: SocketEnd = try socket(given.int(0))
+            guard !listener.backlog.isEmpty else { throw Failure(EAGAIN) }
+            given.pointer(2, to: socklen_t.self)?.pointee = 0
+            return add(listener.backlog.removeFirst())
         case .shutdown: try socket(given.int(0)).close()
         case .setsockopt:
             guard given.int(1) == SOL_SOCKET, given.int(2) == SO_RCVTIMEO,
                 let time = given.pointer(3, to: timeval.self)?.pointee
             else { break }
             try socket(given.int(0)).timeoutMilliseconds = time.tv_sec * 1_000 + time.tv_usec / 1_000
+        // This is SO_PEERCRED, whose result is a process, a user and a group.
+        case .getsockopt where given.int(2) == 17:
+            given.pointer(3)?.update(from: [try socket(given.int(0)).peer?.owner ?? 0, 0, 0], count: 3)
         case .getsockopt:
             guard given.int(2) == SO_RCVTIMEO else { throw Failure(ENOPROTOOPT) }
             let seconds: Int = try socket(given.int(0)).timeoutMilliseconds / 1_000
@@ -47,8 +67,28 @@ extension SimulatedProcess {
         return socket
     }
 
-    private func send(_ message: SocketEnd.Message, by descriptor: Int32) throws(Failure) -> Int {
+    func connect(_ socket: SocketEnd, to path: String) throws(Failure) {
+        guard path != DomainWorld.paths.topicsSocket else {
+            socket.service = .node
+            return
+        }
+        guard let listener = try find(path).inode.listener, !listener.isEnded else {
+            throw Failure(ECONNREFUSED)
+        }
+        let accepted: SocketEnd = socket.makePeer()
+        (socket.owner, accepted.owner, accepted.isBlocking) = (id, listener.owner, false)
+        socket.submission = OrderSubmission(by: origin)
+        accepted.submission = socket.submission
+        listener.backlog.append(OpenFile(socket: accepted))
+    }
+
+    private func send(_ given: SocketEnd.Message, by descriptor: Int32) throws(Failure) -> Int {
         let socket: SocketEnd = try socket(descriptor)
+        var message: SocketEnd.Message = given
+        if let submission = socket.submission {
+            world.observe(&message.bytes, of: submission, sentBy: self)
+            guard !isKilled else { throw Failure(EIO) }
+        }
         if socket.isRemote {
             try mayLag(oneIn: 80)
             if world.losesMessage(of: host) { socket.close() }
@@ -59,14 +99,15 @@ extension SimulatedProcess {
         } else {
             world.serve(message, at: socket, for: self)
         }
-        return message.bytes.count
+        return given.bytes.count
     }
 
     private func receive(from descriptor: Int32, into buffer: UnsafeMutableRawBufferPointer) throws(Failure)
         -> (count: Int, files: [OpenFile])
     {
         let socket: SocketEnd = try socket(descriptor)
-        let timeout: Int = socket.timeoutMilliseconds == 0 ? -1 : socket.timeoutMilliseconds
+        let timeout: Int =
+            !socket.isBlocking ? 0 : socket.timeoutMilliseconds == 0 ? -1 : socket.timeoutMilliseconds
         guard wait(milliseconds: timeout, until: { socket.hasInput }) else { throw Failure(EAGAIN) }
         guard !isKilled, let message = socket.inbox.first else { return (0, []) }
         let count: Int = min(buffer.count, message.bytes.count)
@@ -111,11 +152,14 @@ extension SimulatedProcess {
     private func poll(_ sources: UnsafeMutableBufferPointer<pollfd>, milliseconds: Int) -> Int {
         func isReady(_ source: pollfd) -> Bool {
             guard let file = files[source.fd] else { return isKilled }
-            return file.process?.exitCode != nil
+            // A simulated socket always has room.
+            return file.process?.exitCode != nil || Int32(source.events) & POLLOUT != 0
                 || (Int32(source.events) & POLLIN == 0 ? file.socket?.isEnded : file.socket?.hasInput) == true
         }
         wait(milliseconds: milliseconds) { sources.contains(where: isReady) }
-        for index in sources.indices { sources[index].revents = isReady(sources[index]) ? Int16(POLLIN) : 0 }
+        for (index, source) in sources.enumerated() {
+            sources[index].revents = isReady(source) ? Int16(POLLIN) | source.events & Int16(POLLOUT) : 0
+        }
         return sources.count(where: isReady)
     }
 }

@@ -27,22 +27,30 @@ final class SimulatedProcess: @unchecked Sendable {
     var inherited: [Int32: OpenFile] = [:]
     /// Is called when the process has ended, or was killed.
     var atEnd: [() -> Void] = []
+    /// The children that are killed when this process ends.
+    private var dependents: [SimulatedProcess] = []
+    /// Handles a signal, and returns whether the process survives it.
+    var signalHandler: ((Int32) -> Bool)?
+    /// The token under which an epoll instance watches the process's signalfd.
+    var signalToken: UInt64?
+    var hasReadSignal: Bool = false
     private(set) var exitCode: Int32?
     private(set) var isKilled: Bool = false
     /// How far the clocks of a killed process are ahead, in seconds.
     private(set) var lead: Int = 0
     private var thread: ProcessThread?
-    private var body: (() -> Int32)?
+    private var body: ((SimulatedProcess) -> Int32)?
     private var condition: () -> Bool = { true }
-    private var deadline: Int = .max
+    /// When the current wait times out, on the world's clock.
+    private(set) var deadline: Int = .max
 
     /// - Parameter body: nil for a process that only lends its calls to the world's own thread.
     init(
         _ title: String, on host: DomainMachine, origin: DomainLedger.Origin, in world: DomainWorld,
-        body: (() -> Int32)?
+        body: ((SimulatedProcess) -> Int32)?
     ) {
         (self.title, self.host, self.origin, self.world, self.body) = (title, host, origin, world, body)
-        id = pid_t(world.nextNumber())
+        id = pid_t(4 * world.nextNumber())
         files[SimulatedProcess.agentDescriptor] = OpenFile(socket: SocketEnd(.agent))
     }
 
@@ -76,7 +84,7 @@ final class SimulatedProcess: @unchecked Sendable {
     }
 
     func startChild(_ name: String, files: [Int32: OpenFile], _ body: @escaping () -> Int32) -> pid_t {
-        let child: SimulatedProcess = world.start(name, on: host, origin: origin, body)
+        let child: SimulatedProcess = world.start(name, on: host, origin: origin) { _ in body() }
         child.files.merge(files) { $1 }
         children[child.id] = child
         return child.id
@@ -86,6 +94,8 @@ final class SimulatedProcess: @unchecked Sendable {
 
     // MARK: Scheduling
 
+    var isAlive: Bool { !isKilled && exitCode == nil }
+
     var isRunnable: Bool { isKilled || deadline <= world.milliseconds || condition() }
 
     /// Runs the process until it waits or ends.
@@ -94,7 +104,7 @@ final class SimulatedProcess: @unchecked Sendable {
             guard !isKilled else { return end(code: 137) }
             thread = ProcessThread.idle { [self] in
                 let code: Int32 = Notices.deliver(to: { text in self.outside { self.say(text) } }) {
-                    enter(body)
+                    enter { body(self) }
                 }
                 end(code: code)
             }
@@ -109,8 +119,9 @@ final class SimulatedProcess: @unchecked Sendable {
 
     private func end(code: Int32) {
         (exitCode, files, children) = (isKilled ? 137 : code, [:], [:])
+        for child in dependents { child.kill() }
         for handler in atEnd { handler() }
-        atEnd = []
+        (atEnd, dependents, signalHandler) = ([], [], nil)
     }
 
     /// - Parameter milliseconds: negative for no timeout.
@@ -130,6 +141,16 @@ final class SimulatedProcess: @unchecked Sendable {
         guard exitCode == nil else { return }
         (isKilled, files, inherited) = (true, [:], [:])
     }
+
+    /// Kills the child when this process ends, as a parent-death signal does.
+    func adopt(_ child: SimulatedProcess) { dependents = dependents.filter(\.isAlive) + [child] }
+
+    func receive(signal: Int32) {
+        if signal != 0, signalHandler?(signal) != true { kill() }
+    }
+
+    /// Only some processes see `/proc`, because a snapshot would try to pause the programs that it lists.
+    var seesProcesses: Bool { origin.kind == .runner || origin.deliversEdits && world.scenario.hasBind }
 
     /// Answers a call of a killed process.
     func fence(_ call: InterceptedCall) -> Int {

@@ -14,7 +14,9 @@
     X(mkdirat) X(renameat) X(linkat) X(fchmod) X(fchownat) X(futimens) \
     X(fgetxattr) X(flistxattr) X(lsetxattr) X(fsync) X(syncfs) X(flock) X(fcntl) X(ioctl) X(memfd_create) \
     X(socket) X(socketpair) X(connect) X(bind) X(shutdown) X(send) X(recv) X(sendmsg) X(recvmsg) \
-    X(setsockopt) X(getsockopt) X(poll) \
+    X(setsockopt) X(getsockopt) X(poll) X(listen) X(accept4) \
+    X(epoll_create1) X(epoll_ctl) X(signalfd) X(sigqueue) X(inotify_init1) X(mkfifo) X(dup2) X(fork) X(setpgid) \
+    X(gethostname) X(sysconf) \
     X(posix_spawn_file_actions_adddup2) X(posix_spawnp) X(waitpid) X(kill) X(signal) X(setsid) X(setenv) \
     X(getpid) X(getppid) X(geteuid) X(clock_gettime) X(time) X(sleep) X(usleep) X(getentropy) X(syscall) \
     X(crypto_sign_verify_detached) X(crypto_sign_detached) X(crypto_sign_seed_keypair) X(crypto_scalarmult) \
@@ -39,6 +41,17 @@ void *_Nullable intercepted_enter(void *_Nullable process);
 
 /// The Swift runtime draws its random numbers by this system call.
 static const long intercepted_getrandom_number = SYS_getrandom;
+
+/// `CLinuxShims` defines its own epoll_wait(3), which makes this system call.
+#ifdef SYS_epoll_wait
+static const long intercepted_epoll_wait_number = SYS_epoll_wait;
+#else
+static const long intercepted_epoll_wait_number = SYS_epoll_pwait;
+#endif
+
+/// Access to a `struct epoll_event`, which Swift can't import because it is packed.
+unsigned long intercepted_event_token(const void *_Nonnull event);
+void intercepted_set_event(void *_Nonnull events, long index, unsigned long token);
 
 /// Calls the real function.
 long intercepted_forward(InterceptedCall call, const long *_Nonnull arguments);

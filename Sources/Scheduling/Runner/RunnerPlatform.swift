@@ -1,0 +1,33 @@
+// The operations of a runner that a simulator can't answer as system calls. fork(2) returns twice, and execve(2) doesn't return.
+
+import CLinuxShims
+import Glibc
+import SystemIO
+import Workloads
+
+/// A process that the runner starts.
+package enum RunnerChild {
+    /// The launcher of an instance. It writes its `LaunchRecord` to `record` before the runner's lock is released.
+    case launch(WorkloadSpec, variables: [String], record: String)
+    /// A subcommand of `mesh`.
+    case command([String], variables: [String], parentDeathSignal: Int32?)
+}
+
+package protocol RunnerPlatform {
+    /// Returns nil and sets errno if the process can't be started.
+    ///
+    /// - Parameter execute: turns a forked copy of the runner into that child.
+    func start(_ child: RunnerChild, execute: () -> Never) -> pid_t?
+
+    /// Returns unused memory to the system.
+    func releaseMemory()
+}
+
+struct LinuxPlatform: RunnerPlatform {
+    func start(_ child: RunnerChild, execute: () -> Never) -> pid_t? {
+        let signal: Int32? = if case .command(_, _, let signal) = child { signal } else { nil }
+        return ChildProcess.fork(parentDeathSignal: signal) { execute() }
+    }
+
+    func releaseMemory() { mesh_release_start_memory() }
+}
