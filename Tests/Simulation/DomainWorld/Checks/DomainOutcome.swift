@@ -20,6 +20,8 @@ struct DomainOutcome {
         case recovers
         /// From a settled state, a host's loss has the forecast's kind of outcome, and at most its age.
         case forecastHolds
+        /// A service keeps its lease while a majority of its voters answers, and never depends on uninvited hosts.
+        case keepsRunning
         /// No edit replaces a database or a file that a program holds open.
         case sparesFiles
         /// No command undoes a part of a host's last order that it wasn't asked to change.
@@ -37,7 +39,7 @@ struct DomainOutcome {
         case copy, setAside, deletion, hold, takeover, repair, move, lostHome, restoration, otherHome
         case acceptance, backup, backupRestored, olderBackupRestored
         case edit, editDelivered, editDiscarded, interruption
-        case crashBetweenSteps, lostMessage, rejoining, forecast
+        case crashBetweenSteps, lostMessage, rejoining, forecast, leaseTrial
         /// Two hosts write, after a person has declared a running host off.
         case twoWritersAfterOff
         /// Two hosts write, while a host whose whole state was set back or lost has yet to hear the others.

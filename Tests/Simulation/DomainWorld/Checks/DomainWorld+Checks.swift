@@ -186,7 +186,11 @@ extension DomainWorld {
         {
             fail(.keepsHolds, "\(host.name) releases \(volume) after the end of a program")
         }
-        if record.hold == nil { ledger.held.remove(key) } else { ledger.held.insert(key) }
+        if record.hold == nil {
+            ledger.held.remove(key)
+        } else if ledger.held.insert(key).inserted {
+            count(.hold)
+        }
         guard let over = record.chosenOver, process.origin.choosesData, process.origin.kind != .takeover
         else { return }
         // Only an accepted directory exists before its record.

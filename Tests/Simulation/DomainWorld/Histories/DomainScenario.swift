@@ -10,7 +10,7 @@ struct DomainStep: CustomStringConvertible {
     enum Kind: CaseIterable {
         case idle, takeImages, kill, killBetweenSteps, cut, loseAnswers, fillDisk
         case unmount, emptyDisk, emptyDirectory, setDataBack, setHostBack, replaceMachine
-        case bootAhead, crash
+        case bootAhead, crash, killRunner
         case move, drain, drainOff, uncordon, stop, restart, remove, apply, accept, restore
         case removeHost, backUp, restoreBackup, restoreProject, edit, label, cordon
 
@@ -20,7 +20,9 @@ struct DomainStep: CustomStringConvertible {
         fileprivate static let backups: [Kind] = [.backUp, .restoreBackup, .restoreBackup]
 
         /// Some seeds get these in addition to their random steps.
-        fileprivate static let additions: [Kind] = [.crash, .restoreProject, .edit, .label, .cordon]
+        fileprivate static let additions: [Kind] = [
+            .crash, .killRunner, .restoreProject, .edit, .label, .cordon,
+        ]
 
         var isCommand: Bool { Kind.allCases.drop { $0 != .move }.contains(self) }
 
@@ -70,7 +72,7 @@ struct DomainScenario: CustomStringConvertible {
     /// Whether the volume `data` is a bind in the project's directory, of which each host has a checkout.
     let hasBind: Bool
     /// The hosts that weren't invited to run the project.
-    let uninvited: [Int] = []
+    let uninvited: [Int]
     /// The services, as their file has them.
     let workloads: [AppliedWorkload]
     let names: [WorkloadName]
@@ -88,6 +90,9 @@ struct DomainScenario: CustomStringConvertible {
         (data.copies, data.takesOver) = pick([
             (1, false), (2, false), (2, false), (3, false), (2, true), (3, true),
         ])
+        // These two hosts come first by name, so they would be the voters if they weren't witnesses.
+        uninvited = count == 4 && data.takesOver && !hasEarlierHost && seed % 2 == 0 ? [1, 2] : []
+        if !uninvited.isEmpty { data.copies = 2 }
         var services: [[String]] = pick([
             [["data"]], [["data"]], [["data", "logs"]], [["data", "logs"], ["data"]],
         ])
@@ -133,6 +138,9 @@ struct DomainScenario: CustomStringConvertible {
             steps.insert(
                 extra, at: kind == .move ? 0 : pick(kind == .edit ? [1, 1, 2, 4, 7, 11] : Array(0..<12)))
         }
+        for _ in 0..<2 where seed % 3 == 1 {
+            steps.insert(step(.killRunner, on: targets), at: pick(Array(0..<12)))
+        }
         for index in steps.indices where seed % 5 == 3 && steps[index].kind.isCommand {
             steps[index].interruption = pick([nil, 1, 2, 3, 4, 5, 7])
         }
@@ -175,7 +183,7 @@ struct DomainScenario: CustomStringConvertible {
             world.run(seconds: step.pause)
         }
         if world.outcome.violation == nil { world.heal() }
-        if world.outcome.violation == nil { world.tryForecast() }
+        if world.outcome.violation == nil, !world.tryLeaseTrial() { world.tryForecast() }
         return world.outcome
     }
 
@@ -195,6 +203,7 @@ struct DomainScenario: CustomStringConvertible {
         let data: DataSettings = workloads[0].spec.placement.data
         return
             "\(hosts) hosts\(hasEarlierHost ? ", the last of 0.2.0" : ""), volumes \(workloads.map(\.spec.volumes)), "
+            + (uninvited.isEmpty ? "" : "uninvited \(uninvited), ")
             + "\(data.copies) copies\(data.takesOver ? ", takeover" : "")\(data.backup == nil ? "" : ", backup"): "
             + steps.map { "\($0.kind)" }.joined(separator: ", ")
     }

@@ -69,11 +69,8 @@ extension DomainWorld {
         case .idle: skip(seconds: step.variant % 3 == 0 ? 660 : 60)
         case .kill: kill(host, seconds: step.seconds)
         case .killBetweenSteps: host.fuse = (step.variant * 3 + number(below: 3), step.seconds)
-        case .cut:
-            for member in step.variant % 2 == 0 ? [host] : [host, find(step.other)] {
-                (member.side, member.cutUntil, member.steadySince) = (time, time + step.seconds, time)
-            }
-            breakLinks()
+        case .killRunner: killRunner(on: host)
+        case .cut: cut(step.variant % 2 == 0 ? [host] : [host, find(step.other)], seconds: step.seconds)
         case .loseAnswers: lossyUntil = time + step.seconds
         case .fillDisk: host.fullUntil = time + step.seconds
         case .takeImages: takeImages()
@@ -91,6 +88,14 @@ extension DomainWorld {
             damageDisks(of: host, by: step)
             noteInstances()
         }
+    }
+
+    /// Separates these hosts from the others.
+    func cut(_ members: [DomainMachine], seconds: Int) {
+        for member in members {
+            (member.side, member.cutUntil, member.steadySince) = (time, time + seconds, time)
+        }
+        breakLinks()
     }
 
     private func damageDisks(of host: DomainMachine, by step: DomainStep) {

@@ -56,6 +56,7 @@ extension DomainWorld {
     func killRunner(on host: DomainMachine) {
         trace(host, "loses its runner")
         host.runnerProcess?.kill()
+        // The store's relay exits with the runner, and is started again after a pause.
         host.steadySince = time + 2
     }
 
