@@ -2,6 +2,7 @@
 //
 //   DomainWorld FIRST LAST [--brief]    runs these seeds, and prints the shortest history of each failure
 //   DomainWorld --trace SEED            prints one history, event by event
+//   DomainWorld --scripts FIRST LAST    runs each `DomainScript` with these seeds, and prints the history of each failure
 //   DomainWorld --self-test             plants each defect, and checks that a seed always goes the same way
 
 import Glibc
@@ -11,7 +12,7 @@ import Workloads
 func restartWithOwnEnvironment() {
     guard getenv("SWIFT_DETERMINISTIC_HASHING") == nil else { return }
     let variables: [String] = [
-        "SWIFT_DETERMINISTIC_HASHING=1", "HOME=/", "PATH=/usr/bin", "TZ=UTC",
+        "SWIFT_DETERMINISTIC_HASHING=1", "HOME=/", "PATH=/usr/bin", "TZ=UTC", "RESTIC_PASSWORD=secret",
         "MESH_STATE_DIR=" + DomainWorld.paths.state, "MESH_RUNTIME_DIR=" + DomainWorld.paths.runtime,
         "LD_PRELOAD=" + (getenv("LD_PRELOAD").map { String(cString: $0) } ?? ""),
     ]
@@ -46,6 +47,20 @@ func run(_ seeds: ClosedRange<UInt64>, isBrief: Bool) -> Bool {
     return failures == 0 && unseen.isEmpty
 }
 
+func runScripts(_ seeds: ClosedRange<UInt64>) -> Bool {
+    var hasPassed: Bool = true
+    for script in DomainScript.allCases {
+        guard let seed = seeds.first(where: { script.scenario(seed: $0).run().violation != nil }) else {
+            print("\(script): \(seeds.count) seeds passed")
+            continue
+        }
+        print(script.scenario(seed: seed).run(isTraced: true).trace.joined(separator: "\n"))
+        print("\(script): seed \(seed) fails")
+        hasPassed = false
+    }
+    return hasPassed
+}
+
 func testItself() -> Bool {
     let traces: [[String]] = [1, 2, 1].map { DomainScenario(seed: $0).run(isTraced: true).trace }
     var isSound: Bool = traces[0] == traces[2] && traces[0] != traces[1]
@@ -74,7 +89,8 @@ if words.first == "--trace", numbers.count == 1 {
     exit(outcome.violation == nil ? 0 : 1)
 }
 guard numbers.count == 2, numbers[0] <= numbers[1] else {
-    print("usage: DomainWorld FIRST LAST [--brief] | --trace SEED | --self-test")
+    print("usage: DomainWorld FIRST LAST [--brief | --scripts] | --trace SEED | --self-test")
     exit(64)
 }
+if words.contains("--scripts") { exit(runScripts(numbers[0]...numbers[1]) ? 0 : 1) }
 exit(run(numbers[0]...numbers[1], isBrief: words.contains("--brief")) ? 0 : 1)

@@ -28,6 +28,8 @@ struct DomainOutcome {
         case keepsOrders
         /// A restore that succeeds has the chosen backup's data, and leaves no service paused, even by an earlier attempt.
         case restoresAll
+        /// A `DomainScript` has the outcome that its description states.
+        case followsScript
     }
 
     struct Violation {

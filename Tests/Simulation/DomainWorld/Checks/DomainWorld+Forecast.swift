@@ -43,7 +43,7 @@ extension DomainWorld {
         fail(.forecastHolds, "the loss of \(lost.name) was to end as \(text)")
     }
 
-    private var isAtRest: Bool { processes.allSatisfy { $0.host.isLasting($0) } }
+    var isAtRest: Bool { processes.allSatisfy { $0.host.isLasting($0) } }
 
     private func holds(
         _ forecast: LossForecast.Outcome?, for group: VolumeGroup, losing lost: DomainMachine,

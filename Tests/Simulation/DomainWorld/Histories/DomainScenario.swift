@@ -78,6 +78,19 @@ struct DomainScenario: CustomStringConvertible {
     let names: [WorkloadName]
     let volumes: [String]
     private(set) var steps: [DomainStep] = []
+    private var script: DomainScript?
+
+    /// - Parameter services: the volumes of each service.
+    init(_ script: DomainScript, seed: UInt64, _ data: DataSettings, services: [[String]]) {
+        (self.script, self.seed, hosts, hasEarlierHost, hasBind, uninvited) = (
+            script, seed, 3, false, false, []
+        )
+        workloads = zip(["db", "web"], services).map {
+            DomainScenario.workload($0, $1, data, hasBind: false, barredFrom: [])
+        }
+        names = workloads.map(\.spec.workload)
+        volumes = Set(workloads.flatMap(\.spec.volumes)).sorted()
+    }
 
     init(seed: UInt64) {
         var random = SeededRandom(seed: ~seed)
@@ -146,7 +159,7 @@ struct DomainScenario: CustomStringConvertible {
         }
     }
 
-    private static var backup: BackupSettings {
+    static var backup: BackupSettings {
         var settings = BackupSettings()
         (settings.repository, settings.password, settings.keep) = (repository, "secret", 2)
         return settings
@@ -178,12 +191,13 @@ struct DomainScenario: CustomStringConvertible {
         let world = DomainWorld(self, defect, isTraced: isTraced)
         defer { world.end() }
         world.begin()
+        if let script { world.follow(script) }
         for step in steps where world.outcome.violation == nil {
             world.take(step)
             world.run(seconds: step.pause)
         }
         if world.outcome.violation == nil { world.heal() }
-        if world.outcome.violation == nil, !world.tryLeaseTrial() { world.tryForecast() }
+        if world.outcome.violation == nil, script == nil, !world.tryLeaseTrial() { world.tryForecast() }
         return world.outcome
     }
 

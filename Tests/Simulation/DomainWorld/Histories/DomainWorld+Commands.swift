@@ -154,7 +154,8 @@ extension DomainWorld {
 
     // MARK: Volumes
 
-    func move(_ volume: String, to target: String, on host: DomainMachine) {
+    @discardableResult
+    func move(_ volume: String, to target: String, on host: DomainMachine) -> SimulatedProcess {
         type("volume move \(volume) \(target)", as: .move, on: host) { hosts in
             let group: VolumeGroup = try hosts.group(withVolume: volume)
             guard group.candidates(among: try hosts.all()).contains(target) else { return }

@@ -21,6 +21,7 @@ final class SimulatedProgram {
     var pending: [Int] = []
     /// Zero after a stop signal, and another code after a crash.
     var exitCode: Int32?
+    var whenSignalled: (() -> Void)?
 
     init(_ spec: WorkloadSpec, launcher: SimulatedProcess) { (self.spec, self.launcher) = (spec, launcher) }
 }
@@ -63,6 +64,7 @@ extension DomainWorld {
         }
         launcher.signalHandler = { [unowned self] signal in
             if defect == .ignoresLease, deadline < milliseconds + 1_000 { return true }
+            program.whenSignalled.take()?()
             if signal != SIGKILL { program.exitCode = program.exitCode ?? 0 }
             return signal != SIGKILL
         }
