@@ -208,6 +208,13 @@ package struct HostPlacer: Sendable {
     /// Advances this host's start time past `time`, because other hosts ignore its runs up to that time.
     package mutating func begin(after time: UInt64) { hostStatus.begun = max(hostStatus.begun, time + 1) }
 
+    /// Returns the start time of a host's known run, if that makes this host ignore the statuses of `run`.
+    ///
+    /// The other host's clock was set back, and it has lost the status from which it would have learned that.
+    package func laterRun(of host: String, than run: UInt64) -> UInt64? {
+        knowledge.hosts[host].flatMap { $0.hostStatus.begun > run ? $0.hostStatus.begun : nil }
+    }
+
     /// Increments the status number, so that other hosts accept the unchanged status again.
     package mutating func repeatStatus() { hostStatus.number += 1 }
 

@@ -22,6 +22,9 @@ struct SharedStore {
     /// Names this host and the recipients of the next message (`MessageRoutes`). A relay that passes it on says so by this key.
     static let routeKey = "route"
 
+    /// Marks a message that tells a host the start time of its latest known run.
+    fileprivate static let laterRunTag: CBOR = .unsigned(81)
+
     /// Whether values under this key are published, and not stored.
     static func isMessage(_ key: String) -> Bool { key == beatKey || key == routeKey }
 
@@ -158,8 +161,12 @@ extension Placing {
     private func receive(beat value: [UInt8], at now: MonotonicTime) {
         guard let fields = try? CBORFields(array: CBOR(canonical: value)) else { return }
         if let key = fields[0]?.asText, let record = fields[1]?.asBytes, reports.take(key, record) { return }
+        if fields[0] == SharedStore.laterRunTag { return receive(laterRun: fields) }
         guard let host = fields[0]?.asText, let beat = fields[1]?.asUnsigned else {
             return leases.receive(fields)
+        }
+        if let run = fields[4]?.asUnsigned, let later = placer.laterRun(of: host, than: run) {
+            store?.publish(CBOR.array([SharedStore.laterRunTag, .text(host), .unsigned(later)]).encoded())
         }
         if let mark = fields[5].flatMap({ try? RunMark($0) }), host == self.host, duplicates.receive(mark) {
             placer.broadcast(at: now)
@@ -174,6 +181,14 @@ extension Placing {
         }
         if reports.hear(fields[3], of: host) { isOutdated = true }
         if host != self.host { store?.otherHostHeardAt = now }
+    }
+
+    /// A message that names the current run answers a late heartbeat of the previous run, and is ignored.
+    private func receive(laterRun fields: CBORFields) {
+        guard fields[1]?.asText == host, let later = fields[2]?.asCounter, later > placer.hostStatus.begun
+        else { return }
+        placer.begin(after: later)
+        isOutdated = true
     }
 
     /// When the next heartbeat is due, or nil while the store is unreachable.

@@ -20,12 +20,14 @@ enum DomainDefect: String, CaseIterable {
     /// The first seed that is known to show the defect.
     var firstSeed: UInt64 {
         switch self {
-        case .skipsGate, .deletesInPlaceOfSettingAside: 1
-        case .neverRetries, .neverTakesOver: 2
+        case .deletesInPlaceOfSettingAside: 1
+        case .neverRetries: 2
         case .missesLastWrite: 4
+        case .neverTakesOver: 10
         case .dropsGroups: 14
+        case .skipsGate: 28
         case .ignoresLease: 157
-        case .ignoresSyncs: 175
+        case .ignoresSyncs: 181
         }
     }
 

@@ -24,6 +24,8 @@ enum DomainScript: CaseIterable {
     case backupOnHome
     /// The same holds for a restore on the host that has the copy.
     case backupOnHolder
+    /// The other hosts hear a host that is restored from an older disk after it has run with its clock ahead.
+    case olderThanClock
 
     func scenario(seed: UInt64) -> DomainScenario {
         var data = DataSettings()
@@ -41,6 +43,7 @@ extension DomainWorld {
         case .killedMove, .cutMove: breakMove(isCut: script == .cutMove)
         case .silentHolder: bootOlderWithoutHolder()
         case .missingDisk: bootWithoutData()
+        case .olderThanClock: bootOlderAfterWrongClock()
         case .formerHome: loseHomeAfterWrites()
         case .backupOnHome, .backupOnHolder: restoreAfterDown(isOnHome: script == .backupOnHome)
         }
@@ -101,6 +104,15 @@ extension DomainWorld {
         expect("the newer copy being set aside") {
             holder.volumesAside.contains { $0.log?.last == copied }
         }
+    }
+
+    private func bootOlderAfterWrongClock() {
+        let other: DomainMachine = hosts[(home.index + 1) % hosts.count]
+        for kind in [DomainStep.Kind.bootAhead, .setHostBack] {
+            take(DomainStep(kind, on: other, seconds: 6))
+            run(seconds: 16)
+        }
+        expect("the restored host being heard") { home.view.isAlive(other.name) }
     }
 
     private func bootWithoutData() {
