@@ -18,9 +18,11 @@ final class ReplicaShell {
     }
 
     /// A replica of `app` in this mesh, its sidecar behind a clock of the test's, where there is one.
-    convenience init(_ mesh: Mesh, clock: FakeClock? = nil, isStrong: Bool = false) throws {
+    convenience init(
+        _ mesh: Mesh, clock: FakeClock? = nil, isStrong: Bool = false, launcher: String = "mesh-launch"
+    ) throws {
         let words =
-            ["mesh-launch", "--datapath", mesh.datapath.rawValue]
+            [launcher, "--datapath", mesh.datapath.rawValue]
             + ReplicaShell.options(isStrong) + ["--", "env", "-u", "LD_PRELOAD", "sh"]
         try self.init { try mesh.start(clock?.behind(words) ?? words, as: "app", input: $0) }
     }

@@ -40,12 +40,16 @@ extension StateReplica {
         guard isLeaving, isServing, server.clients.isEmpty else { return }
         commit(at: now)
         keepDepartures()
-        sayFarewell()
+        sayFarewell(at: now)
         phase = .left
         effects.append(.leads(false))
     }
 
-    mutating func sayFarewell() {
+    mutating func sayFarewell(at now: Now) {
+        if !gossip.peers.isEmpty, let delta = store.conclude(at: now) {
+            keep(delta.encoded())
+            gossip(.committed, at: now)
+        }
         let own = (name: store.replica, counter: store.counter(of: store.replica))
         for peer in gossip.peerIDs { tell(peer, [own]) }
     }

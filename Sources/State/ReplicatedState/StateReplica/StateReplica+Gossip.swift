@@ -92,6 +92,7 @@ extension StateReplica {
                 isSnapshotWanted = true
                 mergeKeeping = .wanted
                 clockRefusals.removeAll()
+            case .kept(let values): effects.append(.log(.warning, values.description))
             case .apply(let mutations): show(mutations, at: now)
             case .acknowledged: noteAcknowledgements()
             case .refused(let peer, let refusal): noteRefusal(refusal, of: peer, at: now)

@@ -185,7 +185,7 @@ package struct StateReplica {
         if isServing {
             commit(at: now)
             keepDepartures()
-            sayFarewell()
+            sayFarewell(at: now)
         }
         phase = .closing
         var jobs: [StateLogEffect] = []

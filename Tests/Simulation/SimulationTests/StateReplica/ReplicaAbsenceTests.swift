@@ -75,6 +75,39 @@ struct ReplicaAbsenceTests {
         expectEqual(replicas)
     }
 
+    @Test("one that has ended in order is waited for if it alone has another's change")
+    func onlyHolder() {
+        let replicas = together()
+        let (origin, holder) = (replicas[0], replicas[2])
+        let disk: SimulatedDisk = origin.disk
+        _ = origin.ask("SET", "late", "1")
+        [origin, holder].carryMessages()
+        origin.kill()
+        holder.leave()
+        holder.close()
+        [replicas[1], holder].carryMessages()
+        holder.kill()
+        let rest: [SimulatedReplica] = part(replicas)
+        origin.disk = disk
+        origin.restart()
+        origin.settle()
+        meet(rest)
+        rest.carryMessages(seconds: 18)
+        for replica in rest {
+            #expect(replica.ask("EXISTS", "late") == ":0\r\n")
+            #expect(!replica.ask("CRDT.REPLICAS").contains("retired"))
+        }
+        holder.restart()
+        holder.settle()
+        meet(replicas)
+        replicas.carryMessages(seconds: 12)
+        for replica in replicas {
+            #expect(replica.ask("EXISTS", "late") == ":1\r\n")
+            #expect(replica.ask("CRDT.REPLICAS").contains("retired"))
+        }
+        expectEqual(replicas)
+    }
+
     @Test("one that is started again within a moment is waited for")
     func restart() {
         let replicas = together()

@@ -40,7 +40,22 @@ extension JoinError: CustomStringConvertible {
             "replica \(replica) was or may have been removed, and this replica no longer knows which of its"
                 + " changes were deleted since; if this persists, rewrite its data with mesh state export on"
                 + " its host and mesh state import --anew"
+        case .disputedEnd(let replica):
+            "the peer and this replica have different numbers of changes from the departed replica \(replica);"
+                + " fetching the peer's state to merge them"
         }
+    }
+}
+
+extension DoubtfulValues: CustomStringConvertible {
+    package var description: String {
+        let names: [String] = keys.map {
+            String(decoding: $0.bytes.prefix(100), as: UTF8.self).debugDescription
+        }
+        return
+            "kept values from the departed replica \(origin) that the other replicas either never received or have"
+            + " deleted since; all replicas now get them, so check \(keyCount) \(keyCount == 1 ? "key" : "keys"): "
+            + (names + (keyCount > keys.count ? ["…"] : [])).joined(separator: ", ")
     }
 }
 

@@ -48,6 +48,11 @@ extension StateGossip {
             all[origin] = LocalDot.counterMaximum
             return send(.acknowledgement(all, nil), index, &effects)
         }
+        fetchState(index, store, now, &effects)
+    }
+
+    /// Starts a state transfer from the peer, unless a transfer is running.
+    mutating func fetchState(_ index: Int, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]) {
         guard !peers.contains(where: { $0.fetch != nil }) else { return }
         sessions &+= 1
         // Sessions from before a restart must not be mistaken for this one.
@@ -180,13 +185,10 @@ extension StateGossip {
             // A replica index that was reused since the comparison would name the wrong replica.
             let held = fetch.comparison.held()
             guard held.own.replicas.removals == store.replicas.removals else { return }
-            let hasLateChanges: Bool = store.findsChangesBeyondSeal(comparedWith: fetch.state)
-            let mutations = try store.merge(fetch.state, held, at: now)
+            let (mutations, doubtful) = try store.merge(fetch.state, held, at: now)
             effects.append(.reconciled)
+            effects += doubtful.map { .kept($0) }
             finishJoin(mutations, &store, now, &effects)
-            if hasLateChanges, let delta = store.requireTransfer(at: now) {
-                effects.append(.joined(delta.encoded()))
-            }
         } catch {
             effects.append(.refused(peers[index].id, .join(error)))
             return

@@ -52,6 +52,12 @@ extension ReplicatedStore {
 
     // MARK: Farewells
 
+    /// Writes a last change, which depends on all that was seen here. The others wait for this replica until they have joined it,
+    /// so they can't seal another replica without the changes that only this one holds.
+    ///
+    /// - Returns: The delta for the other replicas and the durable log; nil if the previous change already depends on everything.
+    mutating func conclude(at now: Now) -> Delta? { advancedReplicas.isEmpty ? nil : announce(at: now) }
+
     /// Records a replica's announcement that this change is its last.
     mutating func hearFarewell(of replica: ReplicaID, after counter: UInt64, at time: MonotonicTime) {
         guard let position = replicas.position(of: replica), position != 0, isLive(position),

@@ -68,7 +68,8 @@ extension ReplicatedStore {
         else {
             return false
         }
-        return version.covers(replicas.dot(by))
+        // Versions omit a retired sealer, whose changes all live replicas have seen.
+        return standings[by.replica].isRetired || version.covers(replicas.dot(by))
     }
 
     /// Whether the replica was sealed or retired.
@@ -104,19 +105,30 @@ extension ReplicatedStore {
             let isNew = replicas.position(of: name) == nil
             guard let position = intern(name) else { throw .tooManyReplicas(name) }
             positions.append(position)
-            guard isNew else { continue }
+            guard isNew || position != 0 && standings[position].isRecalled else { continue }
             // Whether the replica was fully seen here and forgotten, rather than never seen.
-            var wasSeen = isOld
+            var wasSeen: Bool = isOld || !isNew
+            var counter: UInt64 = head.seen[index]
+            var time = HybridTime(raw: 0)
             switch standing {
-            case .retired(let time):
-                wasSeen = wasSeen || time <= horizon
-                markRetired(position, time)
-            case .sealed(let by, _, let time):
-                wasSeen = wasSeen || hasSeen(Dot(head.replicas[by.replica], by.counter))
-                if wasSeen { markRetired(position, time) }
-            case .live, .left, .free: if wasSeen { markRetired(position, HybridTime(raw: 0)) }
+            case .retired(let sealTime):
+                time = sealTime
+                wasSeen = wasSeen || !standing.isRecalled && time <= horizon
+            case .sealed(let by, let agreed, let sealTime):
+                time = sealTime
+                if hasSeen(Dot(head.replicas[by.replica], by.counter)) {
+                    wasSeen = true
+                } else if agreed < counter {
+                    // The seal was reopened, and the changes beyond it are new here.
+                    wasSeen = wasSeen || time <= horizon
+                    counter = agreed
+                }
+            case .live, .left, .free: break
             }
-            if wasSeen { seen[position] = head.seen[index] }
+            if wasSeen || standing.isRetired {
+                markRetired(position, isOld || !isNew ? HybridTime(raw: 0) : time)
+            }
+            if wasSeen { seen[position] = counter }
         }
         return positions
     }
@@ -128,16 +140,21 @@ extension ReplicatedStore {
             theirs[position] = head.seen[index]
         }
         // The sender has seen all changes of the replicas that it has forgotten.
+        for (row, index) in positions.enumerated()
+        where head.standings[row].isRecalled && standings[index].isRetired {
+            theirs[index] = max(theirs[index], seen[index])
+        }
         for (index, standing) in standings.enumerated() where !positions.contains(index) || index == 0 {
             switch standing {
-            case .sealed(let by, let counter, _): if covers(theirs, by) { theirs[index] = counter }
+            case .sealed(let by, _, _): if covers(theirs, by) { theirs[index] = seen[index] }
             case .retired(let time):
                 // Having seen a later seal doesn't prove that: two groups may have sealed independently.
                 if head.horizon >= time || head.hasForgotten(replicas.names[index]) {
                     theirs[index] = seen[index]
                 }
             case .live, .left:
-                if head.hasForgotten(replicas.names[index]) { theirs[index] = seen[index] }
+                // `reviewSeals` decides for the other replicas.
+                if index == 0, head.hasForgotten(replica) { theirs[index] = seen[index] }
             case .free: break
             }
         }
@@ -160,7 +177,8 @@ extension ReplicatedStore {
             }
         }
         for (index, position) in positions.enumerated() where head.standings[index].hasContext {
-            for (other, counter) in head.contexts[index].enumerated() where head.standings[other] != .free {
+            for (other, counter) in head.contexts[index].enumerated()
+            where head.standings[other] != .free && !head.standings[other].isRecalled {
                 raiseContext(of: position, positions[other], to: counter)
             }
         }
@@ -179,7 +197,7 @@ extension ReplicatedStore {
 
 extension StateImport.Head {
     /// Whether the sender knows a later epoch of the replica, and has seen all of this one.
-    fileprivate func hasForgotten(_ name: ReplicaID) -> Bool {
+    func hasForgotten(_ name: ReplicaID) -> Bool {
         forgotten.contains { $0.hash == name.hash && name.epoch <= $0.epoch }
     }
 }

@@ -16,6 +16,8 @@ package enum JoinError: Error, Equatable, Sendable {
     /// The replica was declared permanently gone, or may predate the removal of others whose changes are forgotten. None of its
     /// epochs is accepted.
     case gone(ReplicaID)
+    /// The delta's origin and this store disagree about the last change of a departed replica. A state transfer resolves that.
+    case disputedEnd(ReplicaID)
 }
 
 extension ReplicatedStore {
@@ -49,12 +51,13 @@ extension ReplicatedStore {
             statistics.refused += 1
             throw .clock(error, origin: delta.origin)
         }
-        guard isReady(delta, origin) else {
+        let isDue: Bool = isReady(delta, origin)
+        if isDue || !isRestoring, let departed = disputedEnd(in: delta) { throw .disputedEnd(departed) }
+        guard isDue else {
             guard early.insert(delta, bytes) else { throw .early(origin: delta.origin, from: delta.from) }
             statistics.waited += 1
             return []
         }
-        if let sealed = beyondItsEnd(delta) { throw .sealed(sealed) }
         var mutations: [Mutation] = []
         apply(delta, bytes, origin, &mutations)
         joinEarly(&mutations)
@@ -82,17 +85,6 @@ extension ReplicatedStore {
         }
     }
 
-    /// A replica that the delta says has ended, and of which more is seen here.
-    private func beyondItsEnd(_ delta: Delta) -> ReplicaID? {
-        for operation in delta.operations {
-            guard case .seal(let dot) = operation.action, let position = replicas.position(of: dot.replica),
-                !standings[position].isRetired, seen[position] > dot.counter
-            else { continue }
-            return dot.replica
-        }
-        return nil
-    }
-
     /// Whether all of the delta's dependencies are here.
     private func isReady(_ delta: Delta, _ origin: Int) -> Bool {
         guard delta.from <= seen[origin] + 1 || mutant == .ignoresDependencies else { return false }
@@ -114,7 +106,7 @@ extension ReplicatedStore {
             let (delta, bytes) = early.take(index)
             // The delta's origin may have been sealed while the delta waited for changes that no replica has any more.
             guard let origin = replicas.position(of: delta.origin), isOpen(origin), delta.to > seen[origin],
-                beyondItsEnd(delta) == nil
+                disputedEnd(in: delta) == nil
             else { continue }
             apply(delta, bytes, origin, &mutations)
         }

@@ -7,18 +7,25 @@ extension ReplicatedStore {
     ///
     /// - Returns: The mutations that bring the keyspace up to date.
     package mutating func merge(_ state: StateImport, at now: Now) throws(JoinError) -> [Mutation] {
-        try merge(state, nil, at: now)
+        try merge(state, nil, at: now).mutations
     }
 
     /// - Parameter held: the part of the peer's state that isn't in the import.
     mutating func merge(
         _ state: StateImport, _ held: HeldState?, at now: Now
-    ) throws(JoinError) -> [Mutation] {
+    ) throws(JoinError) -> (mutations: [Mutation], doubtful: [DoubtfulValues]) {
         guard let head = state.head, state.isComplete else { throw .malformed(.truncated(at: 0)) }
         do { try clock.observe(head.time, now.wall) } catch {
             throw .clock(error, origin: head.replicas[0])
         }
-        return try take(state, head, held)
+        let positions: [Int] = try intern(head)
+        var theirs: [UInt64] = counters(of: head, positions)
+        let review: SealReview = reviewSeals(of: head, positions, &theirs)
+        var mutations: [Mutation] = try take(state, head, held, positions, theirs, review)
+        finishReview(review, at: now)
+        let doubtful: [DoubtfulValues] = doubtfulValues(of: review.doubtful)
+        joinEarly(&mutations)
+        return (mutations, doubtful)
     }
 
     /// A store as it was, from a snapshot of itself or of an earlier epoch of it.
@@ -31,7 +38,8 @@ extension ReplicatedStore {
         guard let head = state.head, state.isComplete else { throw .malformed(.truncated(at: 0)) }
         clock.restore(head.time)
         isRestoring = true
-        _ = try take(state, head, nil)
+        let positions: [Int] = try intern(head)
+        _ = try take(state, head, nil, positions, counters(of: head, positions), SealReview())
         contexts[0] = seen
         birth = head.birth
     }
@@ -58,10 +66,9 @@ extension ReplicatedStore {
     }
 
     private mutating func take(
-        _ state: StateImport, _ head: StateImport.Head, _ held: HeldState?
+        _ state: StateImport, _ head: StateImport.Head, _ held: HeldState?, _ positions: [Int],
+        _ theirs: [UInt64], _ review: SealReview
     ) throws(JoinError) -> [Mutation] {
-        let positions = try intern(head)
-        let theirs = counters(of: head, positions)
         guard theirs[0] <= seen[0] || entries.isEmpty && seen[0] == 0 && isRestoring else {
             throw .impostor(replica)
         }
@@ -72,10 +79,10 @@ extension ReplicatedStore {
             mergeKey(key, contents.renamed { LocalDot(positions[$0.replica], $0.counter) }, merge, &mutations)
         }
         mergeOthers(Set(state.records.map(\.key)), held, merge, &mutations)
+        limitContexts(review)
         advance(to: theirs)
         takeStandings(head, positions)
         statistics.reconciliations += 1
-        joinEarly(&mutations)
         return mutations
     }
 

@@ -30,7 +30,8 @@ import Primitives
 enum ReplicaLifecycle: Hashable, Sendable {
     case live
     case left
-    /// Sealed by the change `by`, at `time`. `at` is the replica's last counter.
+    /// Sealed by the change `by`, at `time`. `at` is the replica's last counter, unless the seal was reopened
+    /// (ReplicatedStore+Reopen.swift).
     case sealed(by: LocalDot, at: UInt64, time: HybridTime)
     case retired(time: HybridTime)
     /// The index is unused.
@@ -70,11 +71,13 @@ extension ReplicatedStore {
         return isKnown
     }
 
-    /// Marks every epoch that has a known successor as left.
+    /// Marks every epoch that has a known successor as left, and those of removed replicas that became known after the removal.
     mutating func noteSuccessions() {
         for index in standings.indices.dropFirst() where isLive(index) {
             let name = replicas.names[index]
-            if replicas.names.contains(where: { name.isSucceeded(by: $0) }) { close(index) }
+            if removed.contains(name.hash) || replicas.names.contains(where: { name.isSucceeded(by: $0) }) {
+                close(index)
+            }
         }
     }
 
@@ -102,7 +105,8 @@ extension ReplicatedStore {
         var seals: [Seal] = []
         for (index, standing) in standings.enumerated() {
             guard case .sealed(let by, let counter, _) = standing else { continue }
-            seals.append(Seal(replica: replicas.names[index], counter: counter, by: replicas.dot(by)))
+            let last: UInt64 = max(counter, seen[index])
+            seals.append(Seal(replica: replicas.names[index], counter: last, by: replicas.dot(by)))
         }
         return seals.sorted { $0.replica < $1.replica }
     }
@@ -151,27 +155,6 @@ extension ReplicatedStore {
         case .sealed(let by, _, _): return by.replica != 0 || by.counter < counter
         case .retired: return true
         }
-    }
-
-    /// Whether either side has changes that the other side's seal excludes, because the sealer didn't know their holder yet.
-    func findsChangesBeyondSeal(comparedWith state: StateImport) -> Bool {
-        guard let head = state.head else { return false }
-        return head.replicas.enumerated().contains { index, name in
-            switch head.standings[index] {
-            case .sealed, .retired: !hasAll(of: name) && counter(of: name) > head.seen[index]
-            case .live, .left:
-                hasAll(of: name) && counter(of: name) > 0 && counter(of: name) < head.seen[index]
-            case .free: false
-            }
-        }
-    }
-
-    /// Writes a change that peers can get only by a state transfer, which also carries changes beyond a seal.
-    ///
-    /// - Returns: The delta for the durable log.
-    mutating func requireTransfer(at now: Now) -> Delta? {
-        defer { log.drop(of: 0, upTo: .max) }
-        return announce(at: now)
     }
 
     /// Applies a local or remote seal, in causal order.

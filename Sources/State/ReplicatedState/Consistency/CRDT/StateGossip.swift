@@ -31,6 +31,8 @@ package struct StateGossip: Sendable {
         case joined([UInt8])
         /// The whole state of the store is to be made durable: it was reconciled.
         case reconciled
+        /// A state transfer couldn't tell whether these values were deleted, and has kept them.
+        case kept(DoubtfulValues)
         case apply([Mutation])
         /// A peer knows more of our changes: see `acknowledgements`.
         case acknowledged
@@ -242,6 +244,7 @@ extension StateGossip {
         repair(index, of: replica, at: version, store, now.monotonic)
         effects.append(.acknowledged)
         pump(index, store, &effects)
+        if let departed = store.missedSeal(in: digest) { send(.truncated(departed), index, &effects) }
     }
 
     /// Whether another epoch of the replica still speaks here. A copy of its disk then runs beside it, and admitting that one
@@ -307,6 +310,7 @@ extension StateGossip {
             peers[index].note(delta.origin, delta.to)
             do throws(JoinError) { mutations += try store.join(delta, at: now) } catch {
                 effects.append(.refused(peers[index].id, .join(error)))
+                if case .disputedEnd = error { fetchState(index, store, now, &effects) }
                 // The following deltas depend on this one, and all are sent again.
                 break
             }

@@ -15,7 +15,7 @@ extension ReplicatedStore {
         for hash in removed.sorted() { out.fixed(hash) }
         out.unsigned(UInt64(standings.count))
         for (index, standing) in standings.enumerated() {
-            standing.encode(into: &out)
+            standing.encode(into: &out, seen: seen[index])
             if standing == .free { continue }
             replicas.names[index].encode(into: &out)
             out.unsigned(seen[index])
@@ -40,14 +40,16 @@ extension ReplicaLifecycle {
         }
     }
 
-    fileprivate func encode(into out: inout CompactWriter) {
+    fileprivate func encode(into out: inout CompactWriter, seen: UInt64) {
         switch self {
         case .free: out.byte(Code.free.rawValue)
         case .live: out.byte(Code.live.rawValue)
         case .left: out.byte(Code.left.rawValue)
         case .sealed(let by, let counter, let time):
             out.byte(Code.sealed.rawValue)
-            for number in [UInt64(by.replica), by.counter, counter, time.raw] { out.unsigned(number) }
+            // Readers refuse a counter of zero, which a reopened seal may have. No seal lies beyond the changes that are seen.
+            let end: UInt64 = counter == 0 ? seen + 1 : counter
+            for number in [UInt64(by.replica), by.counter, end, time.raw] { out.unsigned(number) }
         case .retired(let time):
             out.byte(Code.retired.rawValue)
             out.unsigned(time.raw)
@@ -109,6 +111,9 @@ extension StateImport.Head {
         let counter = standing == .free ? 0 : try reader.unsigned()
         guard counter <= LocalDot.counterMaximum else { throw .tooLarge(what: "counter", count: counter) }
         seen.append(counter)
+        if case .sealed(let by, counter + 1, let time) = standing {
+            standings[standings.count - 1] = .sealed(by: by, at: 0, time: time)
+        }
     }
 
     private func checkReplicas(at offset: Int) throws(CompactError) {

@@ -98,6 +98,7 @@ struct GossipRefusalTests {
             (.malformed(.tooLarge(what: "keys", count: 1_234)), "1234"),
             (.join(.malformed(.truncated(at: 83))), "83"), (.join(.early(origin: replica, from: 84)), "84"),
             (.join(.clock(.ahead(milliseconds: 3_600_000, bound: 60_000), origin: replica)), "3600000"),
+            (.join(.disputedEnd(replica)), "\(replica)"),
             (.join(.tooManyReplicas(replica)), "CRDT.FORGET"), (.join(.impostor(replica)), "\(replica)"),
             (.join(.sealed(replica)), "\(replica)"), (.join(.gone(replica)), "import --anew"),
             (.unknownPeer, "connected"),

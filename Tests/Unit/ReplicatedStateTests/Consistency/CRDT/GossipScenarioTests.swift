@@ -19,6 +19,8 @@ private struct GossipScenario {
     var newcomers: UInt64 = 0
     var departed: Set<UInt64> = []
     var failures: [String] = []
+    /// The replicas whose data had to be imported again.
+    var reimports: Int = 0
     /// The furthest that a clock was ahead.
     var latestOffset: Int64 = 0
     /// Replicas leave, and those that crash had everything on their disks; or none leaves, and disks may be old: a
@@ -51,12 +53,23 @@ private struct GossipScenario {
         // Clocks that were wrong are put right; none goes back behind what the others have believed.
         let latest = network.replicas.map { $0.now + latestOffset }.max() ?? 0
         for index in 0..<4 { network.replicas[index].wallOffset = latest - network.replicas[index].now }
-        for _ in 0..<60 where !isSettled { network.tick() }
+        settle(seconds: 60)
         repeatRemovals()
         network.refusals = []
-        for _ in 0..<20 where !isSettled { network.tick() }
+        settle(seconds: 20)
+        try reimportRefused()
         check()
         return network.replicas[0].store.stateHash()
+    }
+
+    private mutating func settle(seconds: Int) { for _ in 0..<seconds where !isSettled { tick() } }
+
+    /// A second goes by. Its messages are bounded, so that an endless exchange fails the seed rather than exhausting the memory.
+    private mutating func tick() {
+        guard failures.isEmpty else { return }
+        network.tick(deliverAll: false)
+        network.deliver(20_000)
+        if !network.messages.isEmpty { failures.append("the replicas exchange messages endlessly") }
     }
 
     /// A removal may not reach a replica that has no change of the removed one. An operator then has to repeat it there.
@@ -70,11 +83,28 @@ private struct GossipScenario {
         }
     }
 
-    /// Whether a replica is refused because it may predate a removal, while every write is still available for an export.
-    var needsReimport: Bool {
-        let stores = network.replicas.map { $0.store.entries[GossipScenario.all]?.contents.members }
-        return network.refusals.contains { if case .join(.gone) = $0 { true } else { false } }
-            && expected.allSatisfy { name in stores.contains { $0?[name] != nil } }
+    /// Follows the log's advice for each replica that is refused because it may predate a removal: stops it, and imports its data
+    /// again. All checks then apply, so a refused replica must have kept its data.
+    private mutating func reimportRefused() throws {
+        guard !isSettled else { return }
+        network.refusals = []
+        tick()
+        let refused: [Int] = (0..<4).filter {
+            network.refusals.contains(.join(.gone(network.replicas[$0].store.replica)))
+        }
+        for index in refused { network.parts[index] = 1 + index }
+        for index in refused {
+            let old: ModelReplica = network.replicas[index]
+            failures += old.keyspace.mistakes
+            departed.insert(old.store.replica.hash)
+            reimports += 1
+            network.parts[index] = 0
+            network.replace(index, try old.reimported(as: [UInt8](repeating: UInt8(reimports), count: 16)))
+            for _ in 0..<10 { tick() }
+        }
+        guard !refused.isEmpty else { return }
+        for hash in departed.sorted() { for index in 0..<4 { network.replicas[index].store.leave(hash) } }
+        settle(seconds: 60)
     }
 
     private var isSettled: Bool {
@@ -166,6 +196,20 @@ private struct GossipScenario {
     }
 }
 
+extension ModelReplica {
+    /// The replica that `mesh state import --anew` makes of this one, after its first start.
+    fileprivate func reimported(as name: [UInt8]) throws -> ModelReplica {
+        let group: StateGroup = try #require(StateGroup(name))
+        let contents = StateContents(showing: store.shown(), group: group, as: name, at: time, seed: 5)
+        var replica = ModelReplica(ReplicaID(naming: name, epoch: 2).hash, epoch: 2)
+        for record in contents.records where record.type == StateReplica.RecordType.delta {
+            replica.keyspace.apply(try replica.store.join(encoded: record.payload, at: time))
+        }
+        replica.store.restored()
+        return replica
+    }
+}
+
 @Suite("Replicas that crash, join and leave lose nothing and come to agree")
 struct GossipScenarioTests {
     private static let seeds: ClosedRange<UInt64> =
@@ -177,24 +221,40 @@ struct GossipScenarioTests {
         for seed in GossipScenarioTests.seeds {
             var scenario = try GossipScenario(seed: seed)
             _ = try scenario.run(steps: 400)
-            if scenario.needsReimport {
-                reimports += 1
-                continue
-            }
-            withKnownIssue("changes beyond the seal of a forgotten epoch; see docs/guides/redis-state.md") {
-                #expect(scenario.failures == [], "seed \(seed)")
-            } when: {
-                seed == 1_465
-            }
+            if scenario.reimports > 0 { reimports += 1 }
+            #expect(scenario.failures == [], "seed \(seed)")
         }
         #expect(reimports <= GossipScenarioTests.seeds.count / 300)
     }
 
-    @Test("changes beyond a seal reach all replicas, if the sealer didn't know their holder")
-    func changesBeyondSeal() throws {
-        var scenario = try GossipScenario(seed: 1_950)
+    @Test(
+        "changes beyond a seal reach all replicas, if the sealer didn't know their holder",
+        arguments: [1_465, 1_950])
+    func changesBeyondSeal(seed: UInt64) throws {
+        var scenario = try GossipScenario(seed: seed)
+        _ = try scenario.run(steps: 400)
+        #expect(scenario.failures == [] && scenario.reimports == 0)
+    }
+
+    @Test("a removed replica's epoch that becomes known after the removal is sealed too")
+    func lateEpoch() throws {
+        var scenario = try GossipScenario(seed: 3_150)
         _ = try scenario.run(steps: 400)
         #expect(scenario.failures == [])
+    }
+
+    @Test("a seal by a retired replica causes no endless series of state transfers")
+    func retiredSealer() throws {
+        var scenario = try GossipScenario(seed: 4_342)
+        _ = try scenario.run(steps: 400)
+        #expect(scenario.failures == [])
+    }
+
+    @Test("a refused replica keeps its data, and all agree after it is imported again")
+    func reimport() throws {
+        var scenario = try GossipScenario(seed: 120)
+        _ = try scenario.run(steps: 400)
+        #expect(scenario.failures == [] && scenario.reimports > 0)
     }
 
     @Test(

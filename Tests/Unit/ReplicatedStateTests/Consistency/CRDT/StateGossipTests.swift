@@ -17,6 +17,7 @@ struct ModelNetwork {
     /// Directed routes that lose every message: see `way`.
     var deaf: Set<Int> = []
     var refusals: [GossipRefusal] = []
+    var doubtful: [DoubtfulValues] = []
     var byteCount = 0
     var messageCount = 0
     var largest = 0
@@ -55,6 +56,7 @@ struct ModelNetwork {
                 if lost > 0, numbers.below(10) == 0 { messages.append((index, to, bytes)) }
             case .apply(let mutations): if keepsKeyspaces { replicas[index].keyspace.apply(mutations) }
             case .refused(_, let refusal): refusals.append(refusal)
+            case .kept(let values): doubtful.append(values)
             case .joined, .reconciled, .acknowledged, .refusedBy: break
             }
         }
