@@ -1,5 +1,7 @@
 import ArgumentParser
+import Identity
 import Testing
+import Workloads
 
 @testable import HostSupport
 @testable import Inspection
@@ -112,10 +114,20 @@ import Testing
     @Test("a silent sidecar is named, and the others' flows are shown")
     func broken() throws {
         let mesh = FakeMesh()
-        mesh.start("default/web", status: "no JSON")
-        let answer = try mesh.answer("flows")
+        let flow: String = FlowsTests.record("open", id: FlowsTests.id, time: "2026-01-01T00:00:00.000Z")
+        mesh.start("default/web", ["/flows": .init(200, #"{"flows":[\#(flow)]}"#)])
+        let healthy: CommandOutput = try mesh.answer("flows")
+        try #require(healthy.exitCode == 0 && healthy.text.contains("web:8080/tcp"), "\(healthy)")
+
+        // A silent sidecar can't tell its name, so the name comes from the config in its directory.
+        mesh.start("default/cache", instance: "aaaaaaaaaaaaaaaa", status: "no JSON")
+        let configuration = WorkloadConfiguration(workload: try WorkloadName(argument: "default/cache"))
+        try mesh.write(
+            bytes: configuration.encoded(), to: "instances/aaaaaaaaaaaaaaaa/" + MeshPaths.configurationName)
+        let answer: CommandOutput = try mesh.answer("flows")
         #expect(answer.exitCode == 1)
-        #expect(answer.warning.contains("is not responding"))
+        #expect(answer.warning == "mesh: default/cache (aaaaaaaa) is not responding; see mesh status\n")
+        #expect(answer.text == healthy.text)
     }
 }
 

@@ -28,7 +28,7 @@ import Testing
         "what isn't one is refused with the form that is",
         arguments: [
             "", "db", "5432", "db:", ":5432", ":db:5432", "db:0", "db:70000", "0:db:5432", "70000:db:5432",
-            "x:db:5432", "db:5432:15432", "db:5432/udp", "example.com:80", "192.0.2.1:80", "1:2:3:db:5432",
+            "x:db:5432", "db:5432:15432", "example.com:80", "192.0.2.1:80", "1:2:3:db:5432",
             "*:1:db:5432", "::1:80:db:5432", "80/udp:db:5432",
         ])
     func wrong(text: String) throws {
@@ -36,6 +36,21 @@ import Testing
             try ForwardedPort(parsing: text, namespace: "default")
         }
         #expect(failure?.exitCode == 64)
+        #expect(failure?.what == "\"\(text)\" does not specify a valid port to forward")
+        let forms: [String] = (failure?.fix ?? "").matches(of: /[0-9a-z.:]+:[0-9]+/).map { String($0.output) }
+        #expect(forms == ["db:5432", "15432:db:5432", "127.0.0.1:15432:db:5432"])
+        for form in forms {
+            #expect(try ForwardedPort(parsing: form, namespace: "default").calleePort == 5432)
+        }
+    }
+
+    @Test("a UDP port is refused with the protocol that can be forwarded")
+    func datagrams() {
+        let failure: CommandError? = #expect(throws: CommandError.self) {
+            try ForwardedPort(parsing: "db:5432/udp", namespace: "default")
+        }
+        #expect(failure?.exitCode == 64)
+        #expect(failure?.what == "db:5432/udp is UDP" && failure?.fix == "only TCP ports can be forwarded")
     }
 
     @Test("without a port of its own it gets the first free one; a taken one is refused with what to do")

@@ -32,6 +32,7 @@ import Testing
     func grammar() throws {
         for (text, condition) in [
             ("db", Need.Condition.started), ("db:healthy", .healthy),
+            ("db:started", .started), ("db:completed", .completed), ("db:service_started", .started),
             ("default/db:service_healthy", .healthy),
             ("db:service_completed_successfully", .completed),
         ] {
@@ -40,13 +41,35 @@ import Testing
             #expect(try Need(need.item) == need)
             #expect(try ConfigurationGrammar.need(need.spelling, namespace: "other") == need)
         }
-        for text in ["db:ready", "a/b/c", "", ":healthy"] {
+        for (text, what, fix) in [
+            (
+                "db:ready", #"unknown dependency condition "ready""#,
+                "write db:started, :healthy or :completed"
+            ),
+            (
+                "shop/cache:service_ready", #"unknown dependency condition "service_ready""#,
+                "write cache:started, :healthy or :completed"
+            ),
+            ("a/b/c", #""a/b/c" is not a valid workload name"#, "write NAME or NAMESPACE/NAME"),
+        ] {
+            #expect(throws: ConfigurationError(what, fix: fix)) {
+                try ConfigurationGrammar.need(text, namespace: "default")
+            }
+        }
+        for text in ["", ":healthy"] {
             #expect(throws: ConfigurationError.self, "\(text)") {
                 try ConfigurationGrammar.need(text, namespace: "default")
             }
         }
         #expect(try ConfigurationGrammar.restart("no") == .never)
         #expect(try ConfigurationGrammar.restart("unless-stopped") == .always)
-        #expect(throws: ConfigurationError.self) { try ConfigurationGrammar.restart("on-failure:5") }
+        for (text, fix) in [
+            ("on-failure:5", "write on-failure; it retries indefinitely with growing delays"),
+            ("sometimes", "write always, on-failure or no"),
+        ] {
+            #expect(throws: ConfigurationError("unknown restart policy \(text)", fix: fix)) {
+                try ConfigurationGrammar.restart(text)
+            }
+        }
     }
 }

@@ -262,11 +262,8 @@ struct SurvivalTests {
                 "client", calls: ["web:8080"], environment: bare, command: Curl.page("http://web.mesh:8080/"))
             #expect(page.line == "the page of web", "\(page)")
             let state = mesh.directory + "/home" + "/.local/state/mesh"
-            // Another thread writes the records, so they may follow the page.
-            try await eventually("the records below the home") {
-                FileManager.default.fileExists(atPath: state + "/records/default/web")
-            }
             _ = try await web.end()
+            #expect(FileManager.default.fileExists(atPath: state + "/records/default/web"))
             try await mesh.host("mesh", "node", "stop", environment: bare)
         }
     }

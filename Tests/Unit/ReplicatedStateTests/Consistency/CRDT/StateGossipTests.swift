@@ -237,23 +237,54 @@ struct StateGossipTests {
         #expect(network.isConverged)
     }
 
-    @Test("no bytes of a peer do harm")
-    func fuzz() {
+    /// A damaged message that still decodes is a write like any other, so the replicas may then differ. Each must stay sound.
+    @Test("no bytes of a peer do harm", arguments: [false, true])
+    func fuzz(includesDecodable: Bool) throws {
         var network = ModelNetwork(2)
         network.deliver()
         var numbers = SeededNumbers(state: 9)
         var commands = RandomCommands(numbers: SeededNumbers(state: 3), subject: .everything)
-        for _ in 0..<400 {
-            let mutations = commands.next(network.replicas[0].keyspace)
-            if network.replicas[0].run(mutations) != nil { network.handle(0, .committed) }
-            let messages = network.messages
+        var (malformed, decodable): (Int, Int) = (0, 0)
+        for step in 0..<400 {
+            network.write(step % 2, commands.next(network.replicas[step % 2].keyspace))
+            if step % 20 == 0 { network.tick(deliverAll: false) }
+            let messages: [(from: Int, to: Int, bytes: [UInt8])] = network.messages
             network.messages = []
-            for message in messages {
-                let mutated = numbers.mutated(message.bytes)
-                network.handle(message.to, .message(from: ModelNetwork.id(message.from), mutated))
+            for (from, to, bytes) in messages {
+                let mutated: [UInt8] = numbers.mutated(bytes)
+                if (try? GossipMessage(encoded: mutated)) == nil {
+                    malformed += 1
+                    expectRefusal(of: mutated, from: from, to: to, &network)
+                } else if includesDecodable, mutated != bytes {
+                    decodable += 1
+                    network.handle(to, .message(from: ModelNetwork.id(from), mutated))
+                }
+                // The original follows, so that later damage meets a state that has grown.
+                network.handle(to, .message(from: ModelNetwork.id(from), bytes))
             }
         }
-        #expect(!network.refusals.isEmpty)
+        #expect(malformed > 100 && (decodable > 100 || !includesDecodable), "\(malformed), \(decodable)")
+        for _ in 0..<6 { network.tick() }
+        #expect(network.isConverged || includesDecodable)
+        for index in network.replicas.indices {
+            network.write(index, .setString("after", "v"))
+            let keyspace: ModelKeyspace = network.replicas[index].keyspace
+            #expect(keyspace.mistakes == [] && keyspace.values["after"] == .string("v"))
+            // A restart rebuilds the keyspace from the stored state.
+            try network.restart(index)
+            #expect(network.replicas[index].keyspace == keyspace)
+        }
+    }
+
+    private func expectRefusal(of bytes: [UInt8], from: Int, to: Int, _ network: inout ModelNetwork) {
+        let before: ModelReplica = network.replicas[to]
+        let sent: Int = network.messages.count
+        network.refusals = []
+        network.handle(to, .message(from: ModelNetwork.id(from), bytes))
+        if case .malformed? = network.refusals.first {} else { Issue.record("not refused: \(bytes)") }
+        let after: ModelReplica = network.replicas[to]
+        #expect(after.store.version == before.store.version && after.keyspace == before.keyspace)
+        #expect(network.messages.count == sent)
     }
 
     @Test("a delta has one encoding, and is what it was after it")
