@@ -25,7 +25,8 @@ struct Join: Command {
             With a guest token, this command joins as a guest, and may be repeated. It starts nothing: the \
             guest is connected while a launch runs. mesh-launch runs it by itself if MESH_JOIN_FILE is set.
 
-            Exit codes: 0 joined; 1 failed and nothing was changed, or joined but not connected yet.
+            Exit codes: 0 joined; 1 failed and nothing was changed, or joined but not yet connected, or \
+            not yet the manager that the token makes it.
             """)
 
     @Argument(
@@ -53,6 +54,9 @@ struct Join: Command {
     @Option(help: .private) var workload: String?
 
     @OptionGroup var options: ReportOptions
+
+    /// How long a new manager waits for its keys, and again for its admission.
+    private static let managerSeconds: Int = 15
 
     func validate() throws {
         guard file == nil || words.isEmpty else { throw ValidationError("give either a token or --file") }
@@ -137,17 +141,20 @@ struct Join: Command {
         let node = try RunningNode(options.directories.value)
         let isLinked = try node.isLinked(within: 10)
         let isReachable = isLinked ? try node.isReachable(within: 4) : nil
-        let operates = isLinked && grant.issuer.names.contains(.everything) && Join.hasKeys(paths, within: 4)
+        let mayOperate: Bool = isLinked && grant.issuer.names.contains(.everything)
+        // An inviter that has promised the role will sign the keys. Any other may never do so.
+        let seconds: Int = isInvited ? Join.managerSeconds : 4
+        let operates: Bool = mayOperate && Join.hasKeys(paths, within: seconds)
         let manages =
             operates && isInvited
-            && DomainManagers.wait(paths, seconds: 4) { roster in
+            && DomainManagers.wait(paths, seconds: seconds) { roster in
                 roster.managers.contains { $0.hostKeyID == key.publicKey.keyID }
             }
         let outcome = JoinReport(
             grant: grant, inviter: inviter, address: call.address, port: listening.port,
             former: current?.bundle,
             aside: aside, states: kept, isLinked: isLinked, isReachable: isReachable, operates: operates,
-            manages: manages, unit: NodeUnit(paths))
+            manages: manages, unit: NodeUnit(paths), lacksRole: mayOperate && isInvited && !manages)
         return options.json ? outcome.json : outcome.text
     }
 
@@ -252,6 +259,21 @@ private struct JoinReport {
     let manages: Bool
     let unit: NodeUnit
     var isRenewal = false
+    /// The token makes this host a manager, and the inviter hasn't admitted it in time.
+    var lacksRole: Bool = false
+
+    /// Empty if the join is complete.
+    private var warning: String {
+        guard isLinked else {
+            return
+                "mesh: no connection with \(inviter) yet; see mesh node status, and node.log in the state directory\n"
+        }
+        guard lacksRole else { return "" }
+        return "mesh: this host has joined, but \(inviter) hasn't made it a manager yet; "
+            + "keep \(inviter) running until mesh hosts lists this host as a manager\n"
+    }
+
+    private var exitCode: Int32 { warning.isEmpty ? 0 : 1 }
 
     private var host: String {
         guard case .host(let name)? = grant.issuer.subject else { return "?" }
@@ -296,13 +318,8 @@ private struct JoinReport {
                 "other hosts connect to port \(port)/tcp of this host: open it in any firewall")
         }
         if let advice = unit.enable() { lines.append(advice) }
-        let warning =
-            isLinked
-            ? ""
-            : "mesh: no connection with \(inviter) yet; see mesh node status, and node.log in the state directory\n"
         return CommandOutput(
-            text: lines.map { Table.visible($0) + "\n" }.joined(), exitCode: isLinked ? 0 : 1,
-            warning: warning)
+            text: lines.map { Table.visible($0) + "\n" }.joined(), exitCode: exitCode, warning: warning)
     }
 
     var json: CommandOutput {
@@ -316,6 +333,6 @@ private struct JoinReport {
             "reachable": isReachable.map { .bool($0) } ?? .null, "operates": .bool(operates),
             "manager": .bool(manages), "renewed": .bool(isRenewal),
         ])
-        return CommandOutput(text: "\(facts)\n", exitCode: isLinked ? 0 : 1)
+        return CommandOutput(text: "\(facts)\n", exitCode: exitCode)
     }
 }

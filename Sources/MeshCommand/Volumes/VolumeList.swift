@@ -15,8 +15,9 @@ struct VolumeList: Command {
         commandName: "list",
         abstract: "List volumes, the workloads that use them, and the age of their copies.",
         discussion: """
-            In a domain, includes volumes on other hosts. A name with @ is a volume that was set aside when \
-            its service moved to another host or was removed. Exit codes: always 0.
+            In a domain, includes volumes on other hosts, as those last reported them. \
+            A name with @ is a volume that was set aside when its service moved to another host or was \
+            removed. Exit codes: always 0.
             """)
 
     @OptionGroup var options: ReportOptions

@@ -15,7 +15,9 @@ struct VolumeRemove: Command {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
-        try VolumeRemoval(of: names, options.directories.value).answer(json: options.json)
+        let removal: VolumeRemoval = try VolumeRemoval(of: names, options.directories.value)
+        try removal.waitUntilReported()
+        return removal.answer(json: options.json)
     }
 }
 

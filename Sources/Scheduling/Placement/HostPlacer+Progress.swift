@@ -97,6 +97,19 @@ extension HostPlacer {
         return remainingInstances(of: spec).filter { $0.claim.version == spec.version }
     }
 
+    /// The instances on living hosts that the order no longer asks for, and that haven't exited: those of an earlier version, those
+    /// beyond the count, and those on a host that is no longer eligible.
+    package func retiringInstances(of name: WorkloadName) -> [PlacedInstance] {
+        // Hosts of different releases run different port relays for the same order.
+        guard specs[name] != nil, !IdentityPattern.meshOwn.matches(name) else { return [] }
+        let wanted: Set<PlacedInstance> = Set(newestInstances(of: name))
+        return livingHosts.flatMap { host -> [PlacedInstance] in
+            host.assignments.filter { $0.key.workload == name && !$0.value.isOver }.map {
+                PlacedInstance(slot: $0.key, host: host.host, claim: $0.value)
+            }
+        }.filter { !wanted.contains($0) }
+    }
+
     /// Whether an instance has shown that the newest version works.
     package func hasProved(_ name: WorkloadName) -> Bool {
         guard let spec = specs[name] else { return false }

@@ -1,22 +1,11 @@
 """Rollouts lose no request of a kept-alive connection, although the program dies at once on its stop signal."""
 
 import os
-import subprocess
-import time
 
 from clients import BOTH, Figures, clients, failures, is_unbroken, journal, replicas, summary
 from domain import config
 
 ROLLOUTS = int(os.environ.get("MESH_TEST_ROLLOUTS", "20"))
-
-
-def await_exit(command):
-    """`mesh apply` can return while a predecessor on another host still serves the callers there."""
-    deadline = time.monotonic() + 30
-    while subprocess.run(["pgrep", "-f", " ".join(command)], capture_output=True, check=False).returncode == 0:
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"{command} is still running")
-        time.sleep(0.1)
 
 
 def roll(domain, name, hosts, count, rollouts, protocols=BOTH, **keys):
@@ -34,9 +23,6 @@ def roll(domain, name, hosts, count, rollouts, protocols=BOTH, **keys):
             client.begin(request)
         for number in range(rollouts):
             domain.apply(config(name, **version(number + 1)))
-            if count < len(hosts):
-                await_exit(version(number)["command"])
-                time.sleep(0.5)
         return [(method, client, first[client] + client.stop()) for method, client, _ in loads]
 
 

@@ -21,7 +21,8 @@ package enum HostMessage: Equatable {
     case unchanged(VolumeRecord, digest: [UInt8])
     /// To a home: renew the copies, or that on one host alone. `isLast`: the service has stopped, and moves there.
     /// `wantsNotices`: any number of `notice` may precede the answer.
-    case renew(volume: String, to: String, isLast: Bool, wantsNotices: Bool = false)
+    /// `workloads`: the group's members by the caller's orders, which the home may have yet to receive; empty for any.
+    case renew(volume: String, to: String, isLast: Bool, wantsNotices: Bool = false, workloads: [String] = [])
     /// To a future home: get what the service needs besides its data.
     case prepare(volume: String)
     /// To a future home: the copy of this moment, or a later one, becomes the volume. `isLoss`: the home is lost.
@@ -86,9 +87,9 @@ package enum HostMessage: Equatable {
             case .offer(let record, let digest, let processor):
                 [.unsigned(1), record.item, .bytes(digest), .text(processor)]
             case .unchanged(let record, let digest): [.unsigned(134), record.item, .bytes(digest)]
-            case .renew(let volume, let host, let isLast, let wantsNotices):
+            case .renew(let volume, let host, let isLast, let wantsNotices, let workloads):
                 [.unsigned(2), .text(volume), .text(host), .bool(isLast)]
-                    + (wantsNotices ? [CBOR.bool(true)] : [])
+                    + HostMessage.renewalOptions(wantsNotices: wantsNotices, workloads: workloads)
             case .prepare(let volume): [.unsigned(3), .text(volume)]
             case .adopt(let volume, let time, let isLoss):
                 [.unsigned(4), .text(volume), .unsigned(time), .bool(isLoss)]
@@ -128,6 +129,11 @@ package enum HostMessage: Equatable {
         return CBOR.array(parts).encoded()
     }
 
+    private static func renewalOptions(wantsNotices: Bool, workloads: [String]) -> [CBOR] {
+        guard workloads.isEmpty else { return [.bool(wantsNotices), .texts(workloads)] }
+        return wantsNotices ? [.bool(true)] : []
+    }
+
     /// Later versions may add parts at the end.
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         let (kind, fields) = try CBORFields.message(bytes)
@@ -138,7 +144,7 @@ package enum HostMessage: Equatable {
         case 2:
             self = try .renew(
                 volume: fields.text(0), to: fields.text(1), isLast: fields.bool(2),
-                wantsNotices: fields.isTrue(3))
+                wantsNotices: fields.isTrue(3), workloads: fields[4] == nil ? [] : fields.texts(4))
         case 3: self = try .prepare(volume: fields.text(0))
         case 4: self = try .adopt(volume: fields.text(0), time: fields.unsigned(1), isLoss: fields.isTrue(2))
         case 80: self = try .hold(volume: fields.text(0), orders: fields.array(1).compactMap(\.asBytes))

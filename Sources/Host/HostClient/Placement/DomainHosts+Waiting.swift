@@ -22,6 +22,8 @@ extension DomainHosts {
     /// The time that a home has to examine a volume again, and to report the result.
     private static let examinationMilliseconds = 5_000
 
+    /// Waits until the ordered instances run, and those that they replace have exited.
+    ///
     /// - Parameters:
     ///   - version: that of the order which was sent; nil for the one that holds now.
     ///   - isChange: one instance has to show that the new version works.
@@ -34,14 +36,19 @@ extension DomainHosts {
         let begin = MonotonicTime.awakeMilliseconds()
         var version = version
         var isTold = false
+        var retirement: RetirementWait?
         return try runner.wait(recheck: RunnerClient.clockRecheck) { () throws(CommandError) -> Outcome? in
             let view = try view()
             version = version ?? view.specs[name]?.version
             guard view.specs[name]?.version == version else { return try replaced(name, version) }
             let progress = view.progress(of: name, in: scope, isChange: isChange, awaitsHealth: awaitsHealth)
-            if progress.state == .done { return .runs(progress.running) }
+            if progress.state == .done {
+                return try outcome(of: name, running: progress.running, view, &retirement, deadline: deadline)
+            }
             if awaitsOnlyLaunch, let found = try launched(name, view), found.count >= progress.wanted {
-                return .runs(found)
+                // A predecessor stays until its successor is healthy, which such a command doesn't wait for.
+                guard found.allSatisfy({ $0.claim.standing == .ready }) else { return .runs(found) }
+                return try outcome(of: name, running: found, view, &retirement, deadline: deadline)
             }
             if let deadline, MonotonicTime.awakeMilliseconds() >= deadline {
                 return .failed(

@@ -45,6 +45,17 @@ extension VolumeGroup {
 }
 
 extension DomainHosts {
+    /// A host reports its volumes within a second or two.
+    private static let reportMilliseconds: Int = 5_000
+
+    /// Waits briefly until the status of each living host shows a change of its volumes that is already on its disk.
+    package func waitForStatuses(where isCurrent: (HostStatus) -> Bool) throws(CommandError) {
+        let deadline: Int = MonotonicTime.awakeMilliseconds() + DomainHosts.reportMilliseconds
+        try runner.wait(deadline: deadline) { () throws(CommandError) in
+            try all().filter(\.isAlive).map(\.hostStatus).allSatisfy(isCurrent)
+        }
+    }
+
     package func volumeView() throws(CommandError) -> VolumeView {
         let list: PlacedList = try placed()
         let known: [String: KnownHost] = KnownHosts.saved(runner.paths)

@@ -4,14 +4,9 @@ import AgentLogic
 import HostClient
 import HostSupport
 import Placement
-import Primitives
-import SystemIO
 import Volumes
 
 extension DomainHosts {
-    /// A host reports its volumes within a second or two.
-    private static let reportMilliseconds: Int = 5_000
-
     /// - Returns: a line for each change.
     func discard(_ data: DataDiscard, on host: String) throws(CommandError) -> [String] {
         try CommandError.at(host) {
@@ -25,11 +20,6 @@ extension DomainHosts {
 
     /// The next `up` chooses homes by the hosts' statuses, which mustn't list the former volumes.
     func waitUntilUnlisted(_ volumes: [String]) throws(CommandError) {
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + DomainHosts.reportMilliseconds
-        try runner.wait(deadline: deadline) { () throws(CommandError) in
-            try all().filter(\.isAlive).map(\.hostStatus).allSatisfy {
-                $0.volumes.isDisjoint(with: volumes) && $0.details.copies(of: volumes).isEmpty
-            }
-        }
+        try waitForStatuses { $0.volumes.isDisjoint(with: volumes) && $0.details.copies(of: volumes).isEmpty }
     }
 }

@@ -46,18 +46,25 @@ extension Placing {
         let specs: [WorkloadSpec] = orders.values.compactMap(\.order.spec)
         for spec in specs {
             facts.obstacles[spec.workload] = obstacle(to: spec)
-            let names: [ImageName] = spec.imageNames
-            let missing: [ImageName] = names.filter { spec.storedImage($0, paths) == nil }
-            let isForeign = { (name: ImageName) in
-                spec.imageOrigins[name.full]?.hasOtherImage(for: ImageProcessor.own) == true
-            }
-            if missing.contains(where: isForeign) {
-                facts.details.needsRegistry.insert(spec.workload)
-            } else if !names.isEmpty, missing.isEmpty {
-                facts.details.imagesOf.insert(spec.workload)
-            }
+            refreshImages(of: spec)
         }
         facts.details.filesOf = namespacesWithFiles(specs)
+    }
+
+    /// Notes in the status whether this host has the spec's images.
+    func refreshImages(of spec: WorkloadSpec) {
+        facts.details.imagesOf.remove(spec.workload)
+        facts.details.needsRegistry.remove(spec.workload)
+        let names: [ImageName] = spec.imageNames
+        let missing: [ImageName] = names.filter { spec.storedImage($0, paths) == nil }
+        let isForeign = { (name: ImageName) in
+            spec.imageOrigins[name.full]?.hasOtherImage(for: ImageProcessor.own) == true
+        }
+        if missing.contains(where: isForeign) {
+            facts.details.needsRegistry.insert(spec.workload)
+        } else if !names.isEmpty, missing.isEmpty {
+            facts.details.imagesOf.insert(spec.workload)
+        }
     }
 
     func refreshVolumeWriters(of name: WorkloadName, _ supervisor: InstanceSupervisor) {

@@ -242,6 +242,8 @@ extension Placing {
             placed.ignoresDuty = scope == .host && IdentityPattern.meshOwn.matches(spec.workload)
             placer.take(placed, isNew: isNew)
             facts.obstacles[spec.workload] = scope == .domain ? obstacle(to: spec) : nil
+            // Until the next periodic check, a forecast would take this host's images for missing.
+            if scope == .domain { refreshImages(of: spec) }
             // The workload's volumes may have just been moved here.
             if !spec.volumes.isEmpty { store?.nextCheckAt = MonotonicTime.current() }
             changed.insert(spec.workload)

@@ -48,9 +48,9 @@ package final class RequestRouter {
         switch request {
         case .offer(let record, let digest, let processor): try volumes.take(record, digest, processor)
         case .unchanged(let record, let digest): return try volumes.confirm(record, digest) ? .done : .more
-        case .renew(let volume, let host, let isLast, let wantsNotices):
+        case .renew(let volume, let host, let isLast, let wantsNotices, let workloads):
             return try TransferProgress.report(to: link, if: wantsNotices) {
-                try volumes.renew(volumes.operated(volume, isHome: true), host, isLast)
+                try volumes.renew(volumes.operated(volume, isHome: true, workloads: workloads), host, isLast)
             }
         case .prepare(let volume): try volumes.prepare(volumes.operated(volume))
         case .adopt(let volume, let time, let isLoss):

@@ -60,9 +60,14 @@ final class VolumeRequests {
         return try found ?? hosts.group(withVolume: volume)
     }
 
-    /// - Parameter isHome: whether the request is meant for the volume's home.
-    func operated(_ volume: String, isHome: Bool = false) throws -> VolumeGroup {
-        let group: VolumeGroup = try group(withVolume: volume) { !isHome || $0.home == own.host }
+    /// - Parameters:
+    ///   - isHome: whether the request is meant for the volume's home.
+    ///   - workloads: the members that the caller expects the group to have; empty for any.
+    func operated(_ volume: String, isHome: Bool = false, workloads: [String] = []) throws -> VolumeGroup {
+        func hasMembers(_ group: VolumeGroup) -> Bool { workloads.isEmpty || group.workloads == workloads }
+        let group: VolumeGroup = try group(withVolume: volume) {
+            (!isHome || $0.home == own.host) && hasMembers($0)
+        }
         guard link.peer.mayOperate(group.workloads) || link.peer.host == own.host else {
             throw CommandError(
                 "\(link.peer.host) has no operator key for \(group.title)",
@@ -72,6 +77,11 @@ final class VolumeRequests {
             throw CommandError(
                 "the hosts disagree on where the data is: "
                     + "that host expects \(group.title) on \(group.home)", fix: "try again")
+        }
+        guard hasMembers(group) else {
+            throw CommandError(
+                "the hosts disagree on which services move with \(volume): "
+                    + "that host expects \(group.workloads.joined(separator: ", "))", fix: "try again")
         }
         return group
     }

@@ -12,6 +12,9 @@ package struct VolumeRemoval {
     package private(set) var outcomes: [(volume: ManagedVolume, text: String)] = []
     /// A line for each copy that another host keeps.
     package private(set) var warning: String = ""
+    private var removedVolumes: [String] = []
+    /// The volumes whose copies are removed, by the host that had them.
+    private var removedCopies: [String: [String]] = [:]
     private let directories: MeshDirectories
     private var paths: MeshPaths { directories.paths }
 
@@ -37,6 +40,8 @@ package struct VolumeRemoval {
                     fix: "find the program with mesh status, and stop it first")
             }
         }
+        removedVolumes = volumes.map(\.title)
+        if let own = ImageHost.ownName(paths) { removedCopies[own] = copied }
         for name in copied {
             for record in records.copies(of: [name]) {
                 try HeldCopy(of: record.volumes, paths).remove(record)
@@ -47,8 +52,18 @@ package struct VolumeRemoval {
             let target: String? = volume.isUsersDirectory ? volume.linkTarget : nil
             try VolumeRemoval.removeTrees([volume.directory], of: volume.title)
             records.forget(volume.title)
-            warning += try removeCopies(of: volume.title)
+            let left: String = try removeCopies(of: volume.title)
+            warning += left
             outcomes.append((volume, target.map { "is removed, and \($0) stays as it is" } ?? "is removed"))
+        }
+    }
+
+    /// Waits until the hosts' statuses no longer list the removed data, because the next command chooses homes by them.
+    package func waitUntilReported() throws(CommandError) {
+        guard let hosts = DomainHosts.ofVolumes(paths), let own = ImageHost.ownName(paths) else { return }
+        try hosts.waitForStatuses { status in
+            status.details.copies(of: removedCopies[status.host] ?? []).isEmpty
+                && (status.host != own || status.volumes.isDisjoint(with: removedVolumes))
         }
     }
 
@@ -65,7 +80,7 @@ package struct VolumeRemoval {
     /// Removes the copies that came from this host: a former home's volume has nothing to do with its successor's copies.
     ///
     /// - Returns: a line for each one that stays.
-    private func removeCopies(of volume: String) throws -> String {
+    private mutating func removeCopies(of volume: String) throws -> String {
         guard let hosts = DomainHosts.ofVolumes(paths), let own = ImageHost.ownName(paths) else { return "" }
         let group = try hosts.groups().first { $0.volumes.contains(volume) }
         guard group?.home ?? own == own else { return "" }
@@ -74,7 +89,10 @@ package struct VolumeRemoval {
         for host in try hosts.all()
         where host.hostStatus.details.copies(of: [volume]).contains(where: { $0.source == own }) {
             let name = host.hostStatus.host
-            if host.isAlive, (try? HostLink(to: name, paths).ask(.drop(volume: volume))) != nil { continue }
+            if host.isAlive, (try? HostLink(to: name, paths).ask(.drop(volume: volume))) != nil {
+                removedCopies[name, default: []].append(volume)
+                continue
+            }
             left +=
                 Table.visible("mesh: \(name) keeps its copy; remove it there: mesh volume remove \(volume)")
                 + "\n"

@@ -95,7 +95,9 @@ package struct GroupMove {
 
     private func send(by source: HostLink, isLast: Bool) throws -> UInt64 {
         do {
-            let answer = try source.renew(group.volumes[0], to: host, isLast: isLast)
+            // By the last pass the home has followed the group's stop, so its orders are current.
+            let answer = try source.renew(
+                group.volumes[0], to: host, isLast: isLast, workloads: isLast ? [] : group.workloads)
             guard case .renewed(_, let time, _) = answer else { throw HostMessage.unexpected }
             return time
         } catch {

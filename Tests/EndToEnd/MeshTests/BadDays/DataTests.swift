@@ -156,6 +156,7 @@ struct DataTests: DataSuite {
             try await eventually("the volumes to be free") {
                 try await b.mesh("volume", "remove", "bank/data", "bank/notes").isSuccess
             }
+            #expect(try await volumes(b).allSatisfy { $0["volume"].text?.contains("@") == true })
             // a lists b's volumes until b's next status arrives.
             try await eventually("only the volumes that were set aside to be left") {
                 try await volumes(a).allSatisfy { $0["volume"].text?.contains("@") == true }

@@ -96,7 +96,6 @@ struct ManagerTests {
             #expect(try await a.does(["hosts", "promote", "b"]) == "b is a manager\n")
             try await eventually("b to know it") { try await b.managers().contains("b") }
             try await d.does(["join", "--host", "d", try await b.invite("--managers")])
-            try await eventually("d to be a manager") { try await d.managers().contains("d") }
             for host in [a, b] { await host.stopHard() }
 
             try c.meet("listen: [\"[::]:7400\"]\nseeds: [\"10.79.0.4:7400\"]\n")
@@ -176,7 +175,6 @@ struct ManagerTests {
             let b = hosts[1]
             try await b.does(["join", "--host", "b", try await a.invite("--managers")])
             let first = try await a.ownName()
-            try await eventually("b to be a manager") { try await b.managers().contains("b") }
             try await a.cutOff()
             for (host, other) in [(a, "b"), (b, first)] {
                 #expect(try await host.does(["hosts", "remove", other]).contains("mesh join --leave"))

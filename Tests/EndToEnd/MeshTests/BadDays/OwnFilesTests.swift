@@ -23,11 +23,7 @@ struct OwnFilesTests {
             try await site.apply("services:\n  app: {\(DataHosts.idle)}", on: a)
             try await site.type(a, "hosts", "uncordon", "a")
             try await site.inside("app", write, from: a)
-            // Each host reports its images every ten seconds. If b is first, the forecast advises a pull until a follows.
-            let line = try await awaited("a to report the image", within: DataHosts.slow) { () -> JSON? in
-                let found: JSON? = try await site.forecast(losing: b, on: a)["p/app"]
-                return found?["text"].text?.contains("if a registry has") == false ? found : nil
-            }
+            let line = try #require(try await site.forecast(losing: b, on: a)["p/app"])
             #expect(
                 line["state"].text == "note" && line["fix"].text?.hasSuffix(":/var/lib/app") == true,
                 "\(line)")

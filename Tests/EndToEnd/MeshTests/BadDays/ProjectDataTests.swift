@@ -171,13 +171,6 @@ struct ProjectDataTests {
             let launches = try await home.launchers().filter { $0.key.hasPrefix("p/") }
             try await site.apply(Self.project(settings, web: "independent: true"), on: a)
             #expect(try await home.launchers().filter { $0.key.hasPrefix("p/") } == launches)
-            // An apply that restarts nothing doesn't wait for other hosts, and a move needs both ends to agree on the group.
-            for host in [home, holder] {
-                try await eventually("\(host.name) to separate the services", within: DataHosts.slow) {
-                    let found: JSON? = try await site.forecast(losing: home, on: host)["p/web"]
-                    return found?["text"].text?.contains("independent: true") == false
-                }
-            }
             try await site.type(a, "volume", "move", "p/files", holder.name)
             #expect(try await site.home(of: "db", a).name == home.name)
 
@@ -244,10 +237,6 @@ struct ProjectDataTests {
             }
             _ = try await sql("create table rows as select 1", from: a)
             let (home, holder) = (try await site.home(of: "db", a), try await site.copy("db", from: a))
-            try await eventually("a copy without a warning", within: DataHosts.slow) {
-                let copied = try await site.outcome(a, ["volume", "copy", "p/rows"])
-                return copied.isSuccess
-            }
             let lock = try await home.lockStore("own-")
             _ = try await sql(
                 "insert into rows values (2); create table marker as select $$later-write$$", from: a)

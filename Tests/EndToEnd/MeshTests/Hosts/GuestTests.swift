@@ -88,9 +88,8 @@ struct GuestTests {
     func otherManagers() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             try await hosts[1].does(["join", "--host", "b", try await hosts[0].invite("--managers")])
-            try await eventually("the other manager to be named") {
-                try await hosts[0].mesh("invite", "--cancel").error.hasSuffix("there too: b\n")
-            }
+            let cancelled: Outcome = try await hosts[0].mesh("invite", "--cancel")
+            #expect(cancelled.error.hasSuffix("there too: b\n"), "\(cancelled)")
         }
     }
 

@@ -153,6 +153,34 @@ struct OneControllerTests {
         }
     }
 
+    @Test("mesh apply returns once the predecessor on the other host has exited, or that host is cut off")
+    func predecessor() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            try await hosts[1].type("join", "--host", "b", try await hosts[0].invite("--managers"))
+            let log: String = try NetworkShare.directory() + "/runs"
+            func runs() throws -> String { try String(contentsOfFile: log, encoding: .utf8) }
+            func file(_ version: Int, stopSeconds: Int, on host: Host) throws -> String {
+                let stop: String =
+                    "echo stop \(version) >>\(log); sleep \(stopSeconds); echo exit \(version) >>\(log); exit"
+                return try host.config(
+                    "web", "command: [sh, -c, \"trap '\(stop)' TERM; sleep infinity & wait\"]")
+            }
+            try await hosts[0].type("apply", try file(1, stopSeconds: 1, on: hosts[0]))
+            let moved: String = try await hosts[0].type("apply", try file(2, stopSeconds: 300, on: hosts[0]))
+            #expect(try runs() == "stop 1\nexit 1\n")
+
+            let isOnB: Bool = moved.contains("runs on b\n")
+            let (holder, other): (Host, Host) = isOnB ? (hosts[1], hosts[0]) : (hosts[0], hosts[1])
+            let apply = try other.start(
+                ["mesh", "apply", try file(3, stopSeconds: 0, on: other)], as: "apply")
+            try await eventually("the predecessor's stop signal") { try runs().hasSuffix("stop 2\n") }
+            try await holder.cutOff()
+            let outcome: Outcome = try await apply.outcome()
+            #expect(outcome.isSuccess && outcome.error.contains("may still run on"), "\(outcome)")
+            await holder.stopHard()
+        }
+    }
+
     @Test("a host that is shut down ends its work once another one runs it, and takes work again afterwards")
     func shutdown() async throws {
         try await LocalNetwork.with("a", "b") { hosts in

@@ -121,13 +121,21 @@ struct SentProjectTests {
             }
             // Root can give a directory away. An ordinary user's own number stands for the service's user.
             let user = try await shell.type(
-                "mkdir -m 777 open; mkdir own; touch own/file; [ $(id -u) != 0 ] || chown -R 1000:1000 own; stat -c %u own"
+                "mkdir -m 777 open; mkdir -m 750 own; touch own/file own/tool; chmod 640 own/file; chmod 711 own/tool; "
+                    + "[ $(id -u) != 0 ] || chown -R 1000:1000 own; stat -c %u own"
             )
             try shell.write(
                 "services: {web: {\(Self.idle), user: '\(user)', volumes: ['./open:/open', './own:/own']}}")
+            let laptop: String = try shell.laptop()
+            let seen: String = try await shell.type(
+                laptop
+                    + "mesh up -d >&2; mesh exec web busybox stat -c '%n %a %u' /open /own /own/file /own/tool"
+            )
+            let opener: String = try await shell.type("stat -c %u open")
+            #expect(
+                seen == "/open 777 \(opener)\n/own 750 \(user)\n/own/file 640 \(user)\n/own/tool 711 \(user)")
             try await shell.type(
-                try shell.laptop()
-                    + "mesh up -d; mesh exec web sh -ec 'echo >/open/new; echo >/own/new; echo >>/own/file'")
+                laptop + "mesh exec web sh -ec 'echo >/open/new; echo >/own/new; echo >>/own/file'")
         }
     }
 

@@ -43,8 +43,11 @@ package struct TransferProgress {
 
 extension HostLink {
     /// Asks a home for `HostMessage.renew`, and shows its progress as notices.
-    package func renew(_ volume: String, to host: String, isLast: Bool) throws -> HostMessage {
-        var answer = try ask(.renew(volume: volume, to: host, isLast: isLast, wantsNotices: true))
+    package func renew(_ volume: String, to host: String, isLast: Bool, workloads: [String] = []) throws
+        -> HostMessage
+    {
+        var answer = try ask(
+            .renew(volume: volume, to: host, isLast: isLast, wantsNotices: true, workloads: workloads))
         while case .notice(let text) = answer {
             for line in text.split(separator: "\n") { Notices.send(Table.visible(String(line)) + "\n") }
             answer = try self.answer()

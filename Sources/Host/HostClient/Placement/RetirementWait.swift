@@ -1,0 +1,92 @@
+// The last part of a rollout: the wanted instances run, and the instances that they replace have yet to exit.
+
+import HostSupport
+import Identity
+import Orders
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+/// Decides how long a command waits for a workload's replaced instances. Time is an argument.
+struct RetirementWait {
+    enum Step: Equatable {
+        /// No living host has a replaced instance. These hosts have stopped answering before they reported its exit.
+        case done(silentHosts: [String])
+        case wait
+        /// The wait continues, and has become long enough to be reported.
+        case report(hosts: [String])
+        case timedOut(hosts: [String])
+    }
+
+    /// Covers the successor's trial, the hand-over and the statuses, which come on top of the stop timeout.
+    static let marginMilliseconds: Int = 30_000
+
+    private let begin: Int
+    private let deadline: Int
+    private var awaitedHosts: Set<String> = []
+    private var isReported: Bool = false
+
+    /// - Parameter limit: the command's own deadline, in milliseconds like `now`.
+    init(stopTimeout: MonotonicTime.Duration, limit: Int?, at now: Int) {
+        begin = now
+        deadline = min(
+            now + Int(clamping: stopTimeout.milliseconds) + RetirementWait.marginMilliseconds, limit ?? .max)
+    }
+
+    /// - Parameters:
+    ///   - hosts: the living hosts that still have a replaced instance.
+    ///   - silentHosts: the hosts that don't answer.
+    mutating func next(hosts: [String], silentHosts: [String], at now: Int) -> Step {
+        guard !hosts.isEmpty else { return .done(silentHosts: silentHosts.filter(awaitedHosts.contains)) }
+        awaitedHosts.formUnion(hosts)
+        guard now < deadline else { return .timedOut(hosts: hosts) }
+        guard !isReported, now - begin > DomainHosts.silentMilliseconds else { return .wait }
+        isReported = true
+        return .report(hosts: hosts)
+    }
+}
+
+extension DomainHosts {
+    /// - Parameter running: the instances that the order asks for.
+    /// - Returns: nil while a replaced instance may still serve callers.
+    func outcome(
+        of name: WorkloadName, running: [PlacedInstance], _ view: HostPlacer, _ wait: inout RetirementWait?,
+        deadline: Int?
+    ) throws(CommandError) -> Outcome? {
+        let hosts: [String] = view.retiringInstances(of: name).hosts
+        guard wait != nil || !hosts.isEmpty else { return .runs(running) }
+        let now: Int = MonotonicTime.awakeMilliseconds()
+        if wait == nil {
+            wait = RetirementWait(stopTimeout: try longestStopTimeout(of: name), limit: deadline, at: now)
+        }
+        func location(_ hosts: [String]) -> String {
+            scope == .host ? "" : " on " + Table.visible(hosts.joined(separator: ", "))
+        }
+        switch wait?.next(hosts: hosts, silentHosts: try silentHosts(running: name), at: now) {
+        case .done(let silentHosts)?:
+            for host in silentHosts {
+                Notices.send(
+                    "warning: a replaced instance of \(name) may still run\(location([host])), which doesn't "
+                        + "answer; it stops once that host is reachable\n")
+            }
+            return .runs(running)
+        case .report(let hosts)?:
+            Notices.send("mesh: \(name) waits for a replaced instance to stop\(location(hosts))\n")
+            return nil
+        case .timedOut(let hosts)?:
+            return .failed(
+                "runs, but a replaced instance has not stopped\(location(hosts))", fix: "see mesh ps --wide")
+        case .wait?, nil: return nil
+        }
+    }
+
+    /// A replaced instance stops by the timeout of its own spec, unless the order gives another.
+    private func longestStopTimeout(of name: WorkloadName) throws(CommandError) -> MonotonicTime.Duration {
+        let orders: [PlacementOrder?] = [
+            try acceptedOrder(.order(name)), try acceptedOrder(.formerOrder(name)),
+        ]
+        let timeouts: [MonotonicTime.Duration?] = orders.flatMap { [$0?.stopTimeout, $0?.spec?.stopTimeout] }
+        return timeouts.compactMap { $0 }.max() ?? .seconds(0)
+    }
+}
