@@ -16,7 +16,7 @@ package struct VolumeJob: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
         /// The lease has lapsed: the host with the newest data adopts its copy, and an order names it.
         case takeOver(by: String)
-        /// The order names an earlier epoch than the data of this host has, or than voters have promised.
+        /// The order names an earlier epoch than the data of this host has, or than voters have promised, or it has `RivalHomes`.
         case repair(home: String)
         /// These members get other keys of `ProjectGroups`.
         case regroup([WorkloadName: String])
@@ -127,18 +127,20 @@ package struct VolumeController {
         let shared: [WorkloadSpec] = groups.filter { !$0.home.isEmpty }.flatMap(\.members).map(\.spec)
         let keys: [WorkloadName: String] =
             local.operated.isEmpty ? [:] : ProjectGroups(among: view?.hosts ?? []).keys(of: shared)
+        let rivals: RivalHomes? = view.map { RivalHomes(among: groups, $0) }
         for group in groups {
             let isHome: Bool = group.home.isEmpty || group.home == view?.list.host
             let isHeld: Bool = group.volumes.contains { local.lineages[$0]?.hold != nil }
             if isHome, !isHeld, let revision = local.dueBackups[group.volumes] {
                 jobs.append(VolumeJob(.backUp(revision: revision), group))
             }
-            guard let view, !group.home.isEmpty else { continue }
+            guard let view, let rivals, !group.home.isEmpty else { continue }
             if group.takesOver, view.status(of: group.home) != nil, !view.isAlive(group.home) {
                 isTakeoverPending = true
             }
             if group.members.allSatisfy({ local.operated.contains($0.spec.workload) }),
                 let kind = VolumeController.homeChange(of: group, among: groups, view)
+                    ?? rivals.nextHome(of: group).map({ .repair(home: $0) })
                     ?? VolumeController.regrouping(of: group, by: keys, view)
             {
                 let job = VolumeJob(kind, group)
@@ -152,6 +154,7 @@ package struct VolumeController {
                 dueSince[job] = since
                 if now - since < VolumeController.firstStartDuration { continue }
             }
+            guard isHome || !rivals.isUndecided(group) else { continue }
             let kinds: [VolumeJob.Kind] =
                 isHome
                 ? VolumeController.jobs(atHomeOf: group, view, local, isHeld: isHeld)

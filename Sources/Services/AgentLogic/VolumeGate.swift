@@ -57,6 +57,7 @@ package struct VolumeGate {
         if let epoch, let point = record.lineage?.point {
             let wanted: UInt64 = max(epoch, record.chosenOver.map { $0 + 1 } ?? 0)
             if point.epoch < wanted { record.lineage?.advance(toEpoch: wanted, nonce: nonce) }
+            if record.chosenOver != nil { record.wasChosen = true }
             record.chosenOver = nil
         }
         return record
@@ -103,7 +104,8 @@ package struct VolumeGate {
         guard let own = record.lineage else { return nil }
         for other in others {
             guard let lineage = other.lineage, !own.descends(from: lineage),
-                record.chosenOver.map({ lineage.point.epoch > $0 }) ?? true
+                record.chosenOver.map({ lineage.point.epoch > $0 }) ?? true,
+                !(other.isOfOtherHome && hasWon(record, against: lineage))
             else { continue }
             if lineage.id == own.id {
                 if !lineage.point.isLower(than: own.point) { return .init(.behind, host: other.host) }
@@ -115,6 +117,16 @@ package struct VolumeGate {
             }
         }
         return nil
+    }
+
+    /// Whether both sides of a partition have chosen a home for one epoch, and the order names this one. See `RivalHomes`.
+    private func hasWon(_ record: LineageRecord, against other: Lineage) -> Bool {
+        guard let epoch, let own = record.lineage, !other.descends(from: own) else { return false }
+        // An adopted copy that hasn't been in use is only an older state of the other home's data.
+        if let over = record.chosenOver {
+            return own.id != other.id && [epoch, over + 1].allSatisfy { $0 == other.point.epoch }
+        }
+        return record.wasChosen && own.point.epoch == other.point.epoch && own.point.epoch <= epoch
     }
 
     /// Takes the directory as the volume, whatever it holds. Its new id makes every holder set its copy aside.

@@ -47,11 +47,14 @@ package struct VolumeGroup {
     /// See `ProjectGroups`.
     var key: String? { members.map(\.spec.placement.data.group).first { !$0.isEmpty } }
 
-    package static func all(of members: [Member]) -> [VolumeGroup] {
-        joining(members) { spec in
-            let key: String = spec.placement.data.group
-            return spec.volumes + (key.isEmpty ? [] : ["\(spec.workload.namespace) \(key)"])
-        }
+    /// The volumes and keys that join its members.
+    var ties: Set<String> { Set(members.flatMap { VolumeGroup.ties(of: $0.spec) }) }
+
+    package static func all(of members: [Member]) -> [VolumeGroup] { joining(members, by: ties(of:)) }
+
+    private static func ties(of spec: WorkloadSpec) -> [String] {
+        let key: String = spec.placement.data.group
+        return spec.volumes + (key.isEmpty ? [] : ["\(spec.workload.namespace) \(key)"])
     }
 
     package static func parts(of members: [Member]) -> [VolumeGroup] { joining(members, by: \.volumes) }

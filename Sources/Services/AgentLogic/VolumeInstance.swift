@@ -10,6 +10,8 @@ package struct VolumeInstance: Hashable, Sendable {
     package let copy: VolumeRecord?
     /// Whether the directory was adopted or restored, and hasn't been in use since.
     package let isChosen: Bool
+    /// Whether another host has written it, as the volume's home.
+    let isOfOtherHome: Bool
 
     package var isCopy: Bool { copy != nil }
     var isFilledCopy: Bool { (copy?.bytes ?? 0) > 0 }
@@ -25,7 +27,9 @@ package struct VolumeInstance: Hashable, Sendable {
     {
         let copies: [VolumeInstance] = hosts.flatMap { status in
             status.details.copies(of: [volume]).map {
-                VolumeInstance(host: status.host, lineage: $0.lineages[volume], copy: $0, isChosen: false)
+                VolumeInstance(
+                    host: status.host, lineage: $0.lineages[volume], copy: $0, isChosen: false,
+                    isOfOtherHome: $0.source != own)
             }
         }
         let directories: [VolumeInstance] = hosts.compactMap { status in
@@ -36,7 +40,8 @@ package struct VolumeInstance: Hashable, Sendable {
                 record.map({ $0.isMade && ($0.hold?.reason != .missing || hasDisk) }) ?? hasDisk
             else { return nil }
             return VolumeInstance(
-                host: status.host, lineage: record?.lineage, copy: nil, isChosen: record?.chosenOver != nil)
+                host: status.host, lineage: record?.lineage, copy: nil, isChosen: record?.chosenOver != nil,
+                isOfOtherHome: record?.chosenOver == nil)
         }
         func rank(_ instance: VolumeInstance) -> (UInt64, UInt64, String) {
             (instance.copy?.epoch ?? 0, instance.copy?.time ?? 0, instance.host)

@@ -28,6 +28,8 @@ extension Samples {
             $0.hold = .init(.behind, host: "b")
         }
         try add("lineage-record", records, item: \.item, read: LineageRecord.init)
+        let chosen = with(LineageRecord()) { $0.wasChosen = true }
+        try add("chosen-lineage-record", [chosen], item: \.item, read: LineageRecord.init)
         let copy = with(VolumeRecord(volumes: ["shop/data"], epoch: 1)) {
             $0.source = "a"
             $0.lineages = ["shop/data": lineage]

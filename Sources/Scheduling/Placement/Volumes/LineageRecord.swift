@@ -46,6 +46,8 @@ package struct LineageRecord: Hashable, Sendable {
     package var location = ""
     /// Set from an adoption, a restore or an accept until the volume is in use: it replaces all instances up to this epoch.
     package var chosenOver: UInt64?
+    /// Whether the data in use came from an adoption, a restore or an accept, and wasn't created here by an apply.
+    package var wasChosen: Bool = false
     package var hold: Hold?
     /// The mount points inside the directory, each with a leading slash.
     package var disks: [String] = []
@@ -61,6 +63,7 @@ package struct LineageRecord: Hashable, Sendable {
             .text(location), chosenOver.map { .unsigned($0) } ?? .null,
             hold.map { .texts([$0.reason.rawValue, $0.host]) } ?? .null,
         ]
+        if wasChosen { return .array(fields + [.texts(disks), .bool(true)]) }
         return .array(fields + (disks.isEmpty ? [] : [.texts(disks)]))
     }
 
@@ -74,6 +77,7 @@ package struct LineageRecord: Hashable, Sendable {
         location = try fields.text(5)
         chosenOver = try? fields.unsigned(6, below: 1 << 62)
         if fields.has(8) { disks = try fields.texts(8) }
+        wasChosen = fields.isTrue(9)
         guard let pair = try? CBORFields(array: fields[7]) else { return }
         hold = try Hold(Hold.Reason(rawValue: pair.text(0)) ?? .unreadable, host: pair.text(1))
     }

@@ -1,5 +1,5 @@
 // Writes the orders that the `VolumeController` decides on: a new home for a service whose lease has lapsed, the way back to
-// the newest data after a stale order, and the keys of `ProjectGroups`.
+// the newest data after a stale order, the winner of `RivalHomes`, and the keys of `ProjectGroups`.
 
 import AgentLogic
 import HostClient
@@ -55,6 +55,8 @@ package enum HomeChange {
         }
         guard let group = try hosts.groups().first(where: job.isFor) else { return nil }
         try group.rehome(on: home, hosts)
-        return "\(group.title) continues with its newest data, on \(home)"
+        return home == group.home
+            ? "\(group.title) stays on \(home), and any other home host sets its data aside"
+            : "\(group.title) continues with its newest data, on \(home)"
     }
 }

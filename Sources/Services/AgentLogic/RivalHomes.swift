@@ -1,0 +1,166 @@
+// Decides which home remains after both sides of a partition have given a group one.
+//
+// Theory of operation
+//
+//   A restore, a move, a takeover and `drain --off` all continue above the highest epoch that their host knows, so two of them can
+//   choose the same one. Neither host then counts as a former home. The winner gets orders of a later epoch, after which the
+//   other host sets its volumes aside as any former home does, in every release.
+//
+//   The later order wins. Each service has its own, so they may name different hosts; a host that has all the volumes then gets
+//   all the services. A lease that one of the hosts has held goes before both rules.
+
+import Placement
+import Workloads
+
+package struct RivalHomes {
+    private let view: VolumeView
+    /// The groups that share a volume or a project's key with a group on another host, each with all that it is tied to.
+    private var divided: [[String]: [VolumeGroup]] = [:]
+
+    package init(among groups: [VolumeGroup], _ view: VolumeView) {
+        self.view = view
+        var tied: [String: [VolumeGroup]] = [:]
+        for group in groups where !group.home.isEmpty {
+            for tie in group.ties { tied[tie, default: []].append(group) }
+        }
+        for sharing in tied.values where sharing.contains(where: { $0.home != sharing[0].home }) {
+            guard divided[sharing[0].workloads] == nil else { continue }
+            var (whole, rest): ([VolumeGroup], [VolumeGroup]) = ([], sharing)
+            while let group = rest.popLast() {
+                guard !whole.contains(where: { $0.workloads == group.workloads }) else { continue }
+                whole.append(group)
+                rest += group.ties.flatMap { tied[$0] ?? [] }
+            }
+            for group in whole { divided[group.workloads] = whole }
+        }
+    }
+
+    /// The host that the group's next orders are to name; nil if it needs none.
+    package func nextHome(of group: VolumeGroup) -> String? {
+        guard let whole = divided[group.workloads] else {
+            guard areLeasesSound(of: [group]) else { return nil }
+            return hasRival(group) ? group.home : firstOfLaterHomes(of: group)
+        }
+        guard areLeasesSound(of: whole), let winner = winner(of: whole), winner != group.home else {
+            return nil
+        }
+        return winner
+    }
+
+    /// Whether the group's services are about to be joined by others, so that every host still needs all its volumes.
+    package func isUndecided(_ group: VolumeGroup) -> Bool { divided[group.workloads].flatMap(winner) != nil }
+
+    private func areLeasesSound(of groups: [VolumeGroup]) -> Bool {
+        groups.flatMap(\.members).allSatisfy {
+            view.list.lease(of: $0.spec.workload, view.hosts)?.verdict ?? .sound == .sound
+        }
+    }
+
+    /// The statuses of the hosts that respond, and that were invited to run the group.
+    private func hosts(for group: VolumeGroup) -> [HostStatus] {
+        view.hosts.filter { $0.isAlive && group.members.map(\.spec.workload).allSatisfy($0.mayRun) }
+            .map(\.hostStatus).sorted { $0.host < $1.host }
+    }
+
+    // MARK: The orders name one host
+
+    /// Whether the home has the volumes in the orders' epoch, and another host has used one of them in that epoch too.
+    private func hasRival(_ group: VolumeGroup) -> Bool {
+        // All first homes have epoch 0, and no restore or move has chosen them.
+        guard group.epoch > 0 else { return false }
+        let (hosts, volumes): ([HostStatus], [String]) = (hosts(for: group), group.dataVolumes)
+        let contested: [String] = volumes.filter { volume in
+            hosts.contains { other in
+                guard other.host != group.home, let epoch = other.usedEpoch(of: volume) else { return false }
+                return epoch == group.epoch || epoch > group.epoch && isLeaseHeld(of: group)
+            }
+        }
+        guard !contested.isEmpty, let home = hosts.first(where: { $0.host == group.home }) else {
+            return false
+        }
+        return contested.allSatisfy { home.usedEpoch(of: $0) == group.epoch } && !home.waits(for: volumes)
+    }
+
+    private func isLeaseHeld(of group: VolumeGroup) -> Bool {
+        group.members.contains { view.list.lease(of: $0.spec.workload, view.hosts)?.isHeld == true }
+    }
+
+    /// A stale order may have replaced those of both rivals.
+    private func firstOfLaterHomes(of group: VolumeGroup) -> String? {
+        let volumes: [String] = group.dataVolumes
+        guard !group.takesOver, let first = volumes.first,
+            let latest = view.hosts.compactMap({ $0.hostStatus.usedEpoch(of: first) }).max(),
+            latest > group.epoch
+        else { return nil }
+        let rivals: [HostStatus] = hosts(for: group).filter { host in
+            volumes.allSatisfy { host.usedEpoch(of: $0) == latest }
+        }
+        guard rivals.count > 1 else { return nil }
+        let able: [String] = rivals.filter { !$0.waits(for: volumes) && group.fits($0) }.map(\.host)
+        return able.contains(group.home) ? group.home : able.first
+    }
+
+    // MARK: The orders name several hosts
+
+    private func winner(of groups: [VolumeGroup]) -> String? {
+        let whole = VolumeGroup(members: groups.flatMap(\.members))
+        guard whole.epoch > 0, whole.fixedMount == nil, groups.allSatisfy({ view.isAlive($0.home) }) else {
+            return nil
+        }
+        let homes: [HostStatus] = groups.compactMap { view.status(of: $0.home) }
+        let volumes: [String] = whole.dataVolumes.filter { volume in
+            homes.contains { $0.details.lineages?[volume] != nil }
+        }
+        let latest: [HostStatus] = groups.filter { $0.epoch == whole.epoch }.compactMap {
+            view.status(of: $0.home)
+        }
+        // An apply can create a second volume of one name. Its data was never meant to replace the first one's.
+        let shared: [String] = volumes.filter { volume in
+            Set(groups.filter { $0.volumes.contains(volume) }.map(\.home)).count > 1
+        }
+        guard !volumes.isEmpty, latest.allSatisfy({ host in shared.allSatisfy(host.hasChosen) }) else {
+            return nil
+        }
+        func isComplete(_ host: HostStatus) -> Bool {
+            !host.waits(for: volumes) && volumes.allSatisfy { host.nextEpoch(of: $0) ?? 0 >= whole.epoch }
+        }
+        let able: [HostStatus] = hosts(for: whole).filter { host in
+            latest.contains { $0.host == host.host } && whole.fits(host) && isComplete(host)
+        }
+        if let used = able.first(where: { host in volumes.allSatisfy { host.usedEpoch(of: $0) != nil } }) {
+            return used.host
+        }
+        // Parts that have left a lost home separately aren't rivals, although one may have adopted an older copy of the other.
+        return latest.allSatisfy(isComplete) ? able.first?.host : nil
+    }
+}
+
+extension HostStatus {
+    private func directory(of volume: String) -> LineageRecord? {
+        volumes.contains(volume) ? details.lineages?[volume] : nil
+    }
+
+    /// The epoch in which the host has last been the volume's home; nil if its directory hasn't been in use.
+    fileprivate func usedEpoch(of volume: String) -> UInt64? {
+        guard let record = directory(of: volume), record.chosenOver == nil, let point = record.lineage?.point
+        else {
+            return nil
+        }
+        return details.record(of: volume)?.epoch ?? point.epoch
+    }
+
+    /// The lowest epoch in which a program would write to the host's directory.
+    fileprivate func nextEpoch(of volume: String) -> UInt64? {
+        directory(of: volume).flatMap { record in
+            record.chosenOver.map { $0 + 1 } ?? record.lineage?.point.epoch
+        }
+    }
+
+    fileprivate func hasChosen(_ volume: String) -> Bool {
+        directory(of: volume).map { $0.chosenOver != nil || $0.wasChosen } == true
+    }
+
+    fileprivate func waits(for volumes: [String]) -> Bool {
+        volumes.contains { details.lineages?[$0]?.hold != nil }
+    }
+}
