@@ -68,6 +68,12 @@ struct DomainLedger {
     var pendingAtImage: [Int: [Int]] = [:]
     /// The volumes that wait, each as `HOST VOLUME`.
     var held: Set<String> = []
+    /// Each host that has become a home, or has got other data as the home, with the epoch that began there.
+    var claims: [(host: DomainMachine, epoch: UInt64)] = []
+    /// The epochs of claims that were made without knowledge of each other. Either home's writes may be set aside.
+    var contestedEpochs: Set<UInt64> = []
+    /// Is called with the host that is about to take the orders for another home.
+    var beforeHomeChange: ((DomainMachine) -> Void)?
 
     mutating func noteAmnesia(of host: Int, among count: Int) {
         unheard[host] = Set(0..<count).subtracting([host])

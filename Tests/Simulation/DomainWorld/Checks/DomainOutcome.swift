@@ -4,7 +4,7 @@ struct DomainOutcome {
     enum Invariant: CaseIterable {
         /// No two hosts write to a volume at once.
         case oneWriter
-        /// No apply gives a volume a second home.
+        /// No apply gives a volume a second home, and of two homes from both sides of a partition only one remains.
         case oneHome
         /// Neither mesh nor a loss of power destroys the last instance of an acknowledged write.
         case keepsWrites
@@ -46,6 +46,8 @@ struct DomainOutcome {
         case twoWritersAfterOff
         /// Two hosts write, while a host whose whole state was set back or lost has yet to hear the others.
         case twoWritersAfterAmnesia
+        /// Each side of a partition gives a volume a home.
+        case rivalHomes
         /// A copy that 0.2.0 has stored is replaced by data that lacks its writes.
         case lossWithoutLineage
         /// A service lacks a copy until a person removes one of a later epoch, as its holder advises.

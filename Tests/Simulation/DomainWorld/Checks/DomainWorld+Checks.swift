@@ -1,6 +1,7 @@
 // The invariants of a DomainWorld, each checked at the moment that could break it.
 
 import AgentLogic
+import Applications
 import Identity
 import Orders
 import Placement
@@ -25,6 +26,11 @@ extension DomainWorld {
             guard writers.count > 1 else { continue }
             if hosts.contains(where: { $0.isUp && ledger.declaredOff.contains($0.name) }) {
                 outcome.counts[.twoWritersAfterOff] = 1
+            } else if hosts.contains(where: { writers.contains($0.name) && isRival($0, for: volume) }),
+                !scenario.workloads[0].spec.placement.data.takesOver || !ledger.declaredOff.isEmpty
+            {
+                // Only a lease could keep the second home from starting, and a host that is declared off has no vote.
+                continue
             } else if !ledger.unheard.isEmpty {
                 outcome.counts[.twoWritersAfterAmnesia] = 1
             } else {
@@ -96,6 +102,12 @@ extension DomainWorld {
             }
             for instance in instances {
                 guard let newer = ledger.newerWrite(in: instance, than: own, of: volume) else { continue }
+                if ledger.contestedEpochs.contains(ledger.writes[newer].epoch),
+                    let epoch = lineageRecord(of: volume, on: host)?.lineage?.point.epoch,
+                    ledger.contestedEpochs.contains(where: { $0 <= epoch })
+                {
+                    continue
+                }
                 fail(
                     .startsOnNewest,
                     "\(host.name) starts on \(volume) without write \(newer) of \(other.name)")
@@ -148,6 +160,8 @@ extension DomainWorld {
                 spec.placement.data.epoch > former.data.epoch, let target = self.host(spec.placement.home)
             else { continue }
             count(DomainOutcome.Event(origin.kind))
+            ledger.beforeHomeChange.take()?(host)
+            noteClaim(of: target, in: spec.placement.data.epoch, by: host)
             if origin.kind == .move, let source = self.host(former.home) {
                 checkMove(of: spec.volumes, from: source, to: target, since: origin.time)
             }
@@ -193,6 +207,9 @@ extension DomainWorld {
         }
         guard let over = record.chosenOver, process.origin.choosesData, process.origin.kind != .takeover
         else { return }
+        if scenario.names.contains(where: { host.order(of: $0)?.spec?.placement.home == host.name }) {
+            noteClaim(of: host, in: over + 1, by: host)
+        }
         // Only an accepted directory exists before its record.
         if host.directory(of: volume) != nil || !record.isMade { ledger.mayDifferInTime = true }
         decide(for: volume, on: host, over: over + 1, by: process.origin.choosesNewestCopy ? host : nil)

@@ -13,6 +13,7 @@ struct DomainStep: CustomStringConvertible {
         case bootAhead, crash, killRunner
         case move, drain, drainOff, uncordon, stop, restart, remove, apply, accept, restore
         case removeHost, backUp, restoreBackup, restoreProject, edit, label, cordon
+        case rivals, rivalsAlone
 
         /// A quarter of the seeds have these.
         fileprivate static let returns: [Kind] = [.bootAhead, .removeHost, .removeHost]
@@ -21,7 +22,7 @@ struct DomainStep: CustomStringConvertible {
 
         /// Some seeds get these in addition to their random steps.
         fileprivate static let additions: [Kind] = [
-            .crash, .killRunner, .restoreProject, .edit, .label, .cordon,
+            .crash, .killRunner, .restoreProject, .edit, .label, .cordon, .rivals, .rivalsAlone,
         ]
 
         var isCommand: Bool { Kind.allCases.drop { $0 != .move }.contains(self) }
@@ -156,6 +157,12 @@ struct DomainScenario: CustomStringConvertible {
         }
         for index in steps.indices where seed % 5 == 3 && steps[index].kind.isCommand {
             steps[index].interruption = pick([nil, 1, 2, 3, 4, 5, 7])
+        }
+        // Two homes need data on both sides of a partition.
+        if data.backup != nil && seed % 4 == 2 || data.isProtected && seed % 11 == 6 {
+            let isAlone: Bool = !hasBind && pick([true, false])
+            steps.insert(
+                step(isAlone ? .rivalsAlone : .rivals, on: [.home]), at: isAlone ? 0 : pick(Array(0..<12)))
         }
     }
 

@@ -195,7 +195,7 @@ extension DomainWorld {
     }
 
     /// On a host that the file excludes mesh only warns, and the person would have to remove the restored data again.
-    private func mayRestore(on host: DomainMachine) -> Bool {
+    func mayRestore(on host: DomainMachine) -> Bool {
         !scenario.uninvited.contains(host.index)
             && !scenario.workloads.flatMap(\.spec.placement.conditions).contains { $0.value == host.name }
     }
@@ -224,7 +224,6 @@ extension DomainWorld {
             checkRestored(backup, on: host)
         }
         if finish(command, within: 8), backup.id != backups.last?.id { count(.olderBackupRestored) }
-        run(seconds: 2)
     }
 
     /// Stops the project, restores its newest backup on this host, and starts it again.
@@ -237,8 +236,6 @@ extension DomainWorld {
         }
         guard finish(command, within: 8) else { return }
         count(.backupRestored)
-        // Two people who restore on two hosts within one second, with a partition between them, get two homes.
-        run(seconds: 2)
         plan("restart", .change(.restart, WorkloadSelection(scenario.names)), as: .edit, on: host)
     }
 }

@@ -12,7 +12,9 @@ extension DomainWorld {
     func take(_ step: DomainStep) {
         let host: DomainMachine = find(step.host)
         trace(host, "STEP \(step), other \(find(step.other).name)")
-        if !step.kind.isCommand {
+        if step.kind == .rivals || step.kind == .rivalsAlone {
+            makeRivals(step, home: host, holder: find(.holder), isOnlyFault: step.kind == .rivalsAlone)
+        } else if !step.kind.isCommand {
             strike(step, host)
         } else if host.isHeard, !host.isEarlier || step.kind == .stop || step.kind == .restart {
             interruption = step.interruption

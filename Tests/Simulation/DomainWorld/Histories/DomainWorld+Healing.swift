@@ -43,7 +43,7 @@ extension DomainWorld {
             startServices(from: host)
             skip(seconds: 60)
             run(seconds: DomainWorld.roundSeconds)
-            if isWhole(since: first) { return }
+            if isWhole(since: first) { return checkOneHome() }
             if round == DomainWorld.roundsMaximum - DomainWorld.heldRounds {
                 removeNewerCopies(seenFrom: host)
             }
