@@ -26,6 +26,37 @@ struct OneHomeTests {
         }
     }
 
+    @Test("of two restores on both sides of a partition one remains, and the other is set aside and reported")
+    func rivals() async throws {
+        try await LocalNetwork.with("a", "b", "c") { hosts in
+            let (a, b, c, site) = (hosts[0], hosts[1], hosts[2], try await DataHosts(hosts))
+            try await site.apply(Self.file(), on: a)
+            for host in [b, c] { _ = try await site.screen(host, with: "p/two") }
+            await a.stopHard()
+            try await c.cutOff()
+            for host in [b, c] {
+                _ = try await site.screen(host, with: "--off")
+                try await site.shell(host, "echo \(host.name) >rows; tar -cf data.tar rows")
+                try await site.type(host, "volume", "restore", "p/data", "data.tar")
+                try await site.type(host, "hosts", "drain", "a", "--off", "--yes")
+                #expect(try await site.inside("two", "busybox cat /data/rows", from: host) == host.name)
+            }
+            // The last order of this service names b, and that of the other one names c.
+            try await site.type(b, "restart", "p/one")
+            try await c.reconnect()
+
+            try await eventually("b to hear that c has set its data aside", within: DataHosts.slow) {
+                try await site.volumes(b).contains { $0["volume"].text?.hasPrefix("p/data@c-") == true }
+            }
+            #expect(site.rowsAside(on: c) == ["c\n"] && site.rowsAside(on: b).isEmpty)
+            for name in ["one", "two"] {
+                #expect(try await site.inside(name, "busybox cat /data/rows", from: c) == "b")
+            }
+            let checked: String = try await site.outcome(b, ["check"]).output
+            #expect(checked.contains("on c is set aside") && !checked.contains("several home"), "\(checked)")
+        }
+    }
+
     @Test("a split that 0.3.0 has made keeps running, fails mesh check, and ends without a loss")
     func split() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
