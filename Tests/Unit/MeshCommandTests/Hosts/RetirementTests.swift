@@ -1,3 +1,4 @@
+import HostSupport
 import Identity
 import Orders
 import Primitives
