@@ -103,7 +103,7 @@ extension DomainWorld {
             for instance in instances {
                 guard let newer = ledger.newerWrite(in: instance, than: own, of: volume) else { continue }
                 if ledger.contestedEpochs.contains(ledger.writes[newer].epoch),
-                    let epoch = lineageRecord(of: volume, on: host)?.lineage?.point.epoch,
+                    let epoch = host.lineageRecord(of: volume)?.lineage?.point.epoch,
                     ledger.contestedEpochs.contains(where: { $0 <= epoch })
                 {
                     continue

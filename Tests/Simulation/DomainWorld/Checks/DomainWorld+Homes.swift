@@ -24,7 +24,7 @@ extension DomainWorld {
 
     /// Whether the host's data stems from a choice that has crossed another one.
     func isRival(_ host: DomainMachine, for volume: String) -> Bool {
-        lineageRecord(of: volume, on: host)?.lineage.map { ledger.contestedEpochs.contains($0.point.epoch) }
+        host.lineageRecord(of: volume)?.lineage.map { ledger.contestedEpochs.contains($0.point.epoch) }
             == true
     }
 
@@ -57,7 +57,7 @@ extension DomainWorld {
             for host in hosts where host.name != spec.placement.home {
                 for volume in spec.volumes
                 where host.directory(of: volume) != nil && isRival(host, for: volume) {
-                    guard lineageRecord(of: volume, on: host)?.chosenOver == nil else { continue }
+                    guard host.lineageRecord(of: volume)?.chosenOver == nil else { continue }
                     return "\(volume) has the homes \(spec.placement.home) and \(host.name)"
                 }
             }

@@ -128,6 +128,7 @@ extension DomainWorld {
         finish(plan("stop", .change(.stop, WorkloadSelection([scenario.names[1]])), on: home))
         let (former, holder): (DomainMachine, DomainMachine) = (home, awaitCopy())
         let written: [Int] = log(of: "shop/data", on: former)
+        former.disks.data.syncAll()
         kill(former, seconds: 1_000)
         run(seconds: 8)
         finish(declareOff(former.name, confirms: true, on: holder))

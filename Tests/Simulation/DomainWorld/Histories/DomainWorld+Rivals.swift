@@ -24,7 +24,7 @@ extension DomainWorld {
         guard others.count > 1, !home.isEarlier else { return }
         let pair: [DomainMachine] = number(below: 2) == 0 ? [others[0], others[1]] : [others[1], others[0]]
         var (first, second): (DomainMachine, DomainMachine) = (pair[0], pair[1])
-        if hasBackups, isHeard(home) { finish(backUp(on: home), within: 3) }
+        if hasBackups, home.isHeard { finish(backUp(on: home), within: 3) }
         run(seconds: 2)
         switch step.variant % 4 {
         case 0 where hasBackups:
@@ -46,7 +46,7 @@ extension DomainWorld {
             run(seconds: [0, 3, 14][number(below: 3)])
         }
         // Each service has its own order, so this one outdates only a part of the other side's.
-        if number(below: 2) == 0, isHeard(first) {
+        if number(below: 2) == 0, first.isHeard {
             let name: WorkloadName = scenario.names[number(below: scenario.names.count)]
             finish(
                 plan("restart", .change(.restart, WorkloadSelection([name])), as: .edit, on: first), within: 3
@@ -60,20 +60,16 @@ extension DomainWorld {
     private var hasBackups: Bool { scenario.workloads[0].spec.placement.data.backup != nil }
 
     private func separate(_ members: [DomainMachine]) {
-        for member in members {
-            trace(member, "is cut off")
-            (member.side, member.steadySince) = (time, time)
-            member.cutUntil = time + DomainWorld.partitionSeconds
-        }
-        breakLinks()
+        for member in members { trace(member, "is cut off") }
+        cut(members, seconds: DomainWorld.partitionSeconds)
     }
 
     /// Types commands that let the project continue on the host's side of the partition.
     private func claim(on host: DomainMachine) {
-        guard isHeard(host), let home = host.order(of: scenario.names[0])?.spec?.placement.home else {
+        guard host.isHeard, let home = host.order(of: scenario.names[0])?.spec?.placement.home else {
             return
         }
-        let isReached: Bool = view(of: host).isAlive(home)
+        let isReached: Bool = host.view.isAlive(home)
         let choice: Int = ledger.beforeHomeChange == nil ? number(below: 4) : 3
         if isReached, choice == 0, home != host.name {
             finish(move(volumes[0], to: host.name, on: host), within: 12)
@@ -88,10 +84,10 @@ extension DomainWorld {
             }
             finish(restore(volumes[0], on: host), within: 8)
         }
-        if !isReached, isHeard(host) {
+        if !isReached, host.isHeard {
             finish(declareOff(home, insists: true, confirms: true, on: host), within: 8)
         }
-        guard isHeard(host), scenario.names.contains(where: { host.order(of: $0)?.subject.isStopped == true })
+        guard host.isHeard, scenario.names.contains(where: { host.order(of: $0)?.subject.isStopped == true })
         else { return }
         finish(
             plan("restart", .change(.restart, WorkloadSelection(scenario.names)), as: .edit, on: host),
