@@ -82,12 +82,7 @@ package enum HostInventory {
         defer { if lock >= 0 { close(lock) } }
         flock(lock, LOCK_EX)
         let hosts: [String] = statuses.filter { $0.details.lineages != nil && $0.host != own }.map(\.host)
-        let stale: [String] = hosts.filter { host in
-            FileStatus("\(directory)/\(host)").map {
-                abs(WallTime.currentSeconds() - $0.modified) > freshSeconds
-            }
-                ?? true
-        }
+        let stale: [String] = hosts.filter { !isFresh("\(directory)/\($0)") }
         let deadline: Int = MonotonicTime.awakeMilliseconds() + timeoutMilliseconds
         var children: [pid_t] = stale.compactMap { host in
             try? FileBytes.replace("\(directory)/\(host)", with: [], isDurable: false)
@@ -112,6 +107,27 @@ package enum HostInventory {
             }
         }
         return answers
+    }
+
+    /// Notes that the first service starts on a volume that was adopted or restored. The volume's other services then don't wait
+    /// for answers either, which a lost home would never give.
+    static func noteChoice(of volume: String, _ paths: MeshPaths) {
+        mkdir(paths.runtime + "/inventories", 0o700)
+        // If the note can't be written, those services only start later.
+        try? FileBytes.replace(choiceFile(of: volume, paths), with: [], isDurable: false)
+    }
+
+    static func wasJustChosen(_ volume: String, _ paths: MeshPaths) -> Bool {
+        isFresh(choiceFile(of: volume, paths))
+    }
+
+    /// The `@` keeps the file's name apart from the names of hosts.
+    private static func choiceFile(of volume: String, _ paths: MeshPaths) -> String {
+        paths.runtime + "/inventories/" + volume.split(separator: "/").joined(separator: "@")
+    }
+
+    private static func isFresh(_ path: String) -> Bool {
+        FileStatus(path).map { abs(WallTime.currentSeconds() - $0.modified) <= freshSeconds } ?? false
     }
 
     private static func store(_ host: String, in directory: String, until deadline: Int, _ paths: MeshPaths)

@@ -71,8 +71,7 @@ package struct VolumeExaminer {
         }
         guard isAlone || mayCreateVolumes else { return false }
         var hosts: [HostStatus] = heard ?? []
-        let settled: [Lineage] = volumes.compactMap(records.record).filter { $0.chosenOver == nil }
-            .compactMap(\.lineage)
+        let settled: [Lineage] = volumes.compactMap(unconfirmedLineage)
         let holders = Set(settled.flatMap(\.history.keys))
         // This host's statuses of the others may be as old as its disk.
         if isFirst, !isAlone, !settled.isEmpty, requests[0].isCopied || !holders.isEmpty {
@@ -85,6 +84,14 @@ package struct VolumeExaminer {
         // Each service of a group has its own order, and a stale one must not start beside those that have moved.
         return isAlone
             || (try? DomainHosts.ofVolumes(paths)?.volumeView())?.isHandedOver(volumes, after: epoch) != true
+    }
+
+    /// Returns the volume's lineage, unless a choice or a running program already makes this directory the volume.
+    private func unconfirmedLineage(of volume: String) -> Lineage? {
+        guard let record = records.record(of: volume), record.chosenOver == nil,
+            !HostInventory.wasJustChosen(volume, paths), !isInUse(volume)
+        else { return nil }
+        return record.lineage
     }
 
     private var mayCreateVolumes: Bool {
@@ -221,6 +228,9 @@ package struct VolumeExaminer {
             }
             // A program that runs keeps its directory. Its next start decides.
             if let hold = record.hold, isInUse, !prepares { return hold }
+            if stored?.chosenOver != nil, record.chosenOver == nil {
+                HostInventory.noteChoice(of: volume, paths)
+            }
             // A full disk keeps no service from its data.
             if record != stored { try? records.write(record, of: volume) }
             return record.hold

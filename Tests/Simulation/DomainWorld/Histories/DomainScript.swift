@@ -26,14 +26,21 @@ enum DomainScript: CaseIterable {
     case backupOnHolder
     /// The other hosts hear a host that is restored from an older disk after it has run with its clock ahead.
     case olderThanClock
+    /// After a takeover, the second service on a shared volume doesn't wait for an answer from the lost home.
+    case sharedTakeover
 
     func scenario(seed: UInt64) -> DomainScenario {
         var data = DataSettings()
         data.copies = self == .killedMove || self == .cutMove ? 1 : 2
-        data.takesOver = self == .missingDisk
+        data.takesOver = self == .missingDisk || self == .sharedTakeover
         if self == .backupOnHome || self == .backupOnHolder { data.backup = DomainScenario.backup }
-        return DomainScenario(
-            self, seed: seed, data, services: self == .formerHome ? [["data"], ["files"]] : [["data"]])
+        let services: [[String]] =
+            switch self {
+            case .formerHome: [["data"], ["files"]]
+            case .sharedTakeover: [["data", "logs"], ["data"]]
+            default: [["data"]]
+            }
+        return DomainScenario(self, seed: seed, data, services: services)
     }
 }
 
@@ -44,6 +51,7 @@ extension DomainWorld {
         case .silentHolder: bootOlderWithoutHolder()
         case .missingDisk: bootWithoutData()
         case .olderThanClock: bootOlderAfterWrongClock()
+        case .sharedTakeover: loseHomeOfSharedVolume()
         case .formerHome: loseHomeAfterWrites()
         case .backupOnHome, .backupOnHolder: restoreAfterDown(isOnHome: script == .backupOnHome)
         }
@@ -122,6 +130,18 @@ extension DomainWorld {
         expect("a takeover with the copied writes") {
             holder.isInUse(volumes) && log(of: volumes[0], on: holder).starts(with: copied)
         }
+    }
+
+    private func loseHomeOfSharedVolume() {
+        // After the move, the volume's lineage names the home as a former holder of a copy.
+        finish(move(volumes[0], to: awaitCopy().name, on: home))
+        run(seconds: 3)
+        let holder: DomainMachine = awaitCopy()
+        killRunner(on: holder)
+        run(seconds: 12)
+        kill(home, seconds: 1_000)
+        expect("a takeover") { !holder.programs.isEmpty }
+        expect("the start of both services", within: 2) { holder.programs.count == 2 }
     }
 
     private func loseHomeAfterWrites() {
