@@ -9,12 +9,12 @@ import Testing
 struct LedgerHosts {
     static let slow = Duration.seconds(120)
 
-    /// Beside the ledger, each run notes its own name in /out/runs. While /out/hold exists, a run doesn't end.
+    /// Beside the ledger, each run notes its own name in /out/runs.
     private static let program = """
         read -r run </proc/sys/kernel/random/uuid
         while :; do echo $run >>/out/runs; sleep 0.1; done &
         sh /ledger & ledger=$!
-        trap 'kill $ledger; wait $ledger; : >/out/ending; while [ -e /out/hold ]; do sleep 0.1; done; exit 0' TERM
+        trap 'kill $ledger; wait $ledger; exit 0' TERM
         wait
 
         """

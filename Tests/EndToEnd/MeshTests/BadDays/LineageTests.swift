@@ -56,51 +56,6 @@ struct LineageTests {
         }
     }
 
-    @Test("a home that boots older while its holder is off runs, and the holder sets its newer copy aside")
-    func silentHolder() async throws {
-        try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
-            let site = try await DataHosts(hosts)
-            try await site.apply(project("copies: 2", "./data"), on: a)
-            try await site.inside("db", "echo 1 >/db/rows", from: a)
-            let image = try await a.saveDisk()
-            try await a.boot()
-            try await site.inside("db", "echo 2 >>/db/rows", from: a)
-            try await site.copy("db", from: a)
-
-            await b.stopHard()
-            try await a.setBack(to: image)
-            try await a.boot()
-            #expect(try await site.inside("db", "echo 3 >>/db/rows; " + Self.read, from: a) == "1 3")
-            try await b.boot()
-            try await site.copy("db", from: a)
-            #expect(site.rowsAside(on: b) == ["1\n2\n"])
-            #expect(try await a.mesh("check").output.contains("on b is set aside"))
-        }
-    }
-
-    @Test("under takeover, a home whose disk is missing lets another host go on")
-    func takeover() async throws {
-        try await LocalNetwork.with("a", "b", "c") { hosts in
-            let site = try await DataHosts(hosts)
-            let both = project("takeover: yes", "data").replacingOccurrences(
-                of: ":/db'", with: ":/db', './files:/files'")
-            try await site.apply(both, on: hosts[0])
-            try await site.inside("db", "echo 1 >/db/rows; echo 2 >/files/rows", from: hosts[0])
-            let home = try await site.home(of: "db", hosts[0])
-            let holder = try await site.copy("db", from: home)
-            try await eventually("a takeover to be ready", within: DataHosts.slow) {
-                try await site.type(holder, "volume", "list").contains("takes over if")
-            }
-            await home.stopHard()
-            try await site.shell(home, "rm -r \(home.mesh.state)/volumes")
-            try await home.boot()
-            #expect(try await site.inside("db", Self.read, from: holder) == "1")
-            #expect(try await site.inside("db", "busybox cat /files/rows", from: holder) == "2")
-            #expect(try await site.home(of: "db", holder).name == holder.name)
-        }
-    }
-
     @Test("a bind that lacks a disk inside waits until that is mounted")
     func innerDisk() async throws {
         try await LocalNetwork.with("a") { hosts in

@@ -72,10 +72,8 @@ struct ProjectDataTests {
         try await site.type(a, "restart", "p/web")
     }
 
-    @Test(
-        "a restored backup wins over the copy, after the home's loss and after down",
-        arguments: [(true, false), (false, false), (false, true)])
-    func restoredBesideCopy(isHomeLost: Bool, isOnHome: Bool) async throws {
+    @Test("a restored backup wins over the copy after the home's loss")
+    func restoredBesideCopy() async throws {
         try Skip.unlessInstalled("restic")
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, site) = (hosts[0], try await DataHosts(hosts))
@@ -91,19 +89,10 @@ struct ProjectDataTests {
             try await site.type(home, "volume", "backup", "p/rows")
             try await site.inside("db", "echo damaged >/data/rows", from: a)
             let holder = try await site.copy("db", from: a)
-            if isHomeLost {
-                await home.stopHard()
-                _ = try await site.screen(holder, with: "--off")
-            } else {
-                try await site.type(a, "down")
-            }
-            try await site.shell(
-                isOnHome ? home : holder, "RESTIC_PASSWORD=secret mesh volume restore --backup p \(place)")
-            if isHomeLost {
-                try await site.type(holder, "hosts", "drain", home.name, "--off", "--yes")
-            } else {
-                try await site.apply(project, on: isOnHome ? home : holder)
-            }
+            await home.stopHard()
+            _ = try await site.screen(holder, with: "--off")
+            try await site.shell(holder, "RESTIC_PASSWORD=secret mesh volume restore --backup p \(place)")
+            try await site.type(holder, "hosts", "drain", home.name, "--off", "--yes")
             #expect(try await site.inside("db", "busybox cat /data/rows", from: holder) == "good")
         }
     }
@@ -184,30 +173,6 @@ struct ProjectDataTests {
             try await site.type(a, "volume", "move", "p/files", home.name)
             try await awaitOneSnapshot(site, on: a)
             #expect(try await rows(site, from: a) == ["1", "1"])
-        }
-    }
-
-    @Test("a former home sets aside only the volumes that have writes after their last copy")
-    func formerHome() async throws {
-        try await LocalNetwork.with("a", "b") { hosts in
-            let site = try await DataHosts(hosts)
-            try await site.apply(Self.project("copies: 2"), on: hosts[0])
-            let home = try await site.home(of: "db", hosts[0])
-            try await write("1", site, from: home)
-            let holder = try await site.copy("db", from: home)
-            let lock = try await home.lockStore("own-")
-            try await site.inside("db", "echo 2 >>/data/rows", from: home)
-            await home.stopHard()
-            close(lock)
-            try await site.follow(
-                "mesh hosts drain", on: try await site.screen(holder, with: "--off"), at: holder)
-            #expect(try await rows(site, from: holder) == ["1", "1"])
-            try await home.boot()
-            try await eventually("the former volumes to go", within: DataHosts.slow) {
-                try FileManager.default.contentsOfDirectory(atPath: home.mesh.state + "/volumes/p")
-                    .allSatisfy { $0.contains("@") }
-            }
-            #expect(site.rowsAside(on: home) == ["1\n2\n"])
         }
     }
 

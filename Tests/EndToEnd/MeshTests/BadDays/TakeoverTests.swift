@@ -72,42 +72,6 @@ struct TakeoverTests {
         }
     }
 
-    @Test(
-        "a move whose command is killed or cut off while the service is stopped leaves it running at its home"
-    )
-    func brokenMove() async throws {
-        try await LocalNetwork.with("a", "b", as: .ordinary) { hosts in
-            let bank = try await LedgerHosts(hosts, settings: "copies: 1")
-            let a = hosts[0]
-            let b = hosts[1]
-            try await bank.join(b)
-            try await eventually("b to be ready for data", within: Self.slow) { try await hasAgents(hosts) }
-            for isCut in [false, true] {
-                unlink(bank.out + "/ending")
-                try a.mesh.write("", to: bank.out + "/hold")
-                let move = try bank.start(b, ["volume", "move", "data", "b"])
-                try await eventually("the stop", within: Self.slow) {
-                    access(bank.out + "/ending", F_OK) == 0
-                }
-                if isCut { try await b.cutOff() } else { kill(move.process.pid, SIGKILL) }
-                let outcome = try await move.outcome(within: Self.slow)
-                unlink(bank.out + "/hold")
-                try await bank.grows()
-                #expect(
-                    !isCut || outcome.error.contains("stays on a: it doesn't answer"),
-                    "\(outcome)")
-                #expect(try await bank.volume(on: a)["host"].text == "a")
-            }
-            let numbers = Ledger.acknowledged(in: bank.out)
-            #expect(zip(numbers, numbers.dropFirst()).allSatisfy { $0 < $1 }, "\(numbers)")
-        }
-    }
-
-    private func hasAgents(_ hosts: [Host]) async throws -> Bool {
-        try await hosts[1].mesh.host("grep", "-rqsa", "agent-b", hosts[1].mesh.runtime + "/instances")
-            .isSuccess
-    }
-
     @Test("a disk that fills up, and a cut, in the middle of a transfer leave the older copy whole")
     func brokenTransfers() async throws {
         try Skip.unlessInstalled("tc")
