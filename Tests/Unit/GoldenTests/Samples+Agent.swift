@@ -28,6 +28,10 @@ extension Samples {
         let query = HostQuery(kind: .top, name: "shop/web", details: .object(["milliseconds": .number(500)]))
         try add(
             "host-query", [query] + kinds.map { HostQuery(kind: $0) }, write: \.encoded, read: HostQuery.init)
+        try addTransfers()
+    }
+
+    private mutating func addTransfers() throws {
         let indexes = bareAndFull(SnapshotIndex()) {
             $0.entries = [.init(parent: nil, name: [100], node: 1), .init(parent: 0, name: [102], node: 2)]
             $0.nodes[1] = .init(mode: 0o040_755)

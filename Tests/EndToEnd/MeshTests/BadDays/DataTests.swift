@@ -153,9 +153,7 @@ struct DataTests: DataSuite {
                 try await holders(of: "bank/data", b) == [first]
             }
             try await succeed(b, "rm", "bank/ledger", "bank/clerk")
-            try await eventually("the volumes to be free") {
-                try await b.mesh("volume", "remove", "bank/data", "bank/notes").isSuccess
-            }
+            try await succeed(b, "volume", "remove", "bank/data", "bank/notes")
             #expect(try await volumes(b).allSatisfy { $0["volume"].text?.contains("@") == true })
             // a lists b's volumes until b's next status arrives.
             try await eventually("only the volumes that were set aside to be left") {

@@ -121,6 +121,12 @@ struct DomainScenario: CustomStringConvertible {
         }
         names = workloads.map(\.spec.workload)
         volumes = Set(workloads.flatMap(\.spec.volumes)).sorted()
+        drawSteps(&random)
+    }
+
+    private mutating func drawSteps(_ random: inout SeededRandom) {
+        func pick<Value>(_ values: [Value]) -> Value { values[Int(random.next() % UInt64(values.count))] }
+        let data: DataSettings = workloads[0].spec.placement.data
         // Each seed leaves half of the kinds out, so that the others meet more often.
         let kinds: [DomainStep.Kind] =
             DomainStep.Kind.allCases.filter {
@@ -130,7 +136,7 @@ struct DomainScenario: CustomStringConvertible {
             + (seed % 4 == 0 ? DomainStep.Kind.returns + [.kill, .cut] : [])
             + (data.backup == nil ? [] : DomainStep.Kind.backups)
         let targets: [DomainStep.Target] =
-            [.home, .home, .home, .holder, .holder] + (0..<count).map { .host($0) }
+            [.home, .home, .home, .holder, .holder] + (0..<hosts).map { .host($0) }
         func step(_ kind: DomainStep.Kind, on hosts: [DomainStep.Target]) -> DomainStep {
             DomainStep(
                 kind: kind, host: pick(hosts), other: pick(targets), seconds: pick([1, 3, 12, 25, 60]),

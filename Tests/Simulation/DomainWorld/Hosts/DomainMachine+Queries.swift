@@ -1,4 +1,4 @@
-// What the checks and the simulated user know about a host. The answers come from its runner and its disks.
+// Queries about a host for the checks and the simulated user. The answers come from the host's runner and its disks.
 
 import AgentLogic
 import Identity
