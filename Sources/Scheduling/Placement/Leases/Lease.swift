@@ -219,6 +219,8 @@ package struct Lease: Sendable {
         // Silent voters leave first. A voter that answers stays until its replacement has joined.
         let removable: [String] = missing == nil ? runners + witnesses + silent : silent
         let surplus: String? = removable.last { present.contains($0) && !wanted.contains($0) }
+        // A home that is cut off must not drop a voter by grants from before the cut. That voter may confirm a takeover.
+        guard let surplus, !silent.contains(where: granting.contains) else { return present }
         let remaining: [String] = present.filter { $0 != surplus }
         return keepsMajority(remaining) ? remaining : present
     }

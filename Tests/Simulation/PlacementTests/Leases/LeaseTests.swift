@@ -96,12 +96,14 @@ struct LeaseTests {
             (world.cuts[one][other], world.cuts[other][one]) = (1_000_000, 1_000_000)
         }
         #expect(world.run(within: 30) { $0.writers == ["h1"] } != nil)
-        #expect(world.hosts[0].disk.voters.hosts == ["h0", "h1", "h2", "h4"])
-        world.reset(1, for: 1_000_000)
-        world.hosts[0].off = ["h1"]
-        #expect(world.run(within: 30) { $0.writers.contains("h0") } == nil)
-        world.reset(2, for: 1_000_000)
-        world.hosts[0].off.insert("h2")
+        #expect(world.hosts[0].disk.voters.hosts == ["h0", "h1", "h2", "h3", "h4"])
+        for index in [1, 2] {
+            world.reset(index, for: 1_000_000)
+            world.hosts[0].off.insert("h\(index)")
+            #expect(world.run(within: 30) { $0.writers.contains("h0") } == nil)
+        }
+        world.reset(3, for: 1_000_000)
+        world.hosts[0].off.insert("h3")
         #expect(world.run(within: 5) { $0.writers == ["h0"] } != nil)
         #expect(history(seed: 4_589, speeds: 800..<1_250).violation == nil)
     }
