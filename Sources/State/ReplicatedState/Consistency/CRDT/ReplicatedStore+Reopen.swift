@@ -47,7 +47,8 @@ extension ReplicaLifecycle {
     func end(seen: UInt64) -> (counter: UInt64, time: HybridTime)? {
         switch self {
         case .sealed(_, let counter, let time): (counter, time)
-        case .retired(let time): isRecalled ? nil : (seen, time)
+        // A name that an import has just introduced has no changes here yet, and no seal has a counter of zero.
+        case .retired(let time): isRecalled || seen == 0 ? nil : (seen, time)
         case .live, .left, .free: nil
         }
     }

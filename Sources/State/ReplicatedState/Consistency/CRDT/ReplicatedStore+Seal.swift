@@ -196,7 +196,20 @@ extension ReplicatedStore {
             else { continue }
             retire(index, time)
         }
+        retireSealsOfRetired()
         if standings.count(where: { $0.isRetired }) >= retiredInUse + retiredMaximum { sweep() }
+    }
+
+    /// Versions omit a retired replica, so no digest would ever show that a peer has seen that replica's seals.
+    private mutating func retireSealsOfRetired() {
+        for (index, standing) in standings.enumerated() {
+            guard case .sealed(let by, _, let time) = standing, standings[by.replica].isRetired else {
+                continue
+            }
+            markRetired(index, time)
+            // The replica that is now retired may have sealed another.
+            return retireSealsOfRetired()
+        }
     }
 
     func covers(_ counters: [UInt64], _ dot: LocalDot) -> Bool {

@@ -57,6 +57,15 @@ struct MissedChangeTests {
         }
     }
 
+    @Test("a new replica that imports a retired name reopens no seal")
+    func newcomer() throws {
+        let network: ModelNetwork = try history(.retired, late: [.setString("late", "v")])
+        var store: ReplicatedStore = ModelReplica(9).store
+        _ = try store.merge(try network.snapshot(0), at: network.replicas[0].time)
+        #expect(store.hasAll(of: Self.origin) && store.openSeals.isEmpty)
+        #expect(store.counter(of: store.replica) == 0)
+    }
+
     @Test("a removal, which leaves no value of its origin", arguments: Memory.allCases)
     func removal(_ memory: Memory) throws {
         var network: ModelNetwork = try history(memory, late: [.delete("shared")])
