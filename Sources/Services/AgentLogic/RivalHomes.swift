@@ -47,6 +47,16 @@ package struct RivalHomes {
         return winner
     }
 
+    /// The host for a group with a stale lease, if the leases of the services that it is tied to would lead to different hosts.
+    func commonHome(of group: VolumeGroup) -> String? {
+        guard let whole = divided[group.workloads] else { return nil }
+        let homes: [String] = whole.flatMap(\.members).map { member in
+            let verdict: LeaseView.Verdict? = view.list.lease(of: member.spec.workload, view.hosts)?.verdict
+            return if case .stale(let home)? = verdict { home } else { member.spec.placement.home }
+        }
+        return Set(homes).count > 1 ? winner(of: whole) : nil
+    }
+
     /// Whether the group's services are about to be joined by others, so that every host still needs all its volumes.
     package func isUndecided(_ group: VolumeGroup) -> Bool { divided[group.workloads].flatMap(winner) != nil }
 

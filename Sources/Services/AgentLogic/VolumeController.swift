@@ -139,7 +139,7 @@ package struct VolumeController {
                 isTakeoverPending = true
             }
             if group.members.allSatisfy({ local.operated.contains($0.spec.workload) }),
-                let kind = VolumeController.homeChange(of: group, among: groups, view)
+                let kind = VolumeController.homeChange(of: group, among: groups, rivals, view)
                     ?? rivals.nextHome(of: group).map({ .repair(home: $0) })
                     ?? VolumeController.regrouping(of: group, by: keys, view)
             {
@@ -167,7 +167,9 @@ package struct VolumeController {
 
     // MARK: Another home
 
-    private static func homeChange(of group: VolumeGroup, among groups: [VolumeGroup], _ view: VolumeView)
+    private static func homeChange(
+        of group: VolumeGroup, among groups: [VolumeGroup], _ rivals: RivalHomes, _ view: VolumeView
+    )
         -> VolumeJob.Kind?
     {
         if let rest = groups.first(where: { hasLeft($0, group, view) }) { return .repair(home: rest.home) }
@@ -175,7 +177,7 @@ package struct VolumeController {
             return group.hostWithLaterData(among: view.hosts).map { .repair(home: $0) }
         }
         let verdicts = group.members.compactMap { view.list.lease(of: $0.spec.workload, view.hosts)?.verdict }
-        for case .stale(let home) in verdicts { return .repair(home: home) }
+        for case .stale(let home) in verdicts { return .repair(home: rivals.commonHome(of: group) ?? home) }
         guard verdicts.contains(.lapsed), !group.members.allSatisfy(\.isStopped) else { return nil }
         return view.successor(of: group).map { .takeOver(by: $0.host) }
     }
