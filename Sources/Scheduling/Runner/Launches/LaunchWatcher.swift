@@ -15,6 +15,10 @@ final class LaunchWatcher {
     private let poller: EventPoller
     private var exitNotices: [pid_t: (fifo: Int32, token: UInt64)] = [:]
     private(set) var draining: [pid_t: DrainingLaunch] = [:]
+    /// Until when the sidecar of a killed launcher may still be closing its connections, and so hold its workload's name.
+    private var orphanedUntil: [WorkloadName: MonotonicTime] = [:]
+
+    private static let orphanDuration: MonotonicTime.Duration = .seconds(10)
 
     init(files: ManagedFiles, poller: EventPoller) {
         self.files = files
@@ -37,6 +41,15 @@ final class LaunchWatcher {
         let path: String = files.at(slot.number).exitNotice(slot.workload)
         let fifo: Int32 = open(path, O_RDWR | O_NONBLOCK | O_CLOEXEC | O_NOFOLLOW)
         if fifo >= 0 { exitNotices[process] = (fifo, poller.watch(fifo, as: .exitNotice(process: process))) }
+    }
+
+    func noteKilledLauncher(of name: WorkloadName, at now: MonotonicTime) {
+        orphanedUntil = orphanedUntil.filter { now < $0.value }
+        orphanedUntil[name] = now + LaunchWatcher.orphanDuration
+    }
+
+    func mayHaveOrphan(of name: WorkloadName, at now: MonotonicTime) -> Bool {
+        orphanedUntil[name].map { now < $0 } ?? false
     }
 
     func closeExitNotice(of process: pid_t) {

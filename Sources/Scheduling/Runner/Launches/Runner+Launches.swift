@@ -104,7 +104,8 @@ extension Runner {
             let others = supervisor.instances(of: name.workload).filter { $0.slot != name }
             let process = try launch.at(name.number).start(
                 spec, isPlaced: entry.placement.scope == .domain,
-                hasOthers: others.contains { $0.phase.process != nil })
+                hasOthers: others.contains { $0.phase.process != nil }
+                    || launchWatcher.mayHaveOrphan(of: name.workload, at: MonotonicTime.current()))
             let pidfd = mesh_pidfd_open(process)
             guard pidfd >= 0 else {
                 let failure = RunnerFailure("cannot watch the launcher process", code: errno)
@@ -137,6 +138,9 @@ extension Runner {
         let status: Int32 =
             launchWatcher.draining[process]?.waitStatus ?? ChildProcess.wait(for: process, unknown: -1)
         let isChild: Bool = status >= 0
+        if !isChild || ProcessEnd(waitStatus: status, said: "") == .killed(signal: SIGKILL) {
+            launchWatcher.noteKilledLauncher(of: name.workload, at: MonotonicTime.current())
+        }
         let said = Output.lastOutput(of: name.workload, files.at(name.number))
         let isLate: Bool = supervisor.kept[name]?.run.isLate == true
         let end: ProcessEnd =

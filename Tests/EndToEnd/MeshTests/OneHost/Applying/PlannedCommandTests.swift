@@ -27,6 +27,19 @@ struct PlannedCommandTests {
         }
     }
 
+    @Test("a service that is killed after its stop timeout is updated", arguments: Setting.one)
+    func killedPredecessor(_ setting: Setting) async throws {
+        try await ProjectShell.with(setting) { shell in
+            for version in 1...3 {
+                try shell.write(
+                    "services: {web: {image: box, command: [sh, -c, 'trap : TERM; while :; do busybox sleep 1; done'], "
+                        + "stop_grace_period: 100ms, environment: {V: '\(version)'}}}")
+                let running: String = try await shell.type("mesh apply >&2; mesh exec web sh -c 'echo $V'")
+                #expect(running == "\(version)")
+            }
+        }
+    }
+
     @Test(
         "down ends a dependent first, survives a kill, and never deletes after another command's change",
         arguments: Setting.one)
