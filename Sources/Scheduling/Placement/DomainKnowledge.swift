@@ -131,7 +131,7 @@ struct DomainKnowledge: Sendable {
     }
 
     /// A host that was given up is believed again.
-    mutating func readmit(_ host: String) { forgotten[host] = nil }
+    mutating func readmit(_ host: String) -> Bool { forgotten.removeValue(forKey: host) != nil }
 
     private mutating func index(_ old: HostStatus?, _ new: HostStatus) {
         let host = new.host

@@ -219,7 +219,10 @@ package struct HostPlacer: Sendable {
     package mutating func repeatStatus() { hostStatus.number += 1 }
 
     /// Accepts a forgotten host again.
-    package mutating func readmit(_ host: String) { knowledge.readmit(host) }
+    ///
+    /// - Returns: Whether the host was forgotten.
+    @discardableResult
+    package mutating func readmit(_ host: String) -> Bool { knowledge.readmit(host) }
 
     /// Records a host status, unless a newer one is known.
     package mutating func take(_ other: HostStatus, at now: MonotonicTime) {

@@ -274,7 +274,10 @@ extension Placing {
             for (order, _) in orders.values where order.spec != nil { apply(order, isNew: false) }
         case .host(let name, PlacementOrder.removedDuty, _):
             placer.forget(name, before: order.lastGivenUpRun)
-        case .host(let name, _, _): placer.readmit(name)
+        case .host(let name, _, _):
+            // The host's own status may have arrived before this order, and isn't sent again until it changes.
+            guard placer.readmit(name), let status = store?.statuses[name] else { return }
+            placer.take(status, at: MonotonicTime.current())
         }
     }
 

@@ -5,6 +5,7 @@ import AgentLogic
 import Deployments
 import HostClient
 import HostSupport
+import Placement
 import Planning
 import Volumes
 import Workloads
@@ -28,6 +29,8 @@ enum DomainScript: CaseIterable {
     case olderThanClock
     /// After a takeover, the second service on a shared volume doesn't wait for an answer from the lost home.
     case sharedTakeover
+    /// The other hosts hear a host that was declared off, and that is opened again by a command on itself.
+    case openedByItself
 
     func scenario(seed: UInt64) -> DomainScenario {
         var data = DataSettings()
@@ -52,6 +55,7 @@ extension DomainWorld {
         case .missingDisk: bootWithoutData()
         case .olderThanClock: bootOlderAfterWrongClock()
         case .sharedTakeover: loseHomeOfSharedVolume()
+        case .openedByItself: openAfterDeclaringOff()
         case .formerHome: loseHomeAfterWrites()
         case .backupOnHome, .backupOnHolder: restoreAfterDown(isOnHome: script == .backupOnHome)
         }
@@ -121,6 +125,21 @@ extension DomainWorld {
             run(seconds: 16)
         }
         expect("the restored host being heard") { home.view.isAlive(other.name) }
+    }
+
+    private func openAfterDeclaringOff() {
+        let holder: DomainMachine = awaitCopy()
+        let other: DomainMachine = hosts.first { $0 !== home && $0 !== holder } ?? holder
+        cut([other], seconds: 12)
+        run(seconds: 8)
+        finish(declareOff(other.name, confirms: true, on: home))
+        run(seconds: 20)
+        // The repair after this cut delivers the order and the new status in any sequence.
+        cut([other], seconds: 1)
+        finish(set(other.name, to: .open, on: other))
+        expect("the opened host being heard", within: 6) {
+            hosts.allSatisfy { $0.view.isAlive(other.name) }
+        }
     }
 
     private func bootWithoutData() {
