@@ -113,6 +113,10 @@ extension HostPlacer {
             else { return nil }
             return "the workload is moving to \(spec.placement.home)"
         }
+        // An eligible host takes the next version of a finished run, which must not also start here.
+        if claim.isOver, spec.placement.home.isEmpty, isLeaving(slot, hostStatus.host) {
+            return "this host is no longer eligible"
+        }
         // A status loaded from disk may be stale, so it never stops an instance.
         let others = otherHolders(of: slot).filter {
             !knowledge.absent.contains($0) && !isLeased(slot.workload, on: $0)
