@@ -17,7 +17,7 @@ def roll(domain, name, hosts, count, rollouts, protocols=BOTH, **keys):
           clients(domain.other, name) as writers):
         loads = [("GET" if client.protocol == "http" else "call", client, "GET /slow?mark") for client in readers]
         loads += [("POST", client, "POST /slow?mark order") for client in writers]
-        # A fast host stops the first version before a load's first request, so each client calls that version beforehand.
+        # A fast host stops the first version before a load's first request, so each client calls it beforehand.
         first = {client: client.send(request) for _, client, request in loads}
         for _, client, request in loads:
             client.begin(request)

@@ -36,7 +36,7 @@ struct OneHomeTests {
             try await c.cutOff()
             for host in [b, c] {
                 _ = try await site.screen(host, with: "--off")
-                try await site.shell(host, "echo \(host.name) >rows; tar -cf data.tar rows")
+                try await site.shell(host, "mkdir data; echo \(host.name) >data/rows; tar -cf data.tar data")
                 try await site.type(host, "volume", "restore", "p/data", "data.tar")
                 try await site.type(host, "hosts", "drain", "a", "--off", "--yes")
                 #expect(try await site.inside("two", "busybox cat /data/rows", from: host) == host.name)
