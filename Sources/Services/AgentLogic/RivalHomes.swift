@@ -38,10 +38,11 @@ package struct RivalHomes {
     /// The host that the group's next orders are to name; nil if it needs none.
     package func nextHome(of group: VolumeGroup) -> String? {
         guard let whole = divided[group.workloads] else {
-            guard areLeasesSound(of: [group]) else { return nil }
+            guard RivalHomes.areLeasesSound(of: [group], view) else { return nil }
             return hasRival(group) ? group.home : firstOfLaterHomes(of: group)
         }
-        guard areLeasesSound(of: whole), let winner = winner(of: whole), winner != group.home else {
+        guard RivalHomes.areLeasesSound(of: whole, view), let winner = winner(of: whole), winner != group.home
+        else {
             return nil
         }
         return winner
@@ -60,7 +61,7 @@ package struct RivalHomes {
     /// Whether the group's services are about to be joined by others, so that every host still needs all its volumes.
     package func isUndecided(_ group: VolumeGroup) -> Bool { divided[group.workloads].flatMap(winner) != nil }
 
-    private func areLeasesSound(of groups: [VolumeGroup]) -> Bool {
+    static func areLeasesSound(of groups: [VolumeGroup], _ view: VolumeView) -> Bool {
         groups.flatMap(\.members).allSatisfy {
             view.list.lease(of: $0.spec.workload, view.hosts)?.verdict ?? .sound == .sound
         }

@@ -278,6 +278,8 @@ package struct VolumeController {
             let home = view.status(of: group.home),
             volumes.allSatisfy({ (home.details.record(of: $0)?.epoch ?? 0) >= group.epoch })
         else { return [] }
+        // Unless the voters accept the order, its repair may make this host the home again.
+        guard RivalHomes.areLeasesSound(of: [group], view) else { return [] }
         // After a move they are the second copy, until there is a newer one.
         let isCopied: Bool = view.hosts.contains {
             $0.hostStatus.details.copies(of: volumes).contains { $0.epoch >= group.epoch }
