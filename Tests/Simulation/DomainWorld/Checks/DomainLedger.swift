@@ -72,6 +72,8 @@ struct DomainLedger {
     var claims: [(host: DomainMachine, epoch: UInt64)] = []
     /// The epochs of claims that were made without knowledge of each other. Either home's writes may be set aside.
     var contestedEpochs: Set<UInt64> = []
+    /// The host that was cut off between stopping the former home's services and sending its orders for a new home.
+    var isolatedClaimant: DomainMachine?
     /// Is called with the host that is about to take the orders for another home.
     var beforeHomeChange: ((DomainMachine) -> Void)?
 

@@ -31,6 +31,13 @@ extension DomainWorld {
             {
                 // Only a lease could keep the second home from starting, and a host that is declared off has no vote.
                 continue
+            } else if let claimant = ledger.isolatedClaimant, writers.contains(claimant.name),
+                !scenario.workloads[0].spec.placement.data.takesOver,
+                !writers.compactMap(host).contains(where: { $0 !== claimant && hasLongAnswered($0, claimant) }
+                )
+            {
+                // The former home never got the new orders, and the user has restarted the service on that side.
+                continue
             } else if !ledger.unheard.isEmpty {
                 outcome.counts[.twoWritersAfterAmnesia] = 1
             } else {

@@ -29,7 +29,10 @@ extension DomainWorld {
         switch step.variant % 4 {
         case 0 where hasBackups:
             // The first restore still reaches the home, but its orders don't.
-            ledger.beforeHomeChange = { [unowned self] in separate([$0]) }
+            ledger.beforeHomeChange = { [unowned self] in
+                separate([$0])
+                ledger.isolatedClaimant = $0
+            }
         case 0, 1:
             kill(home, seconds: DomainWorld.partitionSeconds)
             separate([first])
