@@ -71,6 +71,12 @@ package struct VolumeView {
         hosts.first { $0.hostStatus.host == host }?.hostStatus
     }
 
+    /// The hosts that were declared off and are connected again. Such a host reports itself as cordoned once it has that order.
+    package var returnedHosts: [String] {
+        former.filter { $0.duty == .cordoned && seen[$0.host].map { now - $0 <= 5 } == true }.map(\.host)
+            .sorted()
+    }
+
     /// When a host's last known run began, also if it was given up since.
     package func lastRun(of host: String) -> UInt64? {
         (status(of: host) ?? former.first { $0.host == host })?.begun

@@ -30,9 +30,12 @@ package struct DomainImages {
             let runner = try? RunnerClient(paths), case .hosts(let known)? = try? runner.ask(.hosts)
         else { return nil }
         let own = ImageHost.ownName(paths)
-        hosts = known.filter(\.isAlive).compactMap { try? HostStatus(canonical: $0.hostStatus).host }.filter {
-            $0 != own
+        let living: [String] = known.filter(\.isAlive).compactMap {
+            try? HostStatus(canonical: $0.hostStatus).host
         }
+        // A former home that was declared off may be the only host with an imported image.
+        let returned: [String] = (try? DomainHosts.ofVolumes(paths)?.volumeView().returnedHosts) ?? []
+        hosts = (living + returned).filter { $0 != own }
         guard !hosts.isEmpty else { return nil }
         self.digest = digest
         self.paths = paths

@@ -13,6 +13,7 @@ package enum VolumeChecks {
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         let hostStatuses = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.hostStatus)
         return volumesAside(hostStatuses, paths) + held(paths) + paused(paths) + homes(paths)
+            + returnedHosts(paths)
             + MovedBinds.lines(of: nil, paths).map { .note("volumes", $0, fix: "") } + protections(paths)
     }
 
@@ -49,6 +50,15 @@ package enum VolumeChecks {
                         + "copied nor backed up",
                     fix: "apply its file again")
             }
+    }
+
+    private static func returnedHosts(_ paths: MeshPaths) -> [Finding] {
+        ((try? DomainHosts.ofVolumes(paths)?.volumeView().returnedHosts) ?? []).map {
+            .note(
+                "volumes",
+                "\($0) was declared off and is connected again, but its volumes and workloads are ignored",
+                fix: "run mesh hosts uncordon \($0)")
+        }
     }
 
     /// Services that an interrupted restore or eject may have left stopped. A move pauses them only for seconds.

@@ -91,6 +91,15 @@ struct DataTests: DataSuite {
         }
     }
 
+    private func awaitBothServices(on host: Host) async throws {
+        try await eventually("both services on \(host.name)", within: Self.slow) {
+            try JSON(parsing: try await host.mesh("ps", "--json").output)["workloads"].list.count {
+                $0["workload"].text?.hasPrefix("bank/") == true && $0["state"].text == "running"
+                    && $0["host"].text == nil
+            } == 2
+        }
+    }
+
     @Test("a full disk leaves the older copy whole, and a home that was cut off keeps its last writes aside")
     func badDays() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
@@ -128,12 +137,7 @@ struct DataTests: DataSuite {
             }
             let begun = try await succeed(b, "drain", first, "--off")
             #expect(begun.contains("bank/clerk starts with the newest copy"), "\(begun)")
-            try await eventually("both services on b", within: Self.slow) {
-                try JSON(parsing: try await b.mesh("ps", "--json").output)["workloads"].list.count {
-                    $0["workload"].text?.hasPrefix("bank/") == true && $0["state"].text == "running"
-                        && $0["host"].text == nil
-                } == 2
-            }
+            try await awaitBothServices(on: b)
             try await succeed(b, "volume", "backup", "bank/data", "data.tar")
             #expect(try await Ledger.rows(inBackup: "data.tar", b.mesh) >= copied)
 
@@ -147,6 +151,9 @@ struct DataTests: DataSuite {
             #expect(FileManager.default.fileExists(atPath: "\(a.mesh.state)/volumes/bank/\(notes)/large"))
             #expect(try await succeed(a, "volume", "list").contains("bank/\(notes)"))
 
+            try await eventually("the advice") {
+                try await b.mesh("check").output.contains("uncordon \(first)")
+            }
             // Removing a volume ends its copies.
             try await succeed(b, "uncordon", first)
             try await eventually("a copy on the former home", within: Self.slow) {
