@@ -130,7 +130,7 @@ package struct VolumeJobs {
             try VolumeExaminer(group, paths).verify(group)
             if let view { CopySender.dropSurplus(group, besides: [], view, paths) }
         case .retire: try FormerHome.retire(group, paths)
-        case .abandonRestore(let volumes): try FormerHome.setAside(restored: volumes, paths)
+        case .abandonRestore(let volumes): try FormerHome.setAside(restored: volumes, of: group, paths)
         case .backUp: try ScheduledBackup(group, paths)?.run(isForced: false)
         }
     }

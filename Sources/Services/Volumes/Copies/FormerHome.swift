@@ -43,12 +43,14 @@ package enum FormerHome {
     /// Sets aside the volumes that a restore has left unused, unless another restore has replaced them meanwhile.
     ///
     /// - Parameter restored: the id of each volume.
-    package static func setAside(restored: [String: UInt64], _ paths: MeshPaths) throws {
+    package static func setAside(restored: [String: UInt64], of group: VolumeGroup, _ paths: MeshPaths) throws {
+        // A runner that has just started presumes that a lost home is alive, so only the home's own answer counts.
+        guard let used = try lineagesAtHome(of: group, paths) else { return }
         let lineages = LineageRecords(paths: paths)
         for (title, id) in restored.sorted(by: { $0.key < $1.key }) {
             try lineages.locking(title) {
                 guard let record = lineages.record(of: title), record.lineage?.id == id,
-                    record.chosenOver != nil
+                    record.chosenOver != nil, used[title].map({ $0.id != id }) == true
                 else { return }
                 let volume = ManagedVolume(title, in: paths)
                 try volume.refuseMounted()
