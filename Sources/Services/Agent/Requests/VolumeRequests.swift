@@ -234,11 +234,8 @@ final class VolumeRequests {
             isLoss ? try hosts.groups().filter { $0.home == group.home }.flatMap(\.volumes) : group.volumes
         try HeldCopy(of: record.volumes, paths).adopt(
             record, only: wanted.filter(record.volumes.contains),
-            keeping: isLoss ? try departedVolumes(of: record) : [])
-        let note = record.takeover(at: VolumeRecords.clock)
-        for volume in record.volumes where isLoss && wanted.contains(volume) {
-            try? records.update(volume) { $0.takeover = note }
-        }
+            keeping: isLoss ? try departedVolumes(of: record) : [],
+            takeover: isLoss ? record.takeover(at: VolumeRecords.clock) : nil)
     }
 
     /// A restore on this host may overtake a move to it, and has already promised its data to the service.

@@ -112,8 +112,11 @@ package struct HeldCopy {
     /// - Parameters:
     ///   - wanted: those of its volumes that are needed.
     ///   - departed: those that get a copy of their own. All others are set aside.
-    package func adopt(_ record: VolumeRecord, only wanted: [String], keeping departed: [String] = []) throws
-    {
+    ///   - takeover: the note for each volume's record, if the copy replaces a lost home.
+    package func adopt(
+        _ record: VolumeRecord, only wanted: [String], keeping departed: [String] = [],
+        takeover: VolumeRecord.TakeoverNote? = nil
+    ) throws {
         let kept = wanted.filter(volumes.contains).map { ManagedVolume($0, in: paths) }
         guard VolumeWriters(of: wanted, in: paths).launches.isEmpty else {
             throw CommandError(
@@ -130,11 +133,12 @@ package struct HeldCopy {
                 try volume.replace(
                     by: "\(tree)/\(volume.name)", lineage: record.lineages[volume.title], paths)
             }
-        }
-        for volume in kept {
-            var own = VolumeRecord(volumes: [volume.title], epoch: record.epoch)
-            own.backups = record.backups
-            try VolumeRecords(paths: paths).write(own)
+            // These records precede the removal of the copy's record, so that a request that is repeated after a crash finds either.
+            for volume in kept {
+                var own = VolumeRecord(volumes: [volume.title], epoch: record.epoch)
+                (own.backups, own.takeover) = (record.backups, takeover)
+                try VolumeRecords(paths: paths).write(own)
+            }
         }
     }
 
