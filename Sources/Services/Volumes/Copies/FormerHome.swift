@@ -43,7 +43,8 @@ package enum FormerHome {
     /// Sets aside the volumes that a restore has left unused, unless another restore has replaced them meanwhile.
     ///
     /// - Parameter restored: the id of each volume.
-    package static func setAside(restored: [String: UInt64], of group: VolumeGroup, _ paths: MeshPaths) throws {
+    package static func setAside(restored: [String: UInt64], of group: VolumeGroup, _ paths: MeshPaths) throws
+    {
         // A runner that has just started presumes that a lost home is alive, so only the home's own answer counts.
         guard let used = try lineagesAtHome(of: group, paths) else { return }
         let lineages = LineageRecords(paths: paths)
@@ -84,7 +85,12 @@ package enum FormerHome {
             receipt == (try? CopySender(ofFormer: group, paths))?.receipt(from: group.home)
         else { return false }
         guard let there = try lineagesAtHome(of: group, paths) else { return true }
-        return CopyRules.mayDelete(LineageRecords(paths: paths).lineages(of: group.volumes), beside: there)
+        let own: [String: Lineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
+        // A directory that has returned with its disk may have lost its lineage, and then nothing proves a descendant.
+        let isKnown: Bool = group.dataVolumes.allSatisfy {
+            own[$0] != nil || FileStatus(ManagedVolume($0, in: paths).directory) == nil
+        }
+        return isKnown && CopyRules.mayDelete(own, beside: there)
     }
 
     /// Returns nil for a home of an earlier release, which has no lineages. Throws if the home doesn't answer, so that the job is retried.
