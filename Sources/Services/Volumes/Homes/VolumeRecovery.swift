@@ -3,6 +3,7 @@
 import AgentLogic
 import HostClient
 import HostSupport
+import Identity
 import Orders
 import Placement
 import Primitives
@@ -54,6 +55,17 @@ package enum VolumeRecovery {
         throw CommandError(
             "\(part.volumes.joined(separator: ", ")) is in use by \(part.title) on \(group.home)",
             fix: "mesh stop \(part.workloads.joined(separator: " ")) first")
+    }
+
+    /// The services that mount a volume and that a restore needn't stop, because they are stopped or wait for a blocked volume.
+    static func idleUsers(of volume: String, in group: VolumeGroup, _ hosts: DomainHosts) throws -> [String] {
+        let users: [VolumeGroup.Member] = group.members.filter { $0.spec.volumes.contains(volume) }
+        let home: HostStatus? = try hosts.all().map(\.hostStatus).first { $0.host == group.home }
+        return users.filter { user in
+            guard !user.isStopped, let home else { return true }
+            return user.spec.volumes.contains { home.details.lineages?[$0]?.hold != nil }
+                && !VolumeGroup(members: [user]).claims(on: home).contains { $0.standing == .ready }
+        }.map(\.spec.workload.description)
     }
 
     /// Refuses to restore a backup on a host where its services can't continue.

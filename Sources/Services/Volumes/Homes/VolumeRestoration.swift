@@ -56,10 +56,9 @@ package struct VolumeRestoration {
             guard let group = try hosts.groups().first(where: { $0.volumes.contains(volume) }) else {
                 continue
             }
-            let users: [WorkloadSpec] = group.members.map(\.spec).filter { $0.volumes.contains(volume) }
-            let skipped: [String] =
-                (includesUsers ? [] : users.map(\.workload.description))
-                + pauses.flatMap(\.names).map(\.description)
+            let idle: [String] =
+                includesUsers ? [] : try VolumeRecovery.idleUsers(of: volume, in: group, hosts)
+            let skipped: [String] = idle + pauses.flatMap(\.names).map(\.description)
             let pause = try ServicePause(
                 of: group.members.map(\.spec.workload).filter { !skipped.contains($0.description) }, hosts)
             pauses.append(pause)
