@@ -17,6 +17,8 @@ package struct HeldVolume {
     private let home: String
     private let copies: VolumeCopies
     private let copy: VolumeCopies.Copy?
+    /// Whether another host has used the volume in a later epoch, as after a restore on the other side of a partition.
+    private let hasLaterHome: Bool
 
     /// The first of these volumes that waits on their home.
     package init?(among volumes: [String], home: String, _ hosts: DomainHosts) throws(CommandError) {
@@ -40,11 +42,19 @@ package struct HeldVolume {
         let view: VolumeView = try hosts.volumeView()
         copies = view.copies(of: [volume], home: home)
         copy = view.restorableCopy(of: [volume], home: home)
+        let epoch: UInt64? = record.lineage?.point.epoch
+        hasLaterHome = view.hosts.map(\.hostStatus).contains { other in
+            guard let epoch, other.host != (home.isEmpty ? own : home), other.volumes.contains(volume) else {
+                return false
+            }
+            return (other.details.lineages?[volume]?.lineage?.point.epoch ?? 0) > epoch
+        }
     }
 
     /// Whether no host has anything that the directory could be compared with.
     package var isOnlyInstance: Bool {
         hold.host.isEmpty && hold.reason != .unreadable && copy == nil && !copies.isRestored(besides: home)
+            && !hasLaterHome
     }
 
     /// `shop/data on a is empty, and had files`
