@@ -79,6 +79,9 @@ package struct MoveController {
             step =
                 isShort || passes == MoveController.passesMaximum
                 ? try stop(among: groups) : .send(isLast: false)
+        case .wait? where (try? current(among: groups))?.members.allSatisfy(\.isStopped) == false:
+            // A later stop would belong to another command, which may start the group again while this move names the new home.
+            throw .started
         case .stop?, .wait?:
             step = try !hasEnded(view, at: now) ? .wait : isInPlace ? .returnToOrigin : .send(isLast: true)
         case .send(isLast: true)?: step = .adopt
