@@ -60,6 +60,8 @@ struct DomainLedger {
     var declaredOff: Set<String> = []
     /// When a fault last changed each host's disks.
     var damagedAt: [String: Int] = [:]
+    /// When each host has last written the record of a volume that isn't blocked.
+    var admittedAt: [String: Int] = [:]
     /// For each host whose whole state was set back or lost, the hosts that it has yet to hear again.
     var unheard: [Int: Set<Int>] = [:]
     /// Whether a fault or a person has changed one volume without the others, or mesh has said that they may differ in time.

@@ -9,6 +9,9 @@ import Primitives
 import Workloads
 
 extension DomainWorld {
+    /// Enough for the first turns of the managers, and for the stop that follows a repair.
+    private static let repairSeconds: Int = 14
+
     func fail(_ invariant: DomainOutcome.Invariant, _ text: String) {
         guard outcome.violation == nil else { return }
         trace(nil, "VIOLATION \(text)")
@@ -33,10 +36,12 @@ extension DomainWorld {
                 continue
             } else if let claimant = ledger.isolatedClaimant, writers.contains(claimant.name),
                 !scenario.workloads[0].spec.placement.data.takesOver,
-                !writers.compactMap(host).contains(where: { $0 !== claimant && hasLongAnswered($0, claimant) }
-                )
+                !writers.compactMap(host).contains(where: {
+                    $0 !== claimant && hasLongAnswered($0, claimant, seconds: DomainWorld.repairSeconds)
+                })
             {
-                // The former home never got the new orders, and the user has restarted the service on that side.
+                // The former home never got the new orders, and the user has restarted the service on that side. That later order
+                // holds until a manager's turn to repair it.
                 continue
             } else if !ledger.unheard.isEmpty {
                 outcome.counts[.twoWritersAfterAmnesia] = 1
@@ -126,13 +131,18 @@ extension DomainWorld {
     private func isPlainAfterDamage(_ volume: String, of host: DomainMachine, _ other: DomainMachine) -> Bool
     {
         if scenario.hasEarlierHost, host === hosts.last, !ledger.damagedAt.isEmpty { return true }
-        return ledger.damagedAt[host.name] != nil
-            && other.copyRecords(of: [volume]).contains(where: \.lineages.isEmpty)
+        guard ledger.damagedAt[host.name] != nil else { return false }
+        let own: VolumePoint? = host.lineageRecord(of: volume)?.lineage?.point
+        return other.copyRecords(of: [volume]).contains { copy in
+            guard let point = copy.lineages[volume]?.point else { return copy.lineages.isEmpty }
+            // Each renewal of a copy of 0.2.0 takes a new point, so even a stopped home overtakes a holder that is off.
+            return scenario.hasEarlierHost && own.map(point.isLower) == true
+        }
     }
 
     /// Whether the two hosts have been connected for long enough to have each other's statuses.
-    private func hasLongAnswered(_ other: DomainMachine, _ host: DomainMachine) -> Bool {
-        areLinked(other, host) && time - max(other.steadySince, host.steadySince) >= 2
+    private func hasLongAnswered(_ other: DomainMachine, _ host: DomainMachine, seconds: Int = 2) -> Bool {
+        areLinked(other, host) && time - max(other.steadySince, host.steadySince) >= seconds
     }
 
     // MARK: Decisions
@@ -209,8 +219,13 @@ extension DomainWorld {
         }
         if record.hold == nil {
             ledger.held.remove(key)
+            ledger.admittedAt[host.name] = time
         } else if ledger.held.insert(key).inserted {
             count(.hold)
+        }
+        // A restart accepts an emptied volume that has no copy.
+        if let over = record.chosenOver, process.origin.kind == .edit, record.lineage?.point.number == 0 {
+            noteClaim(of: host, in: over + 1, by: host)
         }
         guard let over = record.chosenOver, process.origin.choosesData, process.origin.kind != .takeover
         else { return }

@@ -48,7 +48,11 @@ extension DomainWorld {
         }
     }
 
-    private var specs: [WorkloadSpec] { scenario.names.compactMap { hosts[0].order(of: $0)?.spec } }
+    /// A host that is off has no orders to show.
+    private var specs: [WorkloadSpec] {
+        let viewer: DomainMachine = hosts.first(where: \.isHeard) ?? hosts[0]
+        return scenario.names.compactMap { viewer.order(of: $0)?.spec }
+    }
 
     private func secondHome(_ isProjectWhole: Bool) -> String? {
         let homes: Set<String> = Set(specs.map(\.placement.home))

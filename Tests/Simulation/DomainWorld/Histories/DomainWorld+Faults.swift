@@ -186,8 +186,9 @@ extension DomainWorld {
             trace(host, "is connected again")
         }
         if let until = host.unmountedUntil, until <= time {
-            // Nobody mounts a disk over files that are in use.
-            if host.isUp, host.isInUse(volumes) { kill(host, seconds: 1) }
+            // Nobody mounts a disk over files that are in use, or on which a program is about to start.
+            let isStarting: Bool = ledger.admittedAt[host.name].map { time - $0 <= 1 } == true
+            if host.isUp, isStarting || host.isInUse(volumes) { kill(host, seconds: 1) }
             if !processes.contains(where: { $0.host === host && $0.isAlive && !host.isLasting($0) })
                 || time > until + 3
             {

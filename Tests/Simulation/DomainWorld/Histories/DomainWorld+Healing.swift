@@ -96,8 +96,15 @@ extension DomainWorld {
         let hasCopy: Bool = host.view.copies(of: [volume], home: group.home).all.contains {
             $0.held != nil
         }
-        let command: SimulatedProcess =
-            hasCopy && number(below: 2) == 0 ? restore(volume, on: host) : accept(volume, on: host)
+        let restores: Bool = hasCopy && number(below: 2) == 0
+        // The adoption would otherwise upgrade the holder, whose restart is a fault that interrupts the command.
+        if restores, let copy = host.view.restorableCopy(of: group.volumes, home: group.home),
+            let holder = self.host(copy.host), holder.isEarlier
+        {
+            upgrade(holder)
+            run(seconds: 8)
+        }
+        let command: SimulatedProcess = restores ? restore(volume, on: host) : accept(volume, on: host)
         if !finish(command) { fail(.recovers, "the printed command fails") }
     }
 
