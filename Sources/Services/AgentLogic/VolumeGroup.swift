@@ -131,7 +131,7 @@ package struct VolumeGroup {
     }
 
     /// A host that has had all the volumes in a later epoch than the order names: a former home that was cut off has changed
-    /// the order before it heard of its successor.
+    /// the order before it heard of its successor. It is the home itself if a restore there has replaced that host's data.
     package func hostWithLaterData(among hosts: [ViewedHost]) -> String? {
         let epochs = hosts.map { host in
             (host: host, epoch: volumes.map { host.hostStatus.details.record(of: $0)?.epoch ?? 0 }.min() ?? 0)
@@ -139,7 +139,19 @@ package struct VolumeGroup {
         guard let latest = epochs.max(by: { $0.epoch < $1.epoch }), latest.epoch > epoch, latest.host.isAlive,
             epochs.count(where: { $0.epoch == latest.epoch }) == 1
         else { return nil }
-        return latest.host.hostStatus.host
+        guard let own = hosts.first(where: { $0.hostStatus.host == home }),
+            hasReplaced(epoch: latest.epoch, on: own.hostStatus)
+        else { return latest.host.hostStatus.host }
+        return own.isAlive ? home : nil
+    }
+
+    /// A restore on the home leaves the order's epoch as it is, so only the lineages show the later one.
+    private func hasReplaced(epoch: UInt64, on host: HostStatus) -> Bool {
+        !dataVolumes.isEmpty
+            && dataVolumes.allSatisfy { volume in
+                guard let record = host.details.lineages?[volume], record.hold == nil else { return false }
+                return (record.chosenOver.map { $0 + 1 } ?? record.lineage?.point.epoch ?? 0) > epoch
+            }
     }
 
     package static func highestEpoch(of volumes: [String], _ hosts: [HostStatus]) -> UInt64 {

@@ -73,6 +73,17 @@ struct HomeChangeTests {
             #expect(group.hostWithLaterData(among: [host("a", [1, 1]), other]) == nil)
         }
         #expect(group.hostWithLaterData(among: [host("a", [2, 2]), host("b", [2, 2])]) == nil)
+
+        // A restore on the home leaves the epoch of its records and of the order as it is.
+        for (over, isAlive, expected) in [(2, true, "a"), (2, false, nil), (1, true, "b")]
+            as [(UInt64, Bool, String?)]
+        {
+            var home = host("a", [1, 1]).hostStatus
+            let restored = LineageRecord(adopting: nil, over: over, nonce: 7)
+            home.details.lineages = ["shop/data": restored, "shop/log": restored]
+            let hosts = [DomainHosts.Host(hostStatus: home, isAlive: isAlive), host("b", [2, 2])]
+            #expect(group.hostWithLaterData(among: hosts) == expected)
+        }
     }
 
     @Test(
