@@ -100,6 +100,13 @@ extension DomainWorld {
     private func checkStart(on volume: String, of host: DomainMachine) {
         let own: WriteLog? = WriteLog(in: host.directory(of: volume))
         for other in hosts where other === host || hasLongAnswered(other, host) {
+            // No host listens to a host that is declared off, until a user opens it again.
+            if case .host(_, PlacementOrder.removedDuty, _)? = host.order(ofHost: other.name)?.subject,
+                other !== host,
+                host.view.status(of: other.name) == nil
+            {
+                continue
+            }
             var instances: [WriteLog] = copies(of: volume, on: other)
             if isPlainAfterDamage(volume, of: host, other),
                 let newer = instances.compactMap({ ledger.newerWrite(in: $0, than: own, of: volume) }).max()

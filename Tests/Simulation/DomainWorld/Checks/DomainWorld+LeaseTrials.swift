@@ -2,6 +2,7 @@
 
 import AgentLogic
 import Applications
+import Identity
 import Orders
 import Placement
 import Workloads
@@ -59,6 +60,12 @@ extension DomainWorld {
         let majority: [DomainMachine] = hosts.filter { $0.side != home.side }
         guard let successor = majority.first(where: { $0.programs.count == scenario.names.count }) else {
             return fail(.forecastHolds, "no host of the majority takes over from \(home.name)")
+        }
+        // A home that had already missed a voter drops it. Two voters are then half of them, which lets the rest continue.
+        let view: VolumeView = home.view
+        guard scenario.names.allSatisfy({ view.list.lease(of: $0, view.hosts)?.voters.hosts.count == 5 })
+        else {
+            return
         }
         for host in majority where host !== successor {
             kill(host, seconds: 1_000)
