@@ -15,6 +15,7 @@ final class Mesh: Sendable {
     let turn: Turn? = Turn.current
     let person: Person
     let datapath: Datapath
+    private let searchPath: String
     /// Processes that may have to be ended.
     private let children = Mutex<[ChildProcess]>([])
     private let numbers = Atomic<Int>(0)
@@ -47,6 +48,7 @@ final class Mesh: Sendable {
     static let directoryPrefix = "/tmp/mt."
 
     init(name: String = "host", person: Person, datapath: Datapath) throws {
+        searchPath = try QuickRestic.directory.get() + ":" + Installed.searchPath
         var template = Array((Mesh.directoryPrefix + "XXXXXX").utf8CString)
         guard let made = mkdtemp(&template) else { throw HarnessError("mkdtemp: errno \(errno)") }
         directory = String(cString: made)
@@ -73,7 +75,7 @@ final class Mesh: Sendable {
     /// The environment of the mesh's processes; nothing is inherited from the test's.
     var environment: [String: String] {
         [
-            "PATH": "\(bin):\(Installed.searchPath)", "HOME": directory + "/home", "USER": person.name,
+            "PATH": "\(bin):\(searchPath)", "HOME": directory + "/home", "USER": person.name,
             "LOGNAME": person.name, "LANG": "C.UTF-8", "TERM": "xterm", "SHELL": "/bin/bash",
             "MESH_RUNTIME_DIR": runtime, "MESH_STATE_DIR": state, "MESH_CONFIG_DIR": directory + "/config",
             "MESH_CACHE_DIR": cache, "MESH_TEST_MARK": directory, "MESH_HOST_TIMEOUT": "40",
