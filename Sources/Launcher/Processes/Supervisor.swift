@@ -379,14 +379,14 @@ final class Supervisor {
     }
 
     func reap() {
-        // The children's last messages are in the sockets by now.
-        readBuilderReports()
-        readInitReports()
-        readSidecarMessages()
         var status: Int32 = 0
         while true {
             let child = waitpid(-1, &status, WNOHANG | Int32(bitPattern: UInt32(__WALL)))
             guard child > 0 else { return }
+            // A child reports its error just before it exits, so only a read after the wait is sure to find the report.
+            readBuilderReports()
+            readInitReports()
+            readSidecarMessages()
             switch child {
             case builder: builderExited(status)
             case sidecar.processID: sidecarExited(status)
@@ -417,8 +417,6 @@ final class Supervisor {
 
     private func initExited(_ status: Int32) {
         initProcess = 0
-        // Init may have reported and exited since the last reading.
-        readInitReports()
         guard isRunning else {
             return fail("the workload's init process ended with \(WaitStatus(raw: status).text)", fix: "")
         }
