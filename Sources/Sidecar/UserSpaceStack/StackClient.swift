@@ -316,11 +316,11 @@ package final class StackClient {
     private func frameCame() { if hasStarted, running == nil { startProcess() } }
 
     private func startProcess() {
-        let channel: Int32
-        do { channel = try StackClient.start(settings.starter) } catch {
-            delegate?.stack(self, ended: "failed to start: \(error)")
+        guard let (channel, processEnd) = Socket.pair(.packets, isBlocking: false) else {
+            delegate?.stack(self, ended: "failed to start: \(SystemError("socketpair"))")
             return waitAgain()
         }
+        defer { close(processEnd) }
         generation = (generation &+ 1) & StackClient.generationMask
         running = Running(
             channel: StackChannel(descriptor: channel), startedAt: MonotonicTime.current())
@@ -328,6 +328,13 @@ package final class StackClient {
             events.watchAll(
                 SocketEvents.input, of: channel, for: Readable { [weak self] in self?.takeReports() })
         else { return end("cannot poll the control socket: \(SystemError("epoll_ctl"))") }
+        // A frame is usually waiting already, and a process without the allow-list would refuse it.
+        queueInitialCommands()
+        guard running != nil else { return }
+        do { try settings.starter.startStack(channel: processEnd) } catch { end("failed to start: \(error)") }
+    }
+
+    private func queueInitialCommands() {
         command(.exchangeEnds)
         let now = MonotonicTime.current()
         served = served.filter(\.value)
@@ -365,16 +372,5 @@ package final class StackClient {
             if let self, hasStarted, running == nil { begin() }
         }
         pause = min(pause * 2, StackClient.pauses.upperBound)
-    }
-
-    /// - Returns: the sidecar's end of the new process's channel.
-    private static func start(_ starter: any StackStarter) throws(SystemError) -> Int32 {
-        guard let ends = Socket.pair(.packets, isBlocking: false) else { throw SystemError("socketpair") }
-        defer { close(ends.1) }
-        do { try starter.startStack(channel: ends.1) } catch {
-            close(ends.0)
-            throw error
-        }
-        return ends.0
     }
 }

@@ -24,12 +24,12 @@ final class ClientBench {
     private let client: NIOLoopBound<StackClient>
     private let starter: StackSpawner
 
-    init(executable: String = World.probe) throws {
+    init(executable: String = World.probe, stallMicroseconds: UInt32 = 0) throws {
         let world = try World(datapath: nil)
         self.world = world
         let loop = group.next()
         let tap = world.descriptor
-        let starter = StackSpawner(executable: executable, tap: tap)
+        let starter = StackSpawner(executable: executable, tap: tap, stallMicroseconds: stallMicroseconds)
         self.starter = starter
         (heard, client) = try loop.submit {
             let heard = Heard()

@@ -47,6 +47,20 @@ struct StackClientTests {
         #expect(bench.world.answer() == "ECONNREFUSED")
     }
 
+    @Test("a new process has the lists for its first frame, even if the client stalls after starting it")
+    func stalledClient() throws {
+        let bench = try ClientBench(stallMicroseconds: 500_000)
+        defer { bench.stop() }
+        bench.perform { $0.serve(Self.peer) }
+        bench.world.start("connect 198.18.7.8 80 a")
+        let event = try #require(bench.next { Optional($0) })
+        guard case .opened(let flow, _) = event else {
+            Issue.record("\(event)")
+            return
+        }
+        close(flow)
+    }
+
     @Test("a process that dies is replaced at the next frame, and knows the allow-list")
     func restart() throws {
         let bench = try ClientBench()

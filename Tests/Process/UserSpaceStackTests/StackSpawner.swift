@@ -9,9 +9,12 @@ import Workloads
 final class StackSpawner: StackStarter, Sendable {
     private let executable: String
     private let tap: Int32
+    private let stallMicroseconds: UInt32
     private let running = Mutex<pid_t>(0)
 
-    init(executable: String, tap: Int32) {
+    /// - Parameter stallMicroseconds: how long the client is held up after each start, as on a busy host.
+    init(executable: String, tap: Int32, stallMicroseconds: UInt32 = 0) {
+        self.stallMicroseconds = stallMicroseconds
         self.executable = executable
         self.tap = tap
     }
@@ -32,6 +35,7 @@ final class StackSpawner: StackStarter, Sendable {
         if code != 0 { throw SystemError("posix_spawn(\(executable))", code: code) }
         let started = process
         running.withLock { $0 = started }
+        usleep(stallMicroseconds)
     }
 
     func endStack() {
