@@ -18,6 +18,9 @@ struct ProgramPause {
     /// Leaves a tenth of a second for the programs to go on.
     static func milliseconds(within seconds: Int) -> Int { seconds * 1_000 - 100 }
 
+    /// The kernel functions in which the parent of a `vfork` waits, depending on the kernel's version and build.
+    private static let vforkFunctions: Set<String> = ["kernel_clone", "_do_fork", "wait_for_vfork_done"]
+
     /// By `MonotonicTime.awakeMilliseconds`.
     let deadline: Int
     /// The holder locks these files, so that the runner lets the health checks rest.
@@ -85,9 +88,7 @@ struct ProgramPause {
             }
             // A thread finishes its system call first. No stop is waited for by wait(2), which would swallow a signal.
             for thread in fresh where held.contains(thread) {
-                while VolumeWriters.state(of: thread) != "t", !isOver(thread),
-                    MonotonicTime.awakeMilliseconds() < deadline
-                {
+                while !isStopped(thread), !isOver(thread), MonotonicTime.awakeMilliseconds() < deadline {
                     usleep(200)
                 }
             }
@@ -96,6 +97,16 @@ struct ProgramPause {
         try? stream.send([])
         let left = max(0, deadline - MonotonicTime.awakeMilliseconds())
         return Poll.wait(for: .input(stream.descriptor), milliseconds: left) == .ready ? 0 : 1
+    }
+
+    /// A thread in `vfork` can't stop before its child has executed a program, and that child is paused too. Such a thread writes
+    /// nothing, and stops as soon as the call returns.
+    static func isStopped(_ thread: pid_t) -> Bool {
+        switch VolumeWriters.state(of: thread) {
+        case "t": true
+        case "D": vforkFunctions.contains(FileBytes.text("/proc/\(thread)/wchan") ?? "")
+        default: false
+        }
     }
 
     private static func isOver(_ thread: pid_t) -> Bool {
