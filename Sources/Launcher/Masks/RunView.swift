@@ -183,7 +183,8 @@ final class RunView {
 
     /// Makes the first directory, or one in place of a linked directory that was deleted.
     private func makeDirectory(mode: mode_t) throws(LaunchFailure) {
-        (entries, hostMounts, distrustedUntil) = ([:], [:], MonotonicTime(nanoseconds: 0))
+        // `distrustedUntil` stays in force, because a slow deletion may continue in the new directory.
+        (entries, hostMounts) = ([:], [:])
         // The former store has to release its lock first.
         store = nil
         if access != .readOnly { store = RunViewStore(name, mode: mode) }
