@@ -96,7 +96,7 @@ counted() {
         passed=0 failed=1 code=1
     }
     # The summary is all that a shortened log shows, so it has to say why the part failed.
-    [ "$failed" = 0 ] || grep -a -m 2 -A 14 '^FAILED' "$log" | cut -c 1-300 | sed "s/^/$name: /" >>"$results/reasons"
+    [ "$failed" = 0 ] || grep -aE -m 3 -A 14 '^ *FAIL' "$log" | cut -c 1-300 | sed "s/^/$name: /" >>"$results/reasons"
     count "$passed" "$failed"
     return "$code"
 }
