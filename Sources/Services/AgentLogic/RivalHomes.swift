@@ -161,7 +161,7 @@ extension HostStatus {
     }
 
     /// The lowest epoch in which a program would write to the host's directory.
-    fileprivate func nextEpoch(of volume: String) -> UInt64? {
+    func nextEpoch(of volume: String) -> UInt64? {
         directory(of: volume).flatMap { record in
             record.chosenOver.map { $0 + 1 } ?? record.lineage?.point.epoch
         }
@@ -171,7 +171,7 @@ extension HostStatus {
         directory(of: volume).map { $0.chosenOver != nil || $0.wasChosen } == true
     }
 
-    fileprivate func waits(for volumes: [String]) -> Bool {
+    func waits(for volumes: [String]) -> Bool {
         volumes.contains { details.lineages?[$0]?.hold != nil }
     }
 }

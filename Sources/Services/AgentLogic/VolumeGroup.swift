@@ -147,11 +147,8 @@ package struct VolumeGroup {
 
     /// A restore on the home leaves the order's epoch as it is, so only the lineages show the later one.
     private func hasReplaced(epoch: UInt64, on host: HostStatus) -> Bool {
-        !dataVolumes.isEmpty
-            && dataVolumes.allSatisfy { volume in
-                guard let record = host.details.lineages?[volume], record.hold == nil else { return false }
-                return (record.chosenOver.map { $0 + 1 } ?? record.lineage?.point.epoch ?? 0) > epoch
-            }
+        !dataVolumes.isEmpty && !host.waits(for: dataVolumes)
+            && dataVolumes.allSatisfy { host.nextEpoch(of: $0) ?? 0 > epoch }
     }
 
     package static func highestEpoch(of volumes: [String], _ hosts: [HostStatus]) -> UInt64 {

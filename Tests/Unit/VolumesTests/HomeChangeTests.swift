@@ -80,6 +80,7 @@ struct HomeChangeTests {
         {
             var home = host("a", [1, 1]).hostStatus
             let restored = LineageRecord(adopting: nil, over: over, nonce: 7)
+            home.volumes = ["shop/data", "shop/log"]
             home.details.lineages = ["shop/data": restored, "shop/log": restored]
             let hosts = [DomainHosts.Host(hostStatus: home, isAlive: isAlive), host("b", [2, 2])]
             #expect(group.hostWithLaterData(among: hosts) == expected)
