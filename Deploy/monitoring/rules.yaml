@@ -47,6 +47,6 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "under 10% of the disk of {{ $labels.instance }} is free", runbook: docs/runbook/disk-full.md}
       - alert: MeshTrouble
-        expr: max by (kind, name, instance) (mesh_trouble{kind=~"failed|memory|backup|certificate|copy|set-aside|takeover|update|site|guest-token"}) == 1
+        expr: max by (kind, name, instance) (mesh_trouble{kind=~"failed|memory|backup|certificate|copy|set-aside|several-homes|takeover|update|site|guest-token"}) == 1
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.kind }} {{ $labels.name }}; mesh alerts names its page of the runbook"}

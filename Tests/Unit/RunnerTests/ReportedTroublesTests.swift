@@ -9,7 +9,10 @@ import Testing
 
     @Test(
         "each counts once it has lasted its time without a break, and at once after a runner's restart",
-        arguments: [(Trouble.Kind.site, UInt64(30)), (.waiting, 60), (.takeover, 300), (.copy, 300)])
+        arguments: [
+            (Trouble.Kind.site, UInt64(30)), (.severalHomes, 30), (.waiting, 60), (.takeover, 300),
+            (.copy, 300),
+        ])
     func delays(_ kind: Trouble.Kind, _ seconds: UInt64) {
         let trouble = [Trouble(kind, "shop/db", on: "a", "")]
         var reported = ReportedTroubles()

@@ -11,6 +11,7 @@ package struct Trouble: Hashable, Sendable {
         case setAside = "set-aside"
         case waiting, takeover, update, site
         case guestToken = "guest-token"
+        case severalHomes = "several-homes"
 
         package var isOfService: Bool { self == .unhealthy || self == .restarting || self == .failed }
 
@@ -22,7 +23,7 @@ package struct Trouble: Hashable, Sendable {
             case .disk: "docs/runbook/disk-full.md"
             case .memory: "docs/runbook/out-of-memory.md"
             case .backup, .copy, .takeover: "docs/runbook/data-unprotected.md"
-            case .setAside: "docs/runbook/set-aside.md"
+            case .setAside, .severalHomes: "docs/runbook/set-aside.md"
             case .update: "docs/runbook/failed-deploy.md"
             case .guestToken: "docs/runbook/guests.md"
             case .certificate, .site: "docs/runbook/certificates.md"
@@ -31,7 +32,7 @@ package struct Trouble: Hashable, Sendable {
     }
 
     package let kind: Kind
-    /// A workload as `NAMESPACE/NAME`, a certificate or a guest token; empty for a trouble of the host.
+    /// A workload or volume as `NAMESPACE/NAME`, a certificate or a guest token; empty for a trouble of the host.
     package let name: String
     package let host: String
     package let text: String
@@ -59,6 +60,7 @@ package struct Trouble: Hashable, Sendable {
         case .backup: "the backup of \(name) is overdue"
         case .copy: "the copy of \(name) is overdue"
         case .setAside: "a volume copy was set aside as \(name)"
+        case .severalHomes: "the volume \(name) has several home hosts"
         case .waiting: "\(name) waits"
         case .takeover: "no host can take over \(name)"
         case .update: "the update of \(name) is failing"

@@ -8,7 +8,7 @@ struct ReportedTroubles {
 
     private static func delay(of kind: Trouble.Kind) -> MonotonicTime.Duration {
         switch kind {
-        case .site: .seconds(30)
+        case .site, .severalHomes: .seconds(30)
         case .waiting: .seconds(60)
         case .copy, .takeover: CopyTroubles.lateDuration
         default: .seconds(0)

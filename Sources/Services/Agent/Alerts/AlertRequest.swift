@@ -81,7 +81,7 @@ struct AlertRequest {
                 case .unhealthy, .restarting, .failed: "mesh history \(trouble.name)"
                 case .disk, .memory: "mesh top"
                 case .backup, .copy, .setAside, .certificate, .waiting, .takeover, .update, .site,
-                    .guestToken:
+                    .guestToken, .severalHomes:
                     "mesh check on \(trouble.host)"
                 }
             lines = [

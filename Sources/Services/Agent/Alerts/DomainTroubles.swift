@@ -29,6 +29,12 @@ struct DomainTroubles {
                     "not running on any host; see mesh ps for the reason and the fix")
             }
         }
+        troubles += VolumeSplit.all(in: view.list.works).filter { $0.hosts.contains(own.host) }.map {
+            Trouble(
+                .severalHomes, $0.volume, on: "",
+                "its services write to different data on \($0.hosts.joined(separator: " and ")); see mesh check"
+            )
+        }
         let protected: [VolumeGroup] = groups.filter { $0.home == own.host && $0.copies > 1 }
         for line in protected.isEmpty ? [] : LossForecast(losing: own, protected, view).lines {
             guard let unmet = line.unmet else { continue }

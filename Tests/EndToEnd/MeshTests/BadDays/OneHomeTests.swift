@@ -75,6 +75,9 @@ struct OneHomeTests {
             let checked = try await site.outcome(a, ["check"])
             #expect(
                 !checked.isSuccess && checked.output.contains("mesh volume accept p/data --on"), "\(checked)")
+            try await eventually("the alert", within: .seconds(120)) {
+                try await site.outcome(a, ["alerts"]).output.contains("p/data has several home hosts")
+            }
             #expect(try await !site.outcome(a, ["volume", "accept", "p/data", "--on", "b"]).isSuccess)
             #expect(try await site.apply(Self.file(), on: a).contains("several home hosts"))
             try await site.type(a, "volume", "accept", "p/data", "--on", "b")
