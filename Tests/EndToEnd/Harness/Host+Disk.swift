@@ -26,7 +26,7 @@ extension Host {
         }
         for path in Host.ownDirectories { chmod(disk + path, 0o1777) }
         // /tmp comes last, since it hides the sources of the others.
-        return kept.flatMap { [$0, disk + $0] }
+        return try QuickRestic.mount() + kept.flatMap { [$0, disk + $0] }
             + Host.ownDirectories.filter { access($0, F_OK) == 0 }.flatMap { [disk + $0, $0] }
     }
 

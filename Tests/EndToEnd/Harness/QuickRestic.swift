@@ -2,27 +2,36 @@ import Foundation
 import Glibc
 import ProgramFiles
 
-/// The installed restic, with keys that are cheap to open.
+/// A copy of the installed restic that creates keys which are cheap to open.
 ///
-/// restic measures the machine when it creates a key, so that every later command spends half a second in scrypt. It has no option
-/// for that time. A wrapper pauses restic during the measurement, and the resulting key opens in a tenth of the time.
+/// restic calibrates each new key so that every later command spends half a second and 60 MB in scrypt, and has no option for
+/// these limits. The copy has lower values in the two variables that hold them.
 enum QuickRestic {
-    /// The directory of the wrapper, to put before the system's directories in `PATH`. It is empty if restic isn't installed.
+    /// The directory of the copy, to put before the system's directories in `PATH`. It is empty if restic isn't installed, or if
+    /// its build stores the limits in another way.
     static let directory = Result<String, any Error> {
         let directory = try Scratch.directory("restic")
         guard let restic = Installed.path(of: "restic") else { return directory }
-        let script = """
-            #!/bin/sh
-            case " $* " in *" init "* | *" key add "*)
-                (while kill -STOP $$; do sleep 0.1; kill -CONT $$; sleep 0.01; done) </dev/null >/dev/null 2>&1 &
-            esac
-            exec \(restic) "$@"
-
-            """
-        let wrapper = directory + "/restic"
-        try script.write(toFile: wrapper, atomically: false, encoding: .utf8)
-        chmod(wrapper, 0o755)
-        ProgramFiles.awaitExecutable(wrapper)
+        var program = try Data(contentsOf: URL(filePath: restic))
+        let usual: Data = limits(megabytes: 60, milliseconds: 500)
+        guard let place = program.range(of: usual), program.range(of: usual, options: .backwards) == place
+        else { return directory }
+        program.replaceSubrange(place, with: limits(megabytes: 2, milliseconds: 10))
+        let copy = directory + "/restic"
+        try program.write(to: URL(filePath: copy))
+        chmod(copy, 0o755)
+        ProgramFiles.awaitExecutable(copy)
         return directory
+    }
+
+    /// The arguments of EnterHost that mount the copy over the installed restic, since a host's agent has a fixed `PATH`.
+    static func mount() throws -> [String] {
+        let copy = try directory.get() + "/restic"
+        guard access(copy, X_OK) == 0, let restic = Installed.path(of: "restic") else { return [] }
+        return [copy, restic]
+    }
+
+    private static func limits(megabytes: Int64, milliseconds: Int64) -> Data {
+        [megabytes, milliseconds * 1_000_000].withUnsafeBytes { Data($0) }
     }
 }
