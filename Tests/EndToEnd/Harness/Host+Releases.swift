@@ -1,6 +1,7 @@
 // Released executables on a test's host, and the upgrade from them.
 
 import Foundation
+import Glibc
 import Testing
 
 extension Mesh {
@@ -41,6 +42,29 @@ extension Host {
         let script =
             "from=$1 to=$2; shift 2; for name; do cp $from/$name $to/new && mv $to/new $to/$name || exit; done"
         try await succeed(["sh", "-c", script, "sh", directory, mesh.bin] + names)
+    }
+
+    /// Release 0.1.0 ignores a replica that connects before its own state has started, for as long as that session lasts.
+    /// If the log of the host's store shows that order, this restarts the peers' sidecars, which open new sessions.
+    func reconnectStoreOfFirstRelease(to peers: [Host]) async throws {
+        let instances = mesh.runtime + "/instances"
+        let start: Substring = try await awaited("the store of \(name) to start") { () -> Substring? in
+            for instance in (try? FileManager.default.contentsOfDirectory(atPath: instances)) ?? [] {
+                let log = try? String(contentsOfFile: "\(instances)/\(instance)/sidecar.log", encoding: .utf8)
+                if let log, let ready = log.range(of: "mesh/hosts ready on") {
+                    return log[..<ready.lowerBound]
+                }
+            }
+            return nil
+        }
+        guard start.contains("session with mesh/hosts established") else { return }
+        for peer in peers {
+            let sidecar: Int = try await awaited("the store's sidecar on \(peer.name)") { () -> Int? in
+                let all = try JSON(parsing: try await peer.mesh("status", "--json").output)["instances"].list
+                return all.first { $0["workload"].text == "mesh/hosts" }?["sidecar_pid"].number
+            }
+            Glibc.kill(pid_t(sidecar), SIGKILL)
+        }
     }
 
     /// Installs this build, and has it take over while the programs run.

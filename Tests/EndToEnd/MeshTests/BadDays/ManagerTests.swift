@@ -383,6 +383,7 @@ struct ManagerTests {
             let code = try await a.invite("--managers", "--hosts", "2")
             try await b.does(["join", "--host", "b", code])
             _ = try await old(c, "join", "--host", "c", code)
+            try await c.reconnectStoreOfFirstRelease(to: [a, b])
             let request = d.mesh.work + "/request"
             let grant = a.mesh.work + "/grant"
             _ = try await old(d, "trust", "request", "--host", "d", "--out", request)

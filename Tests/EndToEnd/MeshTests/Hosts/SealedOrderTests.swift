@@ -53,24 +53,6 @@ struct SealedOrderTests {
         return Set(outcome.output.split(separator: "\n").map(String.init))
     }
 
-    /// Release 0.1.0 ignores a replica that connects before its own state has started, for as long as that session lasts.
-    /// If the host's log shows that order, this restarts the peer's sidecar, which opens a new session.
-    private func reconnectStore(ofFirstRelease host: Host, to peer: Host) async throws {
-        let instances = host.mesh.runtime + "/instances"
-        let start: Substring = try await awaited("the store of \(host.name) to start") {
-            ((try? FileManager.default.contentsOfDirectory(atPath: instances)) ?? []).compactMap {
-                let log =
-                    (try? String(contentsOfFile: "\(instances)/\($0)/sidecar.log", encoding: .utf8)) ?? ""
-                return log.range(of: "mesh/hosts ready on").map { log[..<$0.lowerBound] }
-            }.first
-        }
-        guard start.contains("session with mesh/hosts established") else { return }
-        let store = try JSON(parsing: try await peer.type("status", "--json"))["instances"].list.first {
-            $0["workload"].text == "mesh/hosts"
-        }
-        kill(pid_t(try #require(store?["sidecar_pid"].number)), SIGKILL)
-    }
-
     private let share: String
 
     init() throws { share = try NetworkShare.directory() }
@@ -163,7 +145,7 @@ struct SealedOrderTests {
                 try await a.mesh.unpack(Self.archive, into: old)
                 try await host.type(
                     "join", "--host", host.name, try await a.invite("--may-run", names), in: old)
-                try await reconnectStore(ofFirstRelease: host, to: a)
+                try await host.reconnectStoreOfFirstRelease(to: [a])
             }
             func check() async throws -> String { try await a.mesh("check").output }
 
