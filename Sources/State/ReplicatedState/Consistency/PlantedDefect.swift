@@ -1,7 +1,7 @@
 // Deliberate defects, with which the tests prove that their checks work. A release build contains none of them.
 
 package protocol DefectKind: Equatable, Sendable {
-    /// The correct behavior.
+    /// The value that selects no defect.
     static var none: Self { get }
 }
 

@@ -1,17 +1,18 @@
-/// A key, a member, a field or a value: bytes without an encoding, compared as memcmp does.
+/// A key, member, field or value: raw bytes without an encoding, ordered as by memcmp.
 ///
-/// It takes one word. Up to six bytes are in the word itself, and up to 255 in an object whose header is half an array's.
-/// Copies share that object, so a member that stands in the keyspace and in its replicas' metadata is held once.
+/// The struct occupies one machine word. Up to six bytes are stored inline, and up to 255 in a heap object whose header is half
+/// the size of an array's. Copies share that object, so a member that is in both the keyspace and the replication metadata is
+/// stored once.
 package struct ByteString: Hashable, Comparable, Sendable {
     /// `@unchecked Sendable`: an object is never written after its creation.
     private enum Storage: @unchecked Sendable {
         case inline(low: UInt32, high: UInt16, count: UInt8)
         case object(Object)
-        /// A long string, or one of any length that was changed in place.
+        /// A string of more than 255 bytes, or a string of any length that was modified in place.
         case array([UInt8])
     }
 
-    /// The header is the count.
+    /// A heap buffer whose one-byte header is the number of bytes.
     private final class Object: ManagedBuffer<UInt8, UInt8> {}
 
     private static let inlineMaximum = 6
@@ -48,7 +49,7 @@ package struct ByteString: Hashable, Comparable, Sendable {
 
     package init(_ text: some StringProtocol) { self.init(Array(text.utf8)) }
 
-    /// As an array, which is a copy unless the string is long. A change through it doesn't copy a long string.
+    /// The bytes as an array. Reading copies them unless the string is long; modifying a long string doesn't copy it.
     package internal(set) var bytes: [UInt8] {
         get {
             if case .array(let bytes) = storage { return bytes }
@@ -82,7 +83,7 @@ package struct ByteString: Hashable, Comparable, Sendable {
 
     func starts(with prefix: some Sequence<UInt8>) -> Bool { withUnsafeBytes { $0.starts(with: prefix) } }
 
-    /// The string's heap allocation, not counting its inline word.
+    /// The size of the string's heap allocation, excluding the inline word.
     var allocatedBytes: Int {
         switch storage {
         case .inline: 0
@@ -98,7 +99,7 @@ package struct ByteString: Hashable, Comparable, Sendable {
         return withUnsafeMutablePointer(to: &scratch) { body(view(scratch: $0)) }
     }
 
-    /// Valid as long as `storage` and `scratch` are.
+    /// Returns a pointer to the bytes, which is valid as long as `storage` and `scratch` are.
     private func view(scratch: UnsafeMutablePointer<UInt64>) -> UnsafeRawBufferPointer {
         switch storage {
         case .inline(let low, let high, let count):
@@ -121,7 +122,7 @@ package struct ByteString: Hashable, Comparable, Sendable {
         return right.withUnsafeBytes { left.equals($0) }
     }
 
-    /// Word by word, and the last word again where the length is no multiple of eight.
+    /// Compares the bytes eight at a time. If the length isn't a multiple of eight, the last comparison overlaps the previous one.
     func equals(_ right: UnsafeRawBufferPointer) -> Bool {
         withUnsafeBytes { left in
             func isSame(at offset: Int) -> Bool {

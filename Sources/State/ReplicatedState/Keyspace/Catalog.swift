@@ -2,12 +2,13 @@
 //
 // Theory of operation
 //
-//   Mutations name an entry as a string of the last database whose key begins with a marker. So the log, the replicas,
-//   snapshots and exports carry it as they carry any key, and so does a replica of release 0.1.0, which shows it as one.
-//   Here no command finds it among the keys. A client's own key with that marker is recorded under another prefix.
+//   In mutations, an entry is represented as a string in the last database, under a key that begins with a marker. So the log,
+//   the replicas, snapshots and exports carry it like any other key. So does a replica of release 0.1.0, which shows it as a key.
+//   In this release, commands don't see it among the keys. A client's own key that begins with the marker is recorded under
+//   another prefix.
 //
-//   FLUSHALL leaves the catalog alone. A strong state records its entries again behind the deletion. An eventual one
-//   must not, since that would undo what another replica changes meanwhile: it records the deletion of each key.
+//   FLUSHALL doesn't affect the catalog. With strong consistency, the entries are recorded again after the deletion. With
+//   eventual consistency that would undo concurrent changes by other replicas, so the deletion of each key is recorded instead.
 
 import Primitives
 
@@ -19,15 +20,15 @@ struct Catalog {
 
     static let database = Limits.stateDatabases - 1
     static let marker = Array("\0mesh-catalog:".utf8)
-    /// Stands for the database in a client's key that begins with the marker.
+    /// The byte that replaces the database number when a client's key begins with `marker`, so that it isn't read as a catalog entry.
     static let escape: UInt8 = 0xFE
     private static let prefix = [0, UInt8(database)] + marker
 
-    /// By their keys in mutations.
+    /// The values of the entries, indexed by the key that they have in mutations.
     fileprivate(set) var entries: [ByteString: ByteString] = [:]
     /// Keys of entries that the server hasn't read since they changed.
     var changed: Set<ByteString> = []
-    /// Changes have one order, so that recording an entry again undoes nothing.
+    /// Whether all changes are totally ordered, so that recording an entry again can't undo a concurrent change.
     var isOrdered = false
 
     static func key(_ kind: Kind, _ name: ByteString) -> ByteString {
@@ -36,7 +37,7 @@ struct Catalog {
 
     static func holds(_ key: ByteString) -> Bool { key.first == 0 && key.starts(with: prefix) }
 
-    /// Nil: a kind of a later release.
+    /// Parses a catalog key into its kind and name. Returns nil if the kind is unknown, as one from a later release is.
     static func entry(_ key: ByteString) -> (kind: Kind, name: ByteString)? {
         guard key.count > prefix.count, let kind = Kind(rawValue: key[prefix.count]) else { return nil }
         return (kind, ByteString(Array(key.bytes[(prefix.count + 1)...])))
@@ -45,14 +46,15 @@ struct Catalog {
     /// The mutations that recreate the catalog.
     var snapshot: [Mutation] { entries.keys.sorted().map { .setString($0, entries[$0] ?? .empty) } }
 
-    /// The value of an entry: a list of words.
+    /// Encodes a list of words as the value of a catalog entry.
     static func value(_ words: [ByteString]) -> ByteString {
         var out = CompactWriter()
         out.strings(words)
         return ByteString(out.bytes)
     }
 
-    /// Empty if the value is unreadable. Ignores fields that a later release appends.
+    /// Decodes the words of a catalog entry, or returns an empty list if the value is unreadable. Ignores fields that a later
+    /// release appends.
     static func words(_ value: ByteString) -> [ByteString] {
         var reader = CompactReader(value.bytes)
         return (try? reader.strings()) ?? []
@@ -60,7 +62,7 @@ struct Catalog {
 }
 
 extension Keyspace {
-    /// Sets or removes an entry, with its mutation.
+    /// Sets a catalog entry, or removes it if `words` is nil, and records the mutation.
     mutating func setCatalog(_ kind: Catalog.Kind, _ name: ByteString, _ words: [ByteString]?) {
         let key = Catalog.key(kind, name)
         let value = words.map(Catalog.value)
@@ -69,7 +71,7 @@ extension Keyspace {
         record(value.map { .setString(key, $0) } ?? .delete(key))
     }
 
-    /// A mutation of an entry, or of everything.
+    /// Applies a mutation of one catalog entry, or `deleteAll`, which clears the catalog.
     mutating func applyToCatalog(_ mutation: Mutation) {
         switch mutation {
         case .deleteAll: for key in catalog.entries.keys { placeInCatalog(key, nil) }
@@ -88,7 +90,7 @@ extension Keyspace {
         catalog.changed.insert(key)
     }
 
-    /// Records that all keys of all databases go, before they do.
+    /// Records the deletion of all keys in all databases, preserving the catalog. Call this before deleting the keys.
     mutating func recordDeletionOfAll() {
         guard isRecording else { return }
         guard !catalog.isOrdered, !catalog.entries.isEmpty else {

@@ -1,10 +1,10 @@
-// Applies mutations that come from another replica, or from before the last start.
+// Applies mutations received from another replica or replayed from disk.
 
 import Primitives
 
 extension Keyspace {
-    /// Applies mutations. They are trusted, yet no content traps: impossible ones are skipped. Watchers are notified, and keys
-    /// with blocked clients are noted in `ready`.
+    /// Applies mutations. They are trusted, but invalid ones are skipped rather than causing a trap. Watchers are notified, and
+    /// keys with blocked clients are added to `ready`.
     mutating func apply(_ mutations: [Mutation]) {
         let wasRecording = isRecording
         let before = selected
@@ -68,10 +68,10 @@ extension Keyspace {
         }
     }
 
-    /// The key's index, even if it has expired.
+    /// Returns the key's item index, even if the key has expired.
     private func place(_ key: ByteString) -> Int? { databases[selected].items.index(of: key) }
 
-    /// The index of a key of this kind; one of another kind is removed.
+    /// Returns the key's item index if its value has type `kind`. A key of another type is removed.
     private mutating func place(_ key: ByteString, of kind: Value.Kind) -> Int? {
         guard let index = place(key) else { return nil }
         if value(at: index).kind == kind { return index }
@@ -79,7 +79,8 @@ extension Keyspace {
         return nil
     }
 
-    /// The index of a key of this kind. A missing key is created, unless the mutation only removes.
+    /// Returns the item index of a key of type `kind`. A missing key is created, unless the mutation only removes or replaces
+    /// existing elements.
     private mutating func place(
         _ key: ByteString, for mutation: Mutation, _ kind: Value.Kind, _ make: (SeededHash) -> Value
     ) -> Int? {
@@ -196,7 +197,7 @@ extension Keyspace {
         selected = 0
     }
 
-    /// Empties the selected database, without a mutation.
+    /// Empties the selected database without recording a mutation.
     mutating func clearSelected() {
         if isTracked { isEmptied = true }
         let old = databases[selected].items
@@ -214,14 +215,14 @@ extension Keyspace {
         }
     }
 
-    /// Every key of the selected database has changed, for whoever waits for one.
+    /// Marks all keys of the selected database that have blocked clients as ready, so that those clients are checked again.
     mutating func noteAllReady() {
         for index in 0..<databases[selected].waiting.count {
             ready.append((selected, databases[selected].waiting[index].key))
         }
     }
 
-    /// The key has elements, or its stream is gone: whoever waits for it is served after the command.
+    /// Marks a key as ready, because it has new elements or its stream was deleted. Clients blocked on it are served after the command.
     mutating func noteReady(_ key: ByteString) {
         guard !databases[selected].waiting.isEmpty, databases[selected].waiting.index(of: key) != nil else {
             return

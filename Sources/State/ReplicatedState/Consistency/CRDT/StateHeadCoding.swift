@@ -1,4 +1,4 @@
-// Encodes the head of a state's stream: the changes that each replica has seen, and the replicas that have left.
+// Encodes the header of a serialized store: the changes that each replica has seen, and the replicas that have left.
 
 import Primitives
 
@@ -22,7 +22,7 @@ extension ReplicatedStore {
         }
         for (index, standing) in standings.enumerated() where standing.hasContext {
             for (other, counter) in seen.enumerated() where standings[other] != .free {
-                // Each context is encoded as its lag behind this store, which is usually zero.
+                // Each replica's context (the counters it has seen) is encoded as its lag behind this store, which is usually zero.
                 let context = index == 0 ? seen : contexts[index]
                 out.unsigned(counter - min(counter, other < context.count ? context[other] : 0))
             }
@@ -47,7 +47,8 @@ extension ReplicaLifecycle {
         case .left: out.byte(Code.left.rawValue)
         case .sealed(let by, let counter, let time):
             out.byte(Code.sealed.rawValue)
-            // Readers refuse a counter of zero, which a reopened seal may have. No seal lies beyond the changes that are seen.
+            // Decoders reject a counter of zero, which a reopened seal may have. Zero is encoded as `seen + 1`, which is
+            // unambiguous because no seal's counter exceeds `seen`.
             let end: UInt64 = counter == 0 ? seen + 1 : counter
             for number in [UInt64(by.replica), by.counter, end, time.raw] { out.unsigned(number) }
         case .retired(let time):

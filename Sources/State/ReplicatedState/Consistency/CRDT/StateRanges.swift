@@ -1,12 +1,12 @@
-// Which keys two replicas differ in, found by comparing hashes of ranges of them.
+// Finds the keys in which two replicas differ, by comparing hashes of key ranges.
 //
 // Theory of operation
 //
-//   Keys are ordered by their hash, so that ranges of equal width hold about equally many. The hash of a range is the sum of its
-//   keys' hashes, and so follows from prefix sums. The lagging replica sends its own hashes, starting with the whole range; a
-//   range that differs is split in 16, or taken for transfer if it is small. All other ranges are equal, so the lagging replica
-//   has them already, in the copy of its state from which it made the hashes. In the end it holds the peer's whole state, and
-//   merges that as if all of it had been sent; changes that it sees in the meantime are merged like any others.
+//   Keys are ordered by their hash, so that ranges of equal width hold about the same number of keys. The hash of a range is the
+//   sum of its keys' hashes, so it can be computed from prefix sums. The lagging replica sends its own hashes, starting with the
+//   whole range. A range that differs is split into 16, or selected for transfer if it is small. All other ranges are equal, so
+//   the lagging replica already has them in the copy of its state that it hashed. It ends up with the peer's whole state, and
+//   merges that state as if all of it had been sent. Changes that arrive in the meantime are merged as usual.
 //
 //   (Range-based set reconciliation: Meyer, 2022, arXiv 2212.13567.)
 
@@ -41,7 +41,7 @@ struct KeyRange: Hashable, Comparable, Sendable {
     }
 }
 
-/// A copy of a store, and the hashes of its ranges.
+/// A copy of a store, indexed so that the hash of any key range can be computed quickly.
 struct StateRanges: Sendable {
     /// A range of at most this many keys is sent rather than compared further.
     static let takenMaximum = 8
@@ -71,7 +71,7 @@ struct StateRanges: Sendable {
         return start..<(range.last == .max ? keys.count : position(of: range.last &+ 1))
     }
 
-    /// The index of the first key whose hash isn't lower.
+    /// Returns the index of the first key whose hash is at least `hash`.
     private func position(of hash: UInt64) -> Int {
         var low = 0
         var high = keys.count
@@ -102,7 +102,7 @@ struct StateRanges: Sendable {
 
 struct RangeQuestion: Hashable, Sendable {
     var range: KeyRange
-    /// Nil: all of the range is wanted.
+    /// The sender's hash of the range, or nil to request the whole range without comparing it.
     var hash: UInt64?
 }
 
@@ -113,7 +113,7 @@ enum RangeAnswer: UInt8, Hashable, Sendable {
 
 /// The lagging replica's state while it finds out which ranges differ.
 struct RangeComparison: Sendable {
-    /// Questions per message.
+    /// The maximum number of range questions in one message.
     static let questionsMaximum = 3_000
 
     let own: StateRanges
@@ -127,7 +127,7 @@ struct RangeComparison: Sendable {
         ask()
     }
 
-    /// Every question is answered.
+    /// Whether every range question has been answered.
     var isFinished: Bool { asked.isEmpty }
 
     private mutating func ask() {
@@ -140,7 +140,8 @@ struct RangeComparison: Sendable {
         round += 1
     }
 
-    /// - Returns: Whether they answer what was asked.
+    /// Processes the peer's answers and prepares the next round of questions. Returns false if the answers are invalid for the
+    /// current round.
     mutating func receive(_ answers: [RangeAnswer], round: UInt64) -> Bool {
         guard round == self.round, answers.count == asked.count, !isFinished else { return false }
         for (question, answer) in zip(asked, answers) {
@@ -157,13 +158,13 @@ struct RangeComparison: Sendable {
         return true
     }
 
-    /// The part of the peer's state that isn't sent, since it equals the local state.
+    /// Returns the part of the peer's state that needn't be transferred, because it equals the local state.
     func held() -> HeldState { HeldState(own: own.store, taken: taken.sorted()) }
 }
 
 struct HeldState: Sendable {
     @Boxed private(set) var own: ReplicatedStore
-    /// Sorted, and apart from each other.
+    /// The key ranges that the peer transfers, sorted and disjoint.
     let taken: [KeyRange]
 
     func entry(of key: ByteString) -> Entry? {

@@ -1,13 +1,13 @@
-// A whole state as bytes: for the durable log's snapshots, and for a replica whom the logs can't help.
+// Serializes a whole store, for the durable log's snapshots and for a replica that can't catch up from the logs.
 //
 // Theory of operation
 //
-//   The stream is a version, a head (who has seen what) and a record a key, in the order of the keys, each
-//   behind its length; it may be cut anywhere. The same state gives the same stream. An export holds a copy
-//   of the store, which shares all that isn't written meanwhile.
+//   The stream consists of a version, a header (which replica has seen which changes) and one record per key, in key order. Each
+//   part is length-prefixed, and the stream may be split into chunks at any byte. The same state always produces the same stream.
+//   An export holds a copy-on-write copy of the store.
 //
-//   An import collects a stream, and is merged in one step: a state that is half there would pass for one in
-//   which the other half was removed.
+//   An import collects the whole stream and is merged in one step, because a partial state would look like a state whose missing
+//   keys were removed.
 
 import Primitives
 
@@ -18,12 +18,12 @@ package struct StateExport: Sendable {
     private let keys: [ByteString]
     private var nextKey = 0
     private var ready: [UInt8]
-    /// How much of `ready` was given.
+    /// The number of bytes of `ready` that `next` has already returned.
     private var given = 0
 
     package init(_ store: ReplicatedStore) { self.init(store, keys: store.entries.keys) }
 
-    /// Exports only these keys.
+    /// Creates an export of only the given keys.
     init(_ store: ReplicatedStore, keys: [ByteString]) {
         self.store = store
         self.keys = keys.sorted()
@@ -35,7 +35,7 @@ package struct StateExport: Sendable {
         ready = framed.bytes + head.bytes
     }
 
-    /// The next bytes of the stream, `maximum` at most; nil after the last.
+    /// Returns up to `maximum` further bytes of the stream, or nil at its end.
     package mutating func next(_ maximum: Int) -> [UInt8]? {
         if ready.count - given < maximum {
             ready.removeFirst(given)
@@ -63,11 +63,11 @@ package struct StateExport: Sendable {
 package struct StateImport: Sendable {
     /// The changes that each replica has seen, indexed by the stream's own table of replicas.
     struct Head: Sendable {
-        /// `nobody` where an index is free.
+        /// The replica IDs by index. An unused index holds `ReplicaTable.nobody`.
         var replicas: [ReplicaID]
         var seen: [UInt64]
         var standings: [ReplicaLifecycle]
-        /// The contexts of the replicas that aren't retired.
+        /// For each replica that isn't retired, the change counters that it has seen.
         var contexts: [[UInt64]]
         var time: HybridTime
         var birth: HybridTime
@@ -80,7 +80,7 @@ package struct StateImport: Sendable {
 
     private var waiting: [UInt8] = []
     private(set) var head: Head?
-    /// In the order of the keys; dots are of the head's table.
+    /// The decoded records, in key order. Their dots (change IDs) refer to the replica table in `head`.
     private(set) var records: [(key: ByteString, contents: Entry.Contents)] = []
     package private(set) var byteCount = 0
 
@@ -98,7 +98,7 @@ package struct StateImport: Sendable {
         if consumed > 0 { waiting.removeFirst(consumed) }
     }
 
-    /// The next whole record; nil: more bytes must come first.
+    /// Reads the next length-prefixed record. Returns nil if the record hasn't fully arrived.
     private static func frame(_ reader: inout CompactReader) throws(CompactError) -> [UInt8]? {
         guard reader.remaining > 0 else { return nil }
         let length: UInt64
@@ -130,6 +130,6 @@ package struct StateImport: Sendable {
         try reader.finish()
     }
 
-    /// Everything is here.
+    /// Whether the header and all of its records have arrived.
     package var isComplete: Bool { head.map { records.count == $0.keyCount } ?? false }
 }

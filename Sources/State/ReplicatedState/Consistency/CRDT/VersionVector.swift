@@ -2,8 +2,8 @@
 
 import Primitives
 
-/// Identifies a replica between two unclean starts: a hash of the identity and data directory that it belongs to, and an epoch,
-/// which is raised whenever the highest counter that was given out may be forgotten.
+/// Identifies a replica between two unclean starts. The ID consists of a hash of the replica's identity and data directory, and
+/// an epoch, which is incremented whenever the replica may have lost the highest counter that it issued.
 package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertible {
     package let hash: UInt64
     package let epoch: UInt32
@@ -13,7 +13,7 @@ package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertibl
         self.epoch = epoch
     }
 
-    /// The replica of an instance's slot: the first eight bytes of a hash of whatever names it permanently.
+    /// Creates the ID of an instance's replica from a 64-bit hash of `bytes`, which must identify the instance's slot permanently.
     package init(naming bytes: [UInt8], epoch: UInt32) {
         var hash = StableHash()
         hash.combine(bytes)
@@ -24,7 +24,7 @@ package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertibl
         left.hash != right.hash ? left.hash < right.hash : left.epoch < right.epoch
     }
 
-    /// The same replica before its last unclean start.
+    /// Returns whether `other` is the same replica in a later epoch, that is, after an unclean start.
     func isSucceeded(by other: ReplicaID) -> Bool { hash == other.hash && epoch < other.epoch }
 
     package var description: String {
@@ -74,7 +74,7 @@ package struct Dot: Hashable, Comparable, Sendable {
     }
 }
 
-/// For each replica the highest counter such that it and all below are seen. Sorted; no entry is zero.
+/// Maps each replica to the highest counter up to which all its changes have been seen. Entries are sorted, and none is zero.
 package struct VersionVector: Hashable, Sendable {
     package struct Entry: Hashable, Sendable {
         package let replica: ReplicaID
@@ -149,7 +149,8 @@ package struct VersionVector: Hashable, Sendable {
     }
 }
 
-/// A dot inside one store: the replica's index in the store's table in the top 16 bits, the counter below. Zero is no dot.
+/// A compact change ID (dot) that is valid within one store. The top 16 bits are the replica's index in the store's table, and
+/// the rest is the counter. Zero means no dot.
 struct LocalDot: Hashable, Comparable, Sendable {
     static let counterMaximum: UInt64 = 1 << 48 - 1
     static let none = LocalDot(raw: 0)
@@ -168,8 +169,8 @@ struct LocalDot: Hashable, Comparable, Sendable {
     static func < (left: LocalDot, right: LocalDot) -> Bool { left.raw < right.raw }
 }
 
-/// A hash that is the same in every process and on every machine. It is no defence against collisions that
-/// somebody makes on purpose: replicas of one group trust each other.
+/// A hash that is the same in every process and on every machine. It doesn't resist deliberate collisions, because the replicas
+/// of a group trust each other.
 struct StableHash {
     private var state: UInt64 = 0x9E37_79B9_7F4A_7C15
 

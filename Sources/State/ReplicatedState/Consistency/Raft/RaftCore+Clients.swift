@@ -1,6 +1,6 @@
 import Primitives
 
-/// Requests of this replica's clients that aren't answered, in the order of their numbers.
+/// The unanswered requests of this replica's clients, ordered by request number.
 struct RaftRequests: Sendable {
     struct Request: Sendable {
         let number: UInt64
@@ -18,7 +18,7 @@ struct RaftRequests: Sendable {
     }
 }
 
-/// Reads of this replica's clients that may not run yet.
+/// The reads of this replica's clients that are waiting for their read index to be known and committed.
 struct RaftReads: Sendable {
     struct Attempt: Sendable {
         let context: UInt64
@@ -42,7 +42,7 @@ struct RaftReads: Sendable {
         return next
     }
 
-    /// Attempts without an answer begin again, under new numbers.
+    /// Requeues the reads of all unanswered attempts, so that they are sent again under a new context number.
     mutating func markUnsent(at now: MonotonicTime) {
         waiting = attempts.filter { $0.index == nil }.flatMap(\.ids) + waiting
         attempts.removeAll { $0.index == nil }
@@ -50,9 +50,10 @@ struct RaftReads: Sendable {
 }
 
 extension RaftCore {
-    // MARK: Requests of the own clients
+    // MARK: Requests of local clients
 
-    /// Asks the leader to run a request. `answered` comes once, with the number that this returns, whatever fails meanwhile.
+    /// Queues a request for the leader to run, and returns its number. The `answered` effect is emitted once with that number,
+    /// despite any failures in between.
     package mutating func submit(_ payload: [UInt8]) -> UInt64 {
         requests.last += 1
         requests.list.append(.init(number: requests.last, payload: payload))
@@ -88,7 +89,7 @@ extension RaftCore {
                 send(.request(requestID(of: request), request.payload), to: leader, after: hardStateRecord)
             }
         }
-        // A large request takes time to send, and so does the entry that it becomes.
+        // Extend the retry timeout for large requests, because both the request and its log entry take time to send.
         let heartbeats = UInt64(bytes / Limits.raftBytesPerHeartbeat)
         if requests.retryAt == nil || heartbeats > 0 {
             requests.retryAt =
@@ -117,9 +118,9 @@ extension RaftCore {
         }
     }
 
-    // MARK: Reads of the own clients
+    // MARK: Reads of local clients
 
-    /// `readable` names `id` once the committed state has all that was acknowledged before this call.
+    /// Queues a read. A `readable` effect reports `id` once the committed state includes every write acknowledged before this call.
     package mutating func read(_ id: UInt64) { reads.waiting.append(id) }
 
     mutating func sendReads(at now: MonotonicTime) {
@@ -154,7 +155,7 @@ extension RaftCore {
         leaderState?.reads.append(.init(from: from, context: context))
     }
 
-    /// Pending reads share one round, which begins after them.
+    /// Assigns a read index to the new reads. They share one heartbeat round, which starts after they arrived.
     private mutating func startReads() {
         guard var leaderState, leaderState.reads.contains(where: { $0.index == nil }),
             commitIndex >= leaderState.first || mutant == .readsBeforeStart
@@ -164,7 +165,7 @@ extension RaftCore {
             let from = leaderState.reads[offset].from
             leaderState.reads[offset].index = commitIndex
             if let peer = leaderState.peerIndex(of: from) { leaderState.peers[peer].awaited = commitIndex }
-            // The asking follower has elected nobody else, so it and the leader may be a quorum.
+            // A follower that requests a read has elected no other leader, so no round is needed if it and the leader form a quorum.
             if quorumValue(by: { $0 == id || $0 == from ? 1 : 0 }) == 1 { continue }
             if !isRoundNew { leaderState.round += 1 }
             isRoundNew = true

@@ -11,7 +11,7 @@
 import Primitives
 
 extension RaftCore {
-    /// The indices of the peers whose entries may wait, until `leaderState.deferredUntil`.
+    /// Returns the indices of the peers whose replication is deferred until `leaderState.deferredUntil`.
     mutating func deferPeers(at now: MonotonicTime) -> [Int] {
         guard let duration = configuration.deferral, let leaderState else { return [] }
         let peerIndices = deferrablePeers(leaderState)
@@ -30,7 +30,7 @@ extension RaftCore {
             leaderState.transfer == nil
         else { return [] }
         let voters = leaderState.peers.indices.filter { members.voters.contains(leaderState.peers[$0].id) }
-        // While a voter catches up, the quorum needs all the others.
+        // Defer nothing while a voter is catching up, because the quorum then needs the other voters.
         guard voters.allSatisfy({ leaderState.peers[$0].isStreaming }) else { return [] }
         let order = voters.sorted { one, other in
             let one = leaderState.peers[one]
@@ -50,6 +50,6 @@ extension RaftPeer {
         if case .streaming = mode { true } else { false }
     }
 
-    /// The follower's clients wait for an entry that it hasn't been sent.
+    /// Whether the follower's clients are waiting for an entry that hasn't been sent to it.
     fileprivate var isAwaiting: Bool { max(requested, awaited) >= nextIndex }
 }

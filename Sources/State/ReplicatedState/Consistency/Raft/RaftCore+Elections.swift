@@ -1,6 +1,6 @@
 import Primitives
 
-/// An election, or the pre-vote before it.
+/// The state of a candidate during an election or the preceding pre-vote.
 struct RaftCandidateState: Sendable {
     var isPreVote: Bool
     var votes: [RaftNodeID] = []
@@ -37,7 +37,7 @@ extension RaftCore {
         emit(.becameFollower(leader))
     }
 
-    /// Accepts the sender as this term's leader. False: the term has another leader.
+    /// Accepts the sender as this term's leader. Returns false if the term already has another leader.
     mutating func acceptLeader(_ from: RaftNodeID, at now: MonotonicTime) -> Bool {
         guard leaderState == nil, leader == nil || leader == from else {
             emit(.fault("two leaders in term \(hardState.currentTerm)"))
@@ -50,7 +50,7 @@ extension RaftCore {
         return true
     }
 
-    /// The link to another replica is down, and its process may be gone.
+    /// Handles the loss of the link to another replica, whose process may have exited.
     package mutating func peerDisconnected(_ id: RaftNodeID, at now: MonotonicTime) {
         if !disconnected.contains(id) { disconnected.append(id) }
         guard leaderState == nil, leader == id else { return }
@@ -59,7 +59,7 @@ extension RaftCore {
         resetElectionTimer(at: now)
     }
 
-    /// A new link to another replica is up. Messages on the former link may be lost.
+    /// Handles a new link to another replica. Messages sent on the previous link may have been lost.
     package mutating func peerConnected(_ id: RaftNodeID, at now: MonotonicTime) {
         disconnected.removeAll { $0 == id }
         if leader == id { retry(at: now) }
@@ -74,13 +74,13 @@ extension RaftCore {
         }
     }
 
-    /// Asks the leader again for all that it hasn't answered.
+    /// Marks all unanswered requests and reads to be sent to the leader again.
     package mutating func retry(at now: MonotonicTime) {
         requests.markUnsent()
         reads.markUnsent(at: now)
     }
 
-    /// Joins a group, where this replica belongs to none yet.
+    /// Joins `group`, unless this replica already belongs to a group.
     package mutating func join(_ group: UInt64) {
         guard hardState.group == 0 else { return }
         hardState.group = group
@@ -89,7 +89,7 @@ extension RaftCore {
 
     mutating func startElection(isPreVote: Bool, isLeadershipTransfer: Bool, at now: MonotonicTime) {
         becomeFollower(nil, term: hardState.currentTerm, at: now)
-        // The full range of timeouts resolves a split vote.
+        // A real election uses the full range of random timeouts, in order to resolve a split vote.
         if !isPreVote { isLeaderless = false }
         resetElectionTimer(at: now)
         candidacy = RaftCandidateState(isPreVote: isPreVote)
@@ -137,7 +137,7 @@ extension RaftCore {
         }
     }
 
-    /// The highest value that a majority of those who elect has reached.
+    /// Returns the highest value that a majority of the voting members has reached.
     func quorumValue(by value: (RaftNodeID) -> UInt64) -> UInt64 {
         var members = log.members
         if mutant == .ignoresOutgoing { members.outgoing = [] }
@@ -162,9 +162,9 @@ extension RaftCore {
         emit(.becameLeader(term: hardState.currentTerm))
     }
 
-    // MARK: The end of a leadership
+    // MARK: Stepping down as leader
 
-    /// A majority that can't answer may have elected another.
+    /// Returns whether a majority has responded recently. If not, that majority may have elected another leader.
     mutating func checkQuorum(at now: MonotonicTime) -> Bool {
         guard let leaderState, mutant != .leadsForever else { return true }
         let heard = quorumValue { id in

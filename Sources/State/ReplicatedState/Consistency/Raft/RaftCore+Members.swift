@@ -1,15 +1,15 @@
 import Primitives
 
 extension RaftCore {
-    /// A change may begin: the last one is complete, and the commit index is the group's.
+    /// Whether a membership change may begin: the previous change is complete, and this leader has committed an entry of its own term.
     private var canChangeMembership: Bool {
         guard let leaderState else { return false }
         return commitIndex >= leaderState.first && log.membersIndex <= commitIndex && !log.members.isJoint
     }
 
-    /// Changes the membership, in two steps. With a witness, only learners can change.
+    /// Starts a two-step membership change. If the group has a witness (a voter without data), only the learners can change.
     ///
-    /// - Returns: false where it can't begin now.
+    /// - Returns: false if the change can't begin now.
     package mutating func change(
         voters: [RaftNodeID], learners: [RaftNodeID], at now: MonotonicTime
     ) -> Bool {
@@ -26,9 +26,10 @@ extension RaftCore {
         return true
     }
 
-    /// Gives two voters a witness, or takes it away. One step is enough, since a commit needs both of them before and after.
+    /// Adds a witness (a voter without data) to a group of two voters, or removes it. No joint consensus is needed, because a
+    /// commit requires both voters before and after the change.
     ///
-    /// - Returns: false where it can't begin now.
+    /// - Returns: false if the change can't begin now.
     package mutating func change(witness: RaftNodeID?, at now: MonotonicTime) -> Bool {
         var members = log.members
         guard canChangeMembership, members.voters.count == 2, (members.witness == nil) != (witness == nil)
@@ -42,10 +43,10 @@ extension RaftCore {
         return true
     }
 
-    /// Keeps a learner from voting until `time`, since it may leave soon.
+    /// Delays a learner's promotion to voter until `time`, because it may leave soon.
     package mutating func holdBack(_ id: RaftNodeID, until time: MonotonicTime) { learnersUntil[id] = time }
 
-    /// The last step of a change, once its first is committed.
+    /// Completes a membership change once its joint configuration is committed.
     mutating func leaveJointConsensus() {
         guard let leaderState, commitIndex >= leaderState.first, log.membersIndex <= commitIndex else {
             return
@@ -57,7 +58,7 @@ extension RaftCore {
         }
     }
 
-    /// Learners that have caught up become voters; in a pair with a witness, a silent replica loses its vote.
+    /// Promotes learners that have caught up to voters. In a pair with a witness, demotes an unresponsive voter to learner.
     mutating func reviewMembership(at now: MonotonicTime) {
         guard let leaderState else { return }
         var members = log.members
@@ -69,7 +70,7 @@ extension RaftCore {
         let present = { (id: RaftNodeID) -> Bool in
             leaderState.peer(id).map { !gone.contains(id) && now < $0.heardAt + timeout } ?? false
         }
-        // The witness has to be there, or nobody could commit anything any more.
+        // Demote an unresponsive voter only while the witness is reachable, because otherwise nothing could be committed afterwards.
         let witness = members.witness.flatMap { leaderState.peer($0) }
         if let witness, now < witness.heardAt + configuration.heartbeatInterval * 3,
             members.voters.count == 2,
@@ -84,7 +85,7 @@ extension RaftCore {
         if let witness, witness.heardAt + configuration.replacement <= now, change(witness: nil, at: now) {
             return
         }
-        // Removed members are told of their removal, if they are reachable.
+        // Keep a removed member as a peer while it is reachable, until it has received the entry that removes it.
         let all = members.all
         let index = log.membersIndex
         self.leaderState?.peers.removeAll {

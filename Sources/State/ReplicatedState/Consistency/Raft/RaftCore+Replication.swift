@@ -1,10 +1,10 @@
 import Primitives
 
-// MARK: - A follower
+// MARK: - Follower
 
 extension RaftCore {
-    /// Writes an entry only where it differs from what is there, or lies past the end: a message that comes late must
-    /// not truncate what was acknowledged meanwhile.
+    /// Handles AppendEntries. An entry is written only if it conflicts with the log or extends it, because a delayed message must
+    /// not truncate entries that have since been acknowledged.
     mutating func handle(_ append: RaftMessage.AppendEntries, from: RaftNodeID) {
         guard installing == nil else { return acknowledge(0, append.round, to: from) }
         if configuration.isWitness { return recordAsWitness(append, from: from) }
@@ -12,7 +12,7 @@ extension RaftCore {
         var entries = append.entries[...]
         if index < log.base.index, mutant == .truncatesCompacted { truncate(from: log.base.index + 1) }
         if index < log.base.index {
-            // Entries that a snapshot includes are committed, and so match.
+            // Skip the entries that the snapshot includes: they are committed, so they match.
             let known = log.base.index - index
             guard UInt64(entries.count) > known else {
                 return acknowledge(index + UInt64(entries.count), append.round, to: from)
@@ -51,7 +51,7 @@ extension RaftCore {
         send(.appendEntriesReply(.init(round: round, outcome: .matches(index))), to: leader, after: record)
     }
 
-    /// A witness keeps the last position alone, and never goes back.
+    /// Handles AppendEntries on a witness, which stores only the latest log position and never moves it backwards.
     private mutating func recordAsWitness(_ append: RaftMessage.AppendEntries, from: RaftNodeID) {
         if append.previous > log.base, mutant != .forgetsMark {
             resetLog(after: append.previous, log.members)
@@ -64,7 +64,7 @@ extension RaftCore {
             after: record)
     }
 
-    /// Everything up to `index` is committed.
+    /// Commits all entries up to `index`, and emits their effects.
     mutating func advanceCommitIndex(to index: UInt64) {
         let before = commitIndex
         while commitIndex < index, let entry = log[commitIndex + 1] {
@@ -91,10 +91,10 @@ extension RaftCore {
     }
 }
 
-// MARK: - The leader
+// MARK: - Leader
 
 extension RaftCore {
-    /// Takes an entry into the own log; `flush` sends it.
+    /// Appends an entry to the leader's log. `flush` sends it to the followers.
     mutating func append(_ content: RaftEntry.Content) {
         let entry = RaftEntry(term: hardState.currentTerm, content)
         log.append(entry)
@@ -152,7 +152,7 @@ extension RaftCore {
         let agreed =
             mutant == .countsWitness
             ? members.electionQuorumValue(reached) : members.commitQuorumValue(reached)
-        // An entry of an earlier term may still be replaced, however many have it.
+        // Commit only by an entry of the current term, because an entry of an earlier term may be replaced even if a majority has it.
         if agreed > commitIndex, log.term(at: agreed) == hardState.currentTerm || mutant == .commitsOldTerm {
             advanceCommitIndex(to: agreed)
         }
@@ -184,7 +184,7 @@ extension RaftCore {
                 sendCommitIndex(peerIndex)
             }
         }
-        // The other followers can wait: the next entries carry the commit index too.
+        // Delay the commit notice to the remaining followers, because the next entries carry the commit index too.
         let isNoticeDue =
             leaderState?.peers.contains { $0.sentCommitIndex < min(commitIndex, $0.matchIndex) } ?? false
         let commitNoticeAt = leaderState?.commitNoticeAt ?? now + Limits.raftCommitNoticeDelay
@@ -208,13 +208,13 @@ extension RaftCore {
         send(.committed(index), to: peer.id)
     }
 
-    /// A message without entries after what the receiver is known to have, so that it is answered at once.
+    /// Sends an empty AppendEntries at a position that the receiver is known to have, so that it is answered immediately.
     private mutating func sendHeartbeat(to peerIndex: Int) {
         guard var leaderState else { return }
         var peer = leaderState.peers[peerIndex]
         var previous = RaftPosition()
         if peer.id == log.members.witness {
-            // The witness's position must be one up to which a replica has the entries, even after a crash.
+            // Send the witness only a durable position, so that a replica has the entries up to it even after a crash.
             if log.members.isWitnessCounted, let term = log.term(at: durableIndex) {
                 previous = RaftPosition(index: durableIndex, term: term)
             }
@@ -222,7 +222,7 @@ extension RaftCore {
             previous = RaftPosition(index: peer.matchIndex, term: term)
         }
         peer.sentRound = leaderState.round
-        // Where the log begins after `matchIndex`, the entries to come tell it.
+        // If the log is compacted past `matchIndex`, the entries sent later carry the commit index.
         peer.sentCommitIndex = max(
             peer.sentCommitIndex, min(commitIndex, max(previous.index, peer.matchIndex)))
         send(

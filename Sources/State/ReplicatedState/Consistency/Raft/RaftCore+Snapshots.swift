@@ -2,18 +2,19 @@
 //
 // Theory of operation
 //
-//   The leader asks its owner for the committed state once, keeps it until all that need it have it, and keeps the
-//   entries after it as long. It goes out chunk by chunk; each answer says how much is there, so that a transfer goes
-//   on where it broke off, as long as the leader is the same. The receiver checks the whole, puts it on its disk
-//   in place of all that it had, and only then takes it. Meanwhile it takes no entries and doesn't start
-//   an election.
+//   The leader requests the committed state from its owner once. It retains that snapshot, and the entries after it, until every
+//   follower that needs it has it. The snapshot is sent in chunks. Each reply reports how many bytes have arrived, so an
+//   interrupted transfer resumes as long as the leader is the same. The receiver verifies the whole snapshot, writes it to disk
+//   in place of all previous data, and only then applies it. Meanwhile it accepts no entries and starts no election.
 
 import Primitives
 
 extension RaftCore {
-    // MARK: The leader
+    // MARK: Sending snapshots
 
-    /// - Parameter state: the owner's, with all that was committed and nothing else.
+    /// Supplies the snapshot that the `snapshotWanted` effect requested.
+    ///
+    /// - Parameter state: the serialized application state, with exactly the committed entries applied.
     package mutating func provideSnapshot(state: [UInt8]) {
         guard leaderState != nil, let term = log.term(at: commitIndex) else { return }
         let last = RaftPosition(index: commitIndex, term: term)
@@ -61,11 +62,11 @@ extension RaftCore {
         } else {
             leaderState?.peers[peerIndex].mode = .sendingSnapshot(offset: offset)
         }
-        // The last chunk is sent again with the next heartbeat, until the snapshot is on the disk.
+        // After a repeated offset or the last chunk, resend only with the next heartbeat, until the follower has stored the snapshot.
         leaderState?.peers[peerIndex].isAwaitingReply = offset == before || offset == snapshot.bytes
     }
 
-    /// The owner's snapshot stands for all up to `index`.
+    /// Compacts the log, given that the caller has saved a snapshot of all entries up to `index`.
     package mutating func compact(through index: UInt64, keepsEntries: Bool = true) {
         var index = min(index, commitIndex)
         let largest = log.start(ofLast: configuration.bytesKept, through: index)
@@ -74,13 +75,13 @@ extension RaftCore {
         log.compact(through: index)
     }
 
-    /// The state that replaces all records on the disk so far, including uncommitted entries.
+    /// Returns the state that replaces all records written to disk so far, including uncommitted entries.
     ///
-    /// - Parameter state: the owner's, with all that was committed and nothing else.
+    /// - Parameter state: the serialized application state, with exactly the committed entries applied.
     package func persistentState(state: [UInt8]) -> PersistentState {
         var persistentState = PersistentState()
         persistentState.hardState = hardState
-        // A witness commits nothing, and has a position.
+        // A witness commits nothing, so its position is the log's base rather than the commit index.
         let index = max(commitIndex, log.base.index)
         persistentState.snapshot = RaftSnapshot(
             lastIncluded: RaftPosition(index: index, term: log.term(at: index) ?? 0),
@@ -90,7 +91,7 @@ extension RaftCore {
         return persistentState
     }
 
-    // MARK: The receiver
+    // MARK: Receiving snapshots
 
     mutating func handle(_ chunk: RaftMessage.InstallSnapshot, from: RaftNodeID) {
         guard installing == nil, !configuration.isWitness else { return }
@@ -120,7 +121,7 @@ extension RaftCore {
         emit(.install(snapshot))
     }
 
-    /// The snapshot is on the disk, and in the owner's state.
+    /// Finishes installing a snapshot, after the caller has written it to disk and loaded its state.
     package mutating func installed(at now: MonotonicTime) {
         guard let snapshot = installing else { return }
         installing = nil

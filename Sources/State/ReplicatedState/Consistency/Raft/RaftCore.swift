@@ -1,31 +1,30 @@
-// A replica's part in a replicated log (Ongaro and Ousterhout 2014, "In Search of an Understandable Consensus Algorithm";
+// The Raft state machine of a single replica (Ongaro and Ousterhout 2014, "In Search of an Understandable Consensus Algorithm";
 // Ongaro's thesis of the same year).
 //
 // Theory of operation
 //
-//   A state machine without I/O: messages, outcomes of the disk, requests and the time come in, effects go out. The
-//   owner hands in all that one turn brings, calls `flush`, and carries out what `takeEffects` gives, in order.
+//   The state machine performs no I/O. Its inputs are messages, disk completions, requests and the time; its outputs are effects.
+//   The owner passes in all inputs of one event loop turn, calls `flush`, and performs the effects from `takeEffects` in order.
 //
-//   **The disk** answers late. Each record that is to be kept has a number, the log's own sequence. A message that needs a
-//   durable record (a vote, an acknowledgement, a candidacy) is `held` under that number. So this replica sends the messages that
-//   it would send if its disk took no time, only later; and all records of a turn, and of the time that a sync takes, share one
-//   sync. A leader sends entries before its own disk has them, and counts itself when it has.
+//   **Disk writes** complete asynchronously. Each record has the log's sequence number. A message that needs a durable record (a
+//   vote, an acknowledgement, a candidacy) is `held` under that number. So this replica sends the same messages as with an
+//   instant disk, only later. All records of a turn, and those written during a sync, share one sync. A leader sends entries
+//   before they are on its own disk, and counts itself toward the quorum once they are.
 //
-//   **Elections.** A follower without a leader first asks whether others would vote (a pre-vote, which changes no term), so a
-//   replica that was cut off disturbs nobody when it is back. A follower with a leader votes for nobody else, and a leader
-//   that a majority doesn't answer steps down.
+//   **Elections.** A follower without a leader first asks whether the others would vote for it (a pre-vote, which changes no
+//   term), so a partitioned replica causes no disruption when it returns. A follower with a leader votes for no other replica,
+//   and a leader steps down if a majority doesn't answer it.
 //
-//   **Entries** hold changes, never commands. The leader's owner runs a request at once on its own state
-//   (`execute`), proposes what it changed together with the answer, and the replica that was asked answers when
-//   the entry is committed there. So answers need no message of their own, and a retry finds its entry.
+//   **Entries** hold changes, never commands. The leader's owner runs a request immediately on its own state (`execute`), and
+//   proposes the resulting changes together with the answer. The replica that received the request answers when it has committed
+//   the entry. So answers need no separate message, and a retry finds its entry.
 //
-//   **Reads** run on any replica's committed state, once that has reached the index which the leader names. The
-//   leader names its commit index, and first makes sure by a round of messages that it still leads. Each attempt to
-//   read, and each round, has a number of its own, so that no late answer confirms what was asked after it. A replica that
-//   asks for a read vouches for the leader by asking: whoever follows it has elected nobody else. So of three replicas
-//   no other has to be heard.
+//   **Reads** run on any replica's committed state, once it has reached the read index. The leader supplies its commit index as
+//   the read index, after confirming by a round of messages that it is still the leader. Each read attempt and each round has a
+//   unique number, so that a late reply can't confirm a later read. A follower that requests a read thereby confirms the leader,
+//   because it has elected no other. So in a group of three, the third replica needn't reply.
 //
-//   Nothing here iterates over a Dictionary or a Set: the same inputs give the same effects, everywhere.
+//   This code never iterates over a Dictionary or a Set, so the same inputs always produce the same effects.
 
 import Primitives
 
@@ -35,11 +34,11 @@ package struct RaftCore: Sendable {
 
     package internal(set) var hardState: HardState
     var log: RaftLog
-    /// The last entry that is known to be committed; the owner was given all up to it.
+    /// The index of the last entry known to be committed. A `committed` effect or a snapshot has covered every entry up to it.
     package internal(set) var commitIndex: UInt64
     var sessions: RaftSessions
     package internal(set) var leader: RaftNodeID?
-    /// When the leader was last heard.
+    /// When the last message from the leader arrived.
     var heardAt: MonotonicTime?
     var electionDeadline: MonotonicTime
     var candidacy: RaftCandidateState?
@@ -48,21 +47,21 @@ package struct RaftCore: Sendable {
     var installing: RaftSnapshot?
     var requests: RaftRequests
     var reads: RaftReads
-    /// Learners that aren't to vote before this.
+    /// For each delayed learner, the earliest time at which it may become a voter.
     var learnersUntil: [RaftNodeID: MonotonicTime] = [:]
     /// Replicas whose link is down.
     var disconnected: [RaftNodeID] = []
-    /// Replicas whose link is full, as the owner reports. They are sent no entries and no retries.
+    /// Replicas whose link is congested, as reported by the caller. They are sent no entries and no retries.
     package var congested: [RaftNodeID] = []
-    /// No leader has been heard yet, or the one that there was is known to be gone.
+    /// Whether no leader has been heard from yet, or the previous leader is known to be disconnected.
     var isLeaderless = true
 
-    /// The last record that was given to the disk, and the last that it has.
+    /// The numbers of the last record submitted to the disk (`written`) and of the last record synced (`durable`).
     private(set) var written: UInt64
     private(set) var durable: UInt64
-    /// The last record that holds a hard state.
+    /// The number of the last record that contains the hard state (term and vote).
     private(set) var hardStateRecord: UInt64
-    /// The last entry that the disk has, and the records of those that it doesn't have yet.
+    /// The index of the last entry on disk. `storing` lists the records of the entries that aren't durable yet.
     private(set) var durableIndex: UInt64
     private var storing: [(record: UInt64, index: UInt64)] = []
     private var held: [Held] = []
@@ -81,11 +80,11 @@ package struct RaftCore: Sendable {
     }
 
     /// - Parameters:
-    ///   - persistentState: as the disk gave it; its snapshot's state is the owner's to take.
+    ///   - persistentState: the state read from disk. The caller loads the application state in its snapshot.
     ///   - records: the number of the log's last record.
-    ///   - members: those of a group that forms, where the persistent state is empty; else they are passed over.
-    ///   - group: its name.
-    ///   - randomState: anything that differs from replica to replica.
+    ///   - members: the initial members of a new group. Ignored unless the persistent state is empty.
+    ///   - group: the ID of the new group.
+    ///   - randomState: a random seed, which must differ between replicas.
     package init(
         _ configuration: RaftConfiguration, persistentState: PersistentState, records: UInt64,
         forming members: RaftMembership? = nil, group: UInt64 = 0, at now: MonotonicTime, randomState: UInt64
@@ -113,7 +112,7 @@ package struct RaftCore: Sendable {
         hardState.incarnation = max(hardState.incarnation + 1, configuration.leastIncarnation)
         persistHardState()
         resetElectionTimer(at: now)
-        // A sole voter needn't wait for anybody.
+        // A sole voter starts its election immediately.
         if log.members.voters == [id], !log.members.isJoint, log.members.witness == nil {
             electionDeadline = now
         }
@@ -121,11 +120,11 @@ package struct RaftCore: Sendable {
 
     package var id: RaftNodeID { configuration.id }
     package var isLeader: Bool { leaderState != nil }
-    /// Another replica is asked to become the leader.
+    /// Whether this leader is transferring the leadership to another replica.
     package var isTransferringLeadership: Bool { leaderState?.transfer != nil }
     package var last: RaftPosition { log.last }
     package var members: RaftMembership { log.members }
-    /// All entries after `index`.
+    /// Returns all entries after `index` that are still in the log.
     package func entries(after index: UInt64) -> [RaftEntry] {
         log.entries(from: max(index, log.base.index) + 1, bytes: .max)
     }
@@ -133,7 +132,7 @@ package struct RaftCore: Sendable {
     package func term(at index: UInt64) -> UInt64? { log.term(at: index) }
     package func entry(at index: UInt64) -> RaftEntry? { log[index] }
 
-    /// Removes the pending effects, which the owner performs in order.
+    /// Removes and returns the pending effects, which the caller must perform in order.
     package mutating func takeEffects() -> [RaftEffect] {
         defer { effects = [] }
         return effects
@@ -141,7 +140,7 @@ package struct RaftCore: Sendable {
 
     mutating func emit(_ effect: RaftEffect) { effects.append(effect) }
 
-    // MARK: The disk
+    // MARK: Persistence
 
     mutating func persist(_ record: RaftRecord) {
         written += 1
@@ -155,7 +154,7 @@ package struct RaftCore: Sendable {
         hardStateRecord = written
     }
 
-    /// Drops `index` and all after it.
+    /// Removes the entry at `index` and all later entries.
     mutating func truncate(from index: UInt64) {
         log.truncate(from: index)
         emit(.truncated(from: index))
@@ -163,7 +162,7 @@ package struct RaftCore: Sendable {
         durableIndex = min(durableIndex, index - 1)
     }
 
-    /// Empties the log. The state up to `position` is on the disk.
+    /// Empties the log. The state up to `position` must already be on disk.
     mutating func resetLog(after position: RaftPosition, _ members: RaftMembership) {
         log = RaftLog(base: position, members: members)
         storing = []
@@ -190,7 +189,7 @@ package struct RaftCore: Sendable {
 
     // MARK: Messages
 
-    /// - Parameter record: has to be durable before the message is sent.
+    /// Sends a message, or holds it back until the disk record numbered `record` is durable.
     mutating func send(_ body: RaftMessage.Body, to: RaftNodeID, after record: UInt64 = 0) {
         let message = RaftMessage(term: hardState.currentTerm, body)
         if record <= durable || mutant == .speaksBeforeDisk {
@@ -250,7 +249,7 @@ package struct RaftCore: Sendable {
         }
     }
 
-    // MARK: Time
+    // MARK: Timers
 
     package var nextDeadline: MonotonicTime? {
         let own =
@@ -287,7 +286,7 @@ package struct RaftCore: Sendable {
             now + MonotonicTime.Duration(nanoseconds: isLeaderless ? chance / 4 : duration + chance)
     }
 
-    /// Sends the messages that the turn's inputs have caused.
+    /// Sends the messages caused by the inputs since the last flush.
     package mutating func flush(at now: MonotonicTime) {
         sendRequests(at: now)
         sendReads(at: now)

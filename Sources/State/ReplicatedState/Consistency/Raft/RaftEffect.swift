@@ -1,27 +1,25 @@
 /// An action that `RaftCore` asks its owner to perform.
 package enum RaftEffect: Hashable, Sendable {
-    /// Append this to the log; `persisted` says when it is durable.
+    /// Append the record to the durable log, and call `persisted` once it is on disk.
     case persist(RaftRecord)
     case send(to: RaftNodeID, RaftMessage)
-    /// Apply this to the committed state, unless it has run before. The indices have no gap.
+    /// Apply the entry to the committed state, unless `isRepeated` says that its request has already run. Indices are consecutive.
     case committed(index: UInt64, RaftEntry, isRepeated: Bool)
-    /// These entries and all after them are gone from the log; a replica that led may have applied some of them.
+    /// The entries from this index on were removed from the log. A former leader may already have applied some of them.
     case truncated(from: UInt64)
-    /// This replica leads from now on: the state on which it runs requests is the committed one with all `entries`
-    /// after it.
+    /// This replica is now the leader. It must run requests on the committed state with all uncommitted entries applied.
     case becameLeader(term: UInt64)
-    /// This replica follows the given leader; nil: no leader is known.
+    /// This replica now follows the given leader, which is nil if no leader is known.
     case becameFollower(RaftNodeID?)
-    /// Run this request, and call `propose` with its ID before anything else, whatever came of it.
+    /// Run this request, then call `propose` with its ID before any other call, whatever the outcome.
     case execute(RaftRequestID, [UInt8])
-    /// A request of `submit` is committed, with this answer.
+    /// A request passed to `submit` was committed, with this answer.
     case answered(number: UInt64, [UInt8])
     /// These reads may run on the committed state now.
     case readable([UInt64])
-    /// Call `provideSnapshot` with the committed state, for a replica that lags behind the log, once all other effects are
-    /// carried out.
+    /// After performing all other effects, call `provideSnapshot` with the committed state, because a follower needs compacted entries.
     case snapshotWanted
-    /// Put this on the disk in place of everything, take its state, and call `installed`.
+    /// Replace all data on disk with this snapshot, load its state, and call `installed`.
     case install(RaftSnapshot)
     /// Another replica has violated the protocol. Its message is ignored.
     case fault(String)
@@ -30,61 +28,61 @@ package enum RaftEffect: Hashable, Sendable {
 /// Deliberate defects that the tests must detect.
 package enum RaftMutant: CaseIterable, DefectKind {
     case none
-    /// A leader counts replicas for entries of earlier terms.
+    /// Defect: a leader commits entries of earlier terms by counting replicas.
     case commitsOldTerm
-    /// A candidate's log isn't looked at.
+    /// Defect: a replica votes without checking that the candidate's log is up to date.
     case votesForStale
     case forgetsVotes
-    /// Votes and acknowledgements don't wait for the disk.
+    /// Defect: votes and acknowledgements are sent before their records are on disk.
     case speaksBeforeDisk
-    /// The leader counts itself before its disk has an entry.
+    /// Defect: the leader counts itself toward the quorum before an entry is on its disk.
     case countsUnstored
-    /// Each message truncates the log after its entries, also one that came late.
+    /// Defect: every AppendEntries, even a delayed one, truncates the log after its entries.
     case truncatesAlways
-    /// A follower says that all of its log matches.
+    /// Defect: a follower reports that its entire log matches the leader's.
     case matchesAll
-    /// A follower commits what the leader has, whatever it has itself.
+    /// Defect: a follower commits up to the leader's commit index, even entries that aren't known to match.
     case commitsUnmatched
-    /// Whatever is at `previous` matches.
+    /// Defect: a follower doesn't check the term of the entry at `previous`.
     case skipsPrevious
-    /// A retry runs again.
+    /// Defect: a retried request is executed again.
     case runsTwice
-    /// Reads share the last round, which was sent before they came.
+    /// Defect: reads are confirmed by a heartbeat round that was sent before they arrived.
     case reusesRound
-    /// An attempt to read has the number of the one before, so that an answer to that one does for both.
+    /// Defect: a read attempt reuses the previous attempt's number, so that an old reply confirms it.
     case reusesContext
-    /// A read gets the commit index of a leader that doesn't know it yet.
+    /// Defect: a new leader supplies a read index before it has committed an entry of its own term.
     case readsBeforeStart
-    /// A read is answered without asking whether another leads.
+    /// Defect: the leader answers a read without confirming that it is still the leader.
     case readsAlone
-    /// The new half of a joint consensus decides alone.
+    /// Defect: during joint consensus, the new voters decide without the old voters.
     case ignoresOutgoing
-    /// A membership change skips the joint consensus.
+    /// Defect: a membership change skips the joint consensus.
     case changesAtOnce
-    /// The membership from before a snapshot stays in force.
+    /// Defect: a replica retains its old membership after installing a snapshot.
     case keepsOldMembers
-    /// A replica keeps entries after a snapshot that conflict with the leader's.
+    /// Defect: after installing a snapshot, a replica retains entries that conflict with the leader's.
     case keepsConflict
-    /// A message that begins before the snapshot counts as one that differs.
+    /// Defect: an AppendEntries that starts before the snapshot is treated as a conflict, and truncates the log.
     case truncatesCompacted
-    /// A snapshot replaces a log that has more.
+    /// Defect: a follower installs a snapshot although its log already includes the snapshot's last entry.
     case installsOlder
-    /// A snapshot forgets which requests have run.
+    /// Defect: a snapshot omits the record of which requests have run.
     case dropsSessions
-    /// Each chunk comes from a snapshot of its own.
+    /// Defect: the leader creates a new snapshot for each chunk.
     case renewsSnapshots
-    /// The witness counts while both replicas are in.
+    /// Defect: the witness counts toward commits while both replicas are voters.
     case countsWitness
-    /// The witness keeps no position.
+    /// Defect: the witness doesn't record the log position that it acknowledges.
     case forgetsMark
-    /// A leader that nobody answers goes on.
+    /// Defect: a leader doesn't step down when a majority stops responding.
     case leadsForever
-    /// No pre-vote comes before an election, and no leader is protected.
+    /// Defect: elections skip the pre-vote, and replicas vote even if they have a current leader.
     case skipsPreVote
-    /// A lost message isn't repeated.
+    /// Defect: a lost message isn't sent again.
     case neverRepeats
-    /// The record with the later term wins for an index, regardless of the order in the file.
+    /// Defect: for each index, recovery picks the record with the later term instead of the last record in the file.
     case recoversByTerm
-    /// A snapshot holds what is committed, and stands for all records so far.
+    /// Defect: a saved snapshot replaces all records so far, but omits the uncommitted entries.
     case savesCommitted
 }

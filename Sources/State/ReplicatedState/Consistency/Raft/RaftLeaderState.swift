@@ -14,25 +14,25 @@ struct RaftPeer: Sendable {
     var mode = Mode.probing
     /// The highest entry that is known to be on the follower's disk.
     var matchIndex: UInt64 = 0
-    /// The follower has connected again, and has yet to confirm `matchIndex`. Its disk may have been set back.
+    /// Whether the follower has reconnected and not yet confirmed `matchIndex`. Its disk may have been rolled back.
     var isMatchInDoubt = false
     /// The next entry to send.
     var nextIndex: UInt64
     var inFlight: [(last: UInt64, bytes: Int)] = []
     var inFlightBytes = 0
-    /// The message of `probing` or `sendingSnapshot` is on its way.
+    /// Whether a probe or snapshot chunk is in flight.
     var isAwaitingReply = false
-    /// The bytes of that message's entries, less those that should have arrived by now.
+    /// The size of the entries in the outstanding probe, minus the bytes that should have arrived by now.
     var probeBytes = 0
-    /// Heartbeats without progress, while something is on its way.
+    /// The number of heartbeat intervals without progress while entries are in flight.
     var idleHeartbeats = 0
     var heardAt: MonotonicTime
     var round: UInt64 = 0
     var sentCommitIndex: UInt64 = 0
-    /// The follower's clients wait until it learns that this index is committed.
+    /// The commit index that the follower must learn before it can answer its waiting clients.
     var awaited: UInt64 = 0
     var sentRound: UInt64 = 0
-    /// The last entry that one of its clients has asked for.
+    /// The index of the last entry that was proposed for a client of this follower.
     var requested: UInt64 = 0
 
     mutating func reached(_ index: UInt64) {
@@ -55,7 +55,7 @@ struct RaftPeer: Sendable {
         idleHeartbeats = 0
     }
 
-    /// A heartbeat interval has passed. Messages in flight are sent again once they must be lost; larger ones get more time.
+    /// Handles the end of a heartbeat interval. Messages in flight are resent once they are presumed lost; larger ones get more time.
     mutating func heartbeatElapsed() {
         isAwaitingReply = isAwaitingReply && probeBytes > Limits.raftBytesPerHeartbeat
         probeBytes -= min(probeBytes, Limits.raftBytesPerHeartbeat)
@@ -74,16 +74,16 @@ struct RaftLeaderState: Sendable {
         var round: UInt64 = 0
     }
 
-    /// The leader's own first entry: once it is committed, the commit index is the group's.
+    /// The index of this leader's first entry. Once that entry is committed, the leader's commit index is up to date.
     let first: UInt64
-    /// The sessions as they will be when the whole log is committed; the answers aren't kept.
+    /// The client sessions as they will be once the whole log is committed, without the answers.
     var sessions: RaftSessions
     var heartbeatAt: MonotonicTime
-    /// When followers hear of the last commits, unless the next entries tell them before.
+    /// When to notify the followers of the latest commit index, unless new entries carry it sooner.
     var commitNoticeAt: MonotonicTime?
-    /// Until then some followers aren't sent the newest entries.
+    /// The time until which the newest entries are withheld from followers that the quorum doesn't need.
     var deferredUntil: MonotonicTime?
-    /// Sorted by id.
+    /// The other members' replication progress, sorted by ID.
     var peers: [RaftPeer] = []
     var round: UInt64 = 0
     var reads: [Read] = []

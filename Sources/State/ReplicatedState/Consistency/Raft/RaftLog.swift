@@ -27,7 +27,7 @@ struct RaftLog {
         (memberships.last { $0.index <= index } ?? memberships[0]).members
     }
 
-    /// Nil where the log doesn't reach.
+    /// Returns the term of the entry at `index`, or nil if `index` is before `base` or after the last entry.
     func term(at index: UInt64) -> UInt64? {
         if index == base.index { return base.term }
         return self[index]?.term
@@ -46,7 +46,7 @@ struct RaftLog {
 
     private static func weight(of entry: RaftEntry) -> Int { entry.bytes + 160 }
 
-    /// Drops `index` and all after it.
+    /// Removes the entry at `index` and all later entries.
     mutating func truncate(from index: UInt64) {
         guard index > base.index, index <= last.index else { return }
         for entry in entries.suffix(Int(last.index - index + 1)) { byteCount -= RaftLog.weight(of: entry) }
@@ -66,7 +66,7 @@ struct RaftLog {
         memberships = [(index, members)] + memberships.filter { $0.index > index }
     }
 
-    /// The last position at or before `position` whose term isn't later: where two logs may agree at the latest.
+    /// Returns the latest position at which two logs may agree: the last one whose index and term don't exceed those of `position`.
     func matchHint(_ position: RaftPosition) -> RaftPosition {
         var index = min(position.index, last.index)
         while index > base.index, let term = term(at: index), term > position.term { index -= 1 }
@@ -83,7 +83,7 @@ struct RaftLog {
         return start
     }
 
-    /// As many entries from `index` on as `bytes` have room for, one at least.
+    /// Returns as many entries from `index` on as fit in `bytes`, but at least one if there are any.
     func entries(from index: UInt64, bytes: Int) -> [RaftEntry] {
         guard index > base.index, index <= last.index else { return [] }
         let start = Int(index - base.index - 1)

@@ -1,21 +1,20 @@
-// A group's members and quorums: the paper's cluster configuration.
+// A group's members and quorums: the Raft paper's cluster configuration.
 //
 // Theory of operation
 //
-//   While members change, the old voters (`outgoing`) and the new ones decide together: each half needs a
-//   majority of its own. A replica goes by the last membership in its log, committed or not.
+//   During a membership change, the old voters (`outgoing`) and the new voters each need their own majority. A replica uses the
+//   last membership in its log, whether or not it is committed.
 //
-//   Two replicas with the state and a **witness** survive the loss of any one of the three. The witness holds
-//   no state, so what it has acknowledged nobody could serve. While both replicas are voters a commit needs both,
-//   and the witness only votes. The loss of one is an entry that makes it a learner; from that entry on the
-//   witness counts, and it keeps the position of the last entry that it has acknowledged, so that it never votes
-//   for a replica that lacks it. Here one step is enough, without a joint consensus: any two quorums of
-//   neighbouring memberships share a member.
+//   Two data replicas and a **witness** survive the loss of any one of the three. The witness stores no data, so it can't serve
+//   the entries that it acknowledges. While both replicas are voters, a commit needs both, and the witness only votes in
+//   elections. When one replica is lost, an entry demotes it to learner. From that entry on, the witness counts toward commits.
+//   It stores the position of the last entry that it has acknowledged, so that it never votes for a replica that lacks that
+//   entry. This change needs no joint consensus, because any two quorums of consecutive memberships share a member.
 
 package struct RaftMembership: Hashable, Sendable {
-    /// Each list is sorted, without repetitions.
+    /// The voting members. This list and the ones below are sorted and have no duplicates.
     package var voters: [RaftNodeID]
-    /// The voters before a change that isn't complete.
+    /// The previous voters while a membership change is in progress; otherwise empty.
     package var outgoing: [RaftNodeID]
     /// Learners become voters once they have caught up.
     package var learners: [RaftNodeID]
@@ -33,12 +32,12 @@ package struct RaftMembership: Hashable, Sendable {
 
     package var isJoint: Bool { !outgoing.isEmpty }
 
-    /// The witness counts for commits.
+    /// Whether the witness counts toward the commit quorum, which is the case while only one voter is left.
     var isWitnessCounted: Bool { witness != nil && voters.count == 1 }
 
     func isVoter(_ id: RaftNodeID) -> Bool { voters.contains(id) || outgoing.contains(id) }
 
-    /// All, sorted, each once.
+    /// All members, sorted and without duplicates.
     package var all: [RaftNodeID] {
         var all: [RaftNodeID] = []
         for id in (voters + outgoing + learners + (witness.map { [$0] } ?? [])).sorted() where all.last != id
@@ -48,7 +47,7 @@ package struct RaftMembership: Hashable, Sendable {
         return all
     }
 
-    /// The highest value that enough members have reached for one of them to lead, or to go on leading.
+    /// Returns the highest value reached by an election quorum: enough members to elect a leader or keep it in office.
     func electionQuorumValue(_ value: (RaftNodeID) -> UInt64) -> UInt64 {
         let electors = voters + (witness.map { [$0] } ?? [])
         let agreed = RaftMembership.reached(by: electors.count / 2 + 1, of: electors.map(value))
@@ -56,7 +55,7 @@ package struct RaftMembership: Hashable, Sendable {
         return min(agreed, RaftMembership.reached(by: outgoing.count / 2 + 1, of: outgoing.map(value)))
     }
 
-    /// The highest value that enough members have reached for it to be committed.
+    /// Returns the highest value reached by a commit quorum.
     func commitQuorumValue(_ value: (RaftNodeID) -> UInt64) -> UInt64 {
         guard witness != nil, !isWitnessCounted else { return electionQuorumValue(value) }
         return RaftMembership.reached(by: (voters.count + 1) / 2 + 1, of: voters.map(value))

@@ -1,5 +1,5 @@
-// The encoding of messages: a version, a kind, the term and the fields. Each message has one encoding, and the
-// reader refuses every other, and whatever promises more than there is.
+// The wire format of Raft messages: a version, a kind, the term and the fields. Each message has exactly one encoding. The
+// decoder rejects any other encoding, and any length that exceeds the remaining bytes.
 
 import Primitives
 
@@ -147,14 +147,14 @@ extension RaftMessage.AppendEntriesReply {
 }
 
 extension CompactReader {
-    /// A byte of which only the lowest `count` bits may be set.
+    /// Reads a byte of flags, and throws if any bit other than the lowest `count` is set.
     mutating func flags(_ count: UInt8) throws(CompactError) -> UInt8 {
         let flags = try byte()
         guard flags >> count == 0 else { throw .unknown(what: "flags", value: UInt64(flags)) }
         return flags
     }
 
-    /// Far below the end of the scale, so that sums can't run over it.
+    /// Reads a log index. Values above 2^60 are rejected, so that arithmetic on indices can't overflow.
     mutating func index() throws(CompactError) -> UInt64 {
         let index = try unsigned()
         guard index <= 1 << 60 else { throw .tooLarge(what: "index", count: index) }

@@ -19,22 +19,22 @@ package struct RaftMessage: Hashable, Sendable {
         case appendEntriesReply(AppendEntriesReply)
         /// The leader's commit index, capped at the receiver's match index. It has no reply.
         case committed(UInt64)
-        /// Asks the leader for a read index. The sender chooses a new number for each attempt.
+        /// Requests a read index from the leader. The value is a context number, which is new for each attempt.
         case readIndex(UInt64)
         case readIndexReply(UInt64, index: UInt64)
         case request(RaftRequestID, [UInt8])
         case installSnapshot(InstallSnapshot)
         /// The follower has received `offset` bytes of this snapshot.
         case installSnapshotReply(RaftSnapshotID, offset: UInt64)
-        /// Ends a leadership transfer: the receiver's log is up to date, and it starts an election at once.
+        /// Completes a leadership transfer: the receiver's log is up to date, so it starts an election immediately.
         case timeoutNow
     }
 
     package struct RequestVote: Hashable, Sendable {
         package var last: RaftPosition
-        /// A pre-vote asks whether the receiver would vote, and changes no persistent state.
+        /// Whether this is a pre-vote, which only asks whether the receiver would vote, and changes no persistent state.
         package var isPreVote: Bool
-        /// The leader has asked for this election, so followers vote although they have a leader.
+        /// Whether the leader requested this election, in which case followers vote even though they have a leader.
         package var isLeadershipTransfer: Bool
     }
 
@@ -44,10 +44,10 @@ package struct RaftMessage: Hashable, Sendable {
     }
 
     package struct AppendEntries: Hashable, Sendable {
-        /// The paper's prevLogIndex and prevLogTerm.
+        /// The position of the entry before `entries`: the Raft paper's prevLogIndex and prevLogTerm.
         package var previous: RaftPosition
         package var leaderCommit: UInt64
-        /// The reply repeats the round, which confirms that the sender was still the leader. Reads depend on that.
+        /// The heartbeat round. The reply echoes it to confirm that the sender was still the leader, which reads depend on.
         package var round: UInt64
         package var entries: [RaftEntry]
     }
@@ -57,9 +57,9 @@ package struct RaftMessage: Hashable, Sendable {
         package var outcome: Outcome
 
         package enum Outcome: Hashable, Sendable {
-            /// The logs are equal up to here, and it is on the disk.
+            /// The follower's log matches the leader's up to this index, and is durable up to it.
             case matches(UInt64)
-            /// `previous` isn't there; the logs may be equal up to `matchHint`, at the latest.
+            /// The follower has no matching entry at `previous`. `matchHint` is the latest position at which the logs may agree.
             case differs(previous: UInt64, matchHint: RaftPosition)
         }
     }

@@ -1,17 +1,17 @@
-// Client sessions: the requests that have run, so that none runs twice.
+// Client sessions: a record of the requests that have run, so that none runs twice.
 //
 // Theory of operation
 //
-//   A replica sends its clients' requests to the leader, and again when no answer comes. The entry that a request
-//   leaves holds its ID and its answer, so every replica knows from the log alone what has run, and what was
-//   answered. Numbers run without a gap: a request that comes before its forerunner is dropped, and comes again.
-//   An answer is kept until the replica that asked says that it has it, or that nobody wants it.
+//   A replica sends its clients' requests to the leader, and retries if no answer arrives. A request's log entry holds its ID and
+//   its answer, so every replica knows from the log alone which requests have run and how they were answered. Request numbers are
+//   consecutive: a request that arrives before its predecessor is dropped, and is retried later. An answer is retained until the
+//   requesting replica reports that it has received or abandoned it.
 
 struct RaftSessions: Hashable {
     struct Row: Hashable {
         var node: RaftNodeID
         var incarnation: UInt64
-        /// Answers start after this number.
+        /// The highest request number whose answer is no longer needed. `answers` starts with the next number.
         var settled: UInt64
         var answers: [[UInt8]]
 
@@ -19,14 +19,14 @@ struct RaftSessions: Hashable {
     }
 
     enum Status: Equatable {
-        /// A new request, which runs.
+        /// The request is the next in sequence, and should be run.
         case next
         case answered([UInt8])
-        /// The request is from an earlier incarnation, already settled, or too early.
+        /// The request is from an earlier start of its replica, is already answered or abandoned, or arrived out of order.
         case dropped
     }
 
-    /// Sorted by node.
+    /// The session of each replica, sorted by node ID.
     var rows: [Row] = []
 
     func status(of requestID: RaftRequestID) -> Status {
@@ -44,10 +44,11 @@ struct RaftSessions: Hashable {
         return requestID.number == max(row.last, requestID.settled) + 1 ? .next : .dropped
     }
 
-    /// Drops the sessions of replicas that have left, since they don't return under the same ID.
+    /// Removes the sessions of all replicas except `nodes`. A replica that has left never returns under the same ID.
     mutating func keep(_ nodes: [RaftNodeID]) { rows.removeAll { !nodes.contains($0.node) } }
 
-    /// False: it has run before.
+    /// Records a request and its answer. Returns false if the request isn't the next in sequence, for example because it has
+    /// already run.
     @discardableResult
     mutating func add(_ requestID: RaftRequestID, answer: [UInt8]) -> Bool {
         guard status(of: requestID) == .next else { return false }

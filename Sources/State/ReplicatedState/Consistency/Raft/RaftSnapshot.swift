@@ -1,4 +1,4 @@
-// A group's state at one entry, and what a replica keeps on its disk.
+// Raft snapshots, and the records and state that a replica stores on disk.
 
 import Primitives
 
@@ -73,7 +73,7 @@ package enum RaftRecord: Hashable, Sendable {
     /// Replaces the entry at `index`, and drops all later ones.
     case entry(index: UInt64, RaftEntry)
     case hardState(HardState)
-    /// The log begins again after this position: a group forms, or a witness moves on.
+    /// Restarts the log after this position, when a new group forms or a witness advances its position.
     case begin(RaftPosition, RaftMembership)
 
     var type: UInt8 {
@@ -152,7 +152,7 @@ package struct PersistentState: Hashable, Sendable {
         while reader.remaining > 0 { entries.append(try RaftEntry(from: &reader)) }
     }
 
-    /// Whether the record would replace an entry of a later term. Only the planted defect `recoversByTerm` asks this.
+    /// Returns whether `record` would replace an entry of a later term. Used only by the test defect `recoversByTerm`.
     func hasLaterTerm(than record: RaftRecord) -> Bool {
         guard case .entry(let index, let entry) = record, index > snapshot.lastIncluded.index else {
             return false
@@ -161,7 +161,7 @@ package struct PersistentState: Hashable, Sendable {
         return offset < entries.count && entries[offset].term > entry.term
     }
 
-    /// Takes the next record of the file. False: there is a gap before it.
+    /// Replays the next record of the log file. Returns false if entries are missing before it.
     mutating func add(_ record: RaftRecord) -> Bool {
         switch record {
         case .hardState(let hardState): self.hardState = hardState
@@ -170,7 +170,7 @@ package struct PersistentState: Hashable, Sendable {
                 lastIncluded: position, members: members, sessions: snapshot.sessions, state: snapshot.state)
             entries = []
         case .entry(let index, let entry):
-            // An entry that the snapshot includes already.
+            // Skip an entry that the snapshot already includes.
             guard index > snapshot.lastIncluded.index else { break }
             let offset = Int(index - snapshot.lastIncluded.index - 1)
             guard offset <= entries.count else { return false }

@@ -1,34 +1,34 @@
-// A replica's persistent state as records and snapshots of the state's log.
+// Stores a Raft replica's persistent state as records and snapshots in a `StateLog`.
 //
 // Theory of operation
 //
-//   Records are what the core gives, in its order, so that a record's sequence is its number there. The log is read by one rule:
-//   an entry replaces the one at its index and drops all later ones. **The later record in the file counts, never the later
-//   term**: a leader may rightly put an entry of an old term where another stood, and a majority may have acknowledged it.
+//   Records are appended in the order in which `RaftCore` emits them, so both use the same sequence numbers. Replay follows one
+//   rule: an entry replaces the entry at its index and drops all later ones. **The later record in the file wins, never the later
+//   term**, because a leader may validly overwrite an entry with one of an older term, and a majority may have acknowledged that.
 //
-//   A snapshot stands for all records so far. So besides the state at the commit index it holds the hard state, and the
-//   entries that aren't committed yet. It is made of a copy, in one go, and what records after it say happens once more.
-//   A snapshot that came from the leader is written in the same way, with nothing after it.
+//   A snapshot replaces all records so far. So besides the state at the commit index, it holds the hard state and the uncommitted
+//   entries. It is created from a copy in one step, and later records are replayed on top of it. A snapshot received from the
+//   leader is written in the same way, without uncommitted entries.
 
 import Primitives
 
 package struct RaftStorage: Sendable {
     package enum Effect: Equatable, Sendable {
         case perform(DiskJob)
-        /// The number is the last record's.
+        /// The log was opened and replayed. `records` is the number of its last record.
         case opened(PersistentState, records: UInt64)
         case refused(StateLogRefusal)
         /// The log is readable, but has a gap between its entries.
         case gapped
         case persisted(through: UInt64)
-        /// `save`, when all effects of this turn are carried out.
+        /// Call `save` after performing all other effects of this turn.
         case saveWanted
-        /// A snapshot stands for the entries up to here.
+        /// A snapshot that covers the entries up to this index is on disk.
         case saved(through: UInt64)
         case installed
         case closed
         case full(Bool)
-        /// The process has to end at once.
+        /// The process must exit immediately, for the given reason.
         case crash(String)
     }
 
@@ -44,9 +44,9 @@ package struct RaftStorage: Sendable {
     private var isGapped = false
     private var purpose: Purpose?
     private var written = 0
-    /// A snapshot that isn't on the disk yet.
+    /// A snapshot from the leader that isn't on disk yet.
     private var awaiting: RaftSnapshot?
-    /// The last that was appended.
+    /// The most recently appended hard state.
     private var hardState = HardState()
 
     package init(group: StateGroup, segmentBytes: Int = Limits.stateSegmentBytes) {
@@ -60,7 +60,8 @@ package struct RaftStorage: Sendable {
         with(&effects) { log, out in log.open(effects: &out) }
     }
 
-    /// Never refuses a record, however slow the disk is: the core already has it. Limits apply where requests come in.
+    /// Appends a record however slow the disk is, because `RaftCore` has already applied it. Backpressure applies to incoming
+    /// requests instead.
     package mutating func append(_ record: RaftRecord, _ effects: inout [Effect]) {
         if case .hardState(let hardState) = record { self.hardState = hardState }
         do {
@@ -94,13 +95,13 @@ package struct RaftStorage: Sendable {
 
     // MARK: Snapshots
 
-    /// Begins a snapshot. All records of `persistentState` have to be appended. Where another is being written nothing happens.
+    /// Starts writing a snapshot, unless another is in progress. All records that `persistentState` covers must already be appended.
     package mutating func save(_ persistentState: PersistentState) {
         guard purpose == nil, awaiting == nil, log.beginSnapshot() != nil else { return }
         write(persistentState, .own(through: persistentState.snapshot.lastIncluded.index))
     }
 
-    /// Puts a snapshot in place of everything but the hard state. `installed` follows.
+    /// Replaces everything on disk except the hard state with `snapshot`. The `installed` effect reports completion.
     package mutating func install(_ snapshot: RaftSnapshot) { awaiting = snapshot }
 
     private mutating func write(_ persistentState: PersistentState, _ purpose: Purpose) {
@@ -122,7 +123,7 @@ package struct RaftStorage: Sendable {
         written = 0
     }
 
-    // MARK: The log's effects
+    // MARK: Handling the effects of the state log
 
     private mutating func with(
         _ effects: inout [Effect], _ input: (inout StateLog, inout [StateLogEffect]) -> Void
@@ -158,7 +159,7 @@ package struct RaftStorage: Sendable {
                 effects.append(.installed)
             }
             purpose = nil
-        // A snapshot from the leader is tried again.
+        // `awaiting` stays set, so a failed snapshot from the leader is retried.
         case .snapshotFailed:
             purpose = nil
             stream = []

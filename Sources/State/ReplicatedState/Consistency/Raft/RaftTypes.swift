@@ -11,7 +11,7 @@ package struct RaftNodeID: Hashable, Comparable, Sendable {
     package static func < (one: RaftNodeID, other: RaftNodeID) -> Bool { one.number < other.number }
 }
 
-/// An entry's index and term. The order of two logs' last positions is the paper's "more up-to-date".
+/// An entry's index and term. Comparing the last positions of two logs gives the Raft paper's "more up-to-date" order.
 package struct RaftPosition: Hashable, Comparable, Sendable {
     package var index: UInt64
     package var term: UInt64
@@ -26,12 +26,12 @@ package struct RaftPosition: Hashable, Comparable, Sendable {
     }
 }
 
-/// Identifies a request, so that a retry is recognized. A replica numbers its clients' requests from 1 in each of its incarnations.
+/// Identifies a request, so that a retry is recognized. A replica numbers its clients' requests from 1 after each start (incarnation).
 package struct RaftRequestID: Hashable, Sendable {
     package var node: RaftNodeID
     package var incarnation: UInt64
     package var number: UInt64
-    /// This incarnation's requests up to this number are answered or abandoned.
+    /// The number up to which all requests of this incarnation have been answered or abandoned.
     package var settled: UInt64
 
     package init(node: RaftNodeID, incarnation: UInt64, number: UInt64, settled: UInt64) {
@@ -44,7 +44,7 @@ package struct RaftRequestID: Hashable, Sendable {
 
 package struct RaftEntry: Hashable, Sendable {
     package enum Content: Hashable, Sendable {
-        /// A leader's first entry, since only entries of its own term tell it what is committed.
+        /// The empty first entry of a new leader, which can learn the commit index only by committing an entry of its own term.
         case noOp
         case members(RaftMembership)
         /// A request's opaque changes, and the answer that is sent once they are committed.
@@ -59,7 +59,7 @@ package struct RaftEntry: Hashable, Sendable {
         self.content = content
     }
 
-    /// The entry's approximate size.
+    /// The entry's approximate size in bytes.
     var bytes: Int {
         switch content {
         case .noOp: 32
@@ -74,9 +74,9 @@ package struct HardState: Hashable, Sendable {
     package var currentTerm: UInt64 = 0
     /// The candidate that got this replica's vote in `currentTerm`.
     package var votedFor: RaftNodeID?
-    /// How often this replica was started.
+    /// A number that increases each time this replica starts.
     package var incarnation: UInt64 = 0
-    /// The group that this replica permanently belongs to; 0: none yet.
+    /// The ID of the group that this replica permanently belongs to, or 0 if it hasn't joined one yet.
     package var group: UInt64 = 0
 
     package init() {}
@@ -88,22 +88,22 @@ package struct RaftConfiguration: Hashable, Sendable {
     package var id: RaftNodeID
     package var heartbeatInterval: MonotonicTime.Duration
     package var electionTimeout: MonotonicTime.Duration
-    /// A witness holds no state, and never leads.
+    /// Whether this replica is a witness, which votes but stores no data and never becomes the leader.
     package var isWitness: Bool
-    /// Replicas beyond this number have all of the state and don't vote.
+    /// The maximum number of voters. Further replicas store all data but don't vote.
     package var votersMaximum: Int
-    /// A voter that is silent for so long is replaced by a learner that has caught up.
+    /// How long a voter may be unresponsive before a learner that has caught up replaces it.
     package var replacement: MonotonicTime.Duration
     /// The number of compacted entries that stay in memory for lagging followers.
     package var entriesKept: UInt64
-    /// The limit of those entries' bytes.
+    /// The maximum total size of the compacted entries that stay in memory.
     package var bytesKept = Limits.raftBytesKept
-    /// The lowest incarnation that this start may take. The owner derives it from the clock: a disk that was set back would
-    /// repeat an incarnation, whose requests the group takes for ones that it has answered.
+    /// The lowest incarnation number for this start. The caller derives it from the clock, because a rolled-back disk would
+    /// repeat an incarnation, and the group would mistake new requests for already answered ones.
     package var leastIncarnation: UInt64 = 0
     /// The size of a snapshot's chunk, and of one message's entries unless a single entry is larger.
     package var batchBytes: Int
-    /// The delay of entries to followers that the quorum doesn't need; nil: no delay.
+    /// How long entries are delayed for followers that the quorum doesn't need, or nil for no delay.
     package var deferral: MonotonicTime.Duration?
 
     package init(

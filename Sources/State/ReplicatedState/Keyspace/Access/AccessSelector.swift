@@ -1,4 +1,4 @@
-// A set of a user's permissions: commands, with the keys and channels that they may name.
+// A Redis ACL selector: a set of allowed commands, with the keys and channels that they may access.
 
 import Primitives
 
@@ -18,7 +18,7 @@ struct AccessSelector {
     /// The rules in order, beginning with `+@all` or `-@all`. They are stored as rules, so that a category also covers the
     /// commands that a later release adds to it.
     private(set) var commandRules: [String] = ["-@all"]
-    /// The result of the rules, by command number.
+    /// Whether the rules allow each command, indexed by command number.
     private var allowed = [Bool](repeating: false, count: CommandTable.standard.numbered.count)
     /// Commands that are allowed with certain first arguments only: `select|0`.
     private var firstArguments: [Int: [ByteString]] = [:]
@@ -106,7 +106,9 @@ struct AccessSelector {
         }
     }
 
-    /// - Returns: Whether the rule may come to matter in a later release, even if it changes nothing in this one.
+    /// Applies one command rule to `allowed` and `firstArguments`.
+    ///
+    /// - Returns: Whether the rule may take effect in a later release, even if it changes nothing in this one.
     private mutating func follow(_ rule: String) throws(AccessRuleError) -> Bool {
         let allows = rule.hasPrefix("+")
         let name = String(rule.dropFirst())
@@ -124,7 +126,7 @@ struct AccessSelector {
             set([command] + command.subcommands, allows)
             return false
         }
-        // Rules that were written for redis-server name its commands.
+        // Accept redis-server commands that aren't implemented here, so that rules written for redis-server still load.
         if MissingCommands.includes(name) { return true }
         guard allows, let bar = name.lastIndex(of: "|"), let command = table.named(ByteString(name[..<bar])),
             command.subcommands.isEmpty
@@ -143,9 +145,9 @@ struct AccessSelector {
         }
     }
 
-    // MARK: Calls
+    // MARK: Permission checks
 
-    /// Nil: the call is allowed.
+    /// Returns the reason why this selector denies the call, or nil if it allows the call.
     func denial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
         if !allowed[command.number], !command.flags.contains(.noAuth) {
             guard words.count > 1, firstArguments[command.number]?.contains(words[1].lowercased) == true
@@ -170,7 +172,7 @@ struct AccessSelector {
                 }
             }
         }
-        // The patterns of SORT can reach any key.
+        // The BY and GET patterns of SORT can read any key, so they need read access to all keys.
         guard command.name.hasPrefix("sort"), !keys.contains(where: { $0.pattern == "*" && $0.reads }) else {
             return nil
         }
@@ -195,7 +197,8 @@ struct AccessSelector {
         return position.map { AccessDenial(reason: .channel, object: words[$0], position: $0) }
     }
 
-    /// A client's pattern is allowed if it is one of the user's, letter for letter.
+    /// Returns whether `channel` is allowed. A pattern subscription is allowed only if it literally equals one of the user's
+    /// patterns, or all channels are allowed.
     func allows(_ channel: ByteString, isPattern: Bool) -> Bool {
         hasAllChannels || channels.contains { isPattern ? $0 == channel : GlobPattern($0).matches(channel) }
     }
@@ -210,14 +213,14 @@ struct AccessDenial {
     let reason: Reason
     /// The name of the command, key or channel.
     let object: ByteString
-    /// The index of that word in the call.
+    /// The index of the denied key or channel in the call's arguments.
     var position = 0
     var sortOption: String?
 }
 
 enum AccessRuleError: Error {
     case syntax, unknown, firstOfSubcommand, noSuchPassword, badHash
-    /// A pattern follows `*`: of `keys` or of `channels`.
+    /// A pattern was added after `*`. The value is the kind of pattern: `keys` or `channels`.
     case after(String)
 
     var text: String {
@@ -237,13 +240,13 @@ enum AccessRuleError: Error {
 }
 
 extension ByteString {
-    /// The string has neither white space nor a zero byte, so that it is one word of a rule.
+    /// Whether the string has neither white space nor a zero byte, so that it is a single word in an ACL rule.
     var isAccessName: Bool { !bytes.contains { $0 == 0 || $0 == 32 || 9...13 ~= $0 } }
 }
 
 extension KeySpec {
-    /// Every word that the command may take for a key. A keyword can also be the value of another option, so the words
-    /// behind each of its occurrences count.
+    /// Returns the index of every argument that the command might treat as a key. A keyword can also be the value of another
+    /// option, so the arguments after each of its occurrences are included.
     fileprivate func possiblePositions(in words: ContiguousArray<ByteString>) -> [Int] {
         let parts = begin.split(separator: ":")
         guard parts.count == 2, let start = Int(parts[1]) else { return positions(in: words) ?? [] }
@@ -255,7 +258,7 @@ extension KeySpec {
             var spec = self
             spec.begin = Substring(String(index + 1))
             found += spec.positions(in: words) ?? []
-            // The work stays linear, however often the keyword comes.
+            // Give up and return all arguments, so that the work stays linear however often the keyword occurs.
             if found.count > 2 * words.count { return Array(words.indices.dropFirst()) }
         }
         return found

@@ -1,4 +1,4 @@
-// A user of ACL SETUSER: its passwords and its permissions, from and to the words of its rules.
+// A Redis ACL user: passwords and permissions, parsed from and formatted as the rules of ACL SETUSER.
 
 import Primitives
 
@@ -7,16 +7,16 @@ struct AccessUser {
     private(set) var needsNoPassword = false
     /// `sanitize-payload` or `skip-sanitize-payload`, which is only reported back: every payload is checked.
     private var sanitizing: ByteString?
-    /// SHA-256, in hexadecimal.
+    /// The SHA-256 hashes of the passwords, in hexadecimal.
     private(set) var passwords: [ByteString] = []
-    /// The first is the user's own; the others stood in parentheses. One of them has to allow the whole of a call.
+    /// The root selector, followed by those given in parentheses. A call is allowed if a single selector allows all of it.
     private(set) var selectors = [AccessSelector()]
 
     static let defaultName: ByteString = "default"
-    /// The default user, until it is changed.
+    /// The initial definition of the default user, which allows everything without a password.
     static let unrestricted = AccessUser(stored: ["on", "nopass", "~*", "&*", "+@all"])
 
-    /// Connections are this user without AUTH, if it is the default one.
+    /// Whether the user is enabled and needs no password. If the default user is, connections need no AUTH.
     var isOpen: Bool { isOn && needsNoPassword }
 
     var flags: [ByteString] {
@@ -31,7 +31,8 @@ struct AccessUser {
 
     init() {}
 
-    /// A rule that can't be read leaves a user who may do nothing; one that names a later release's command is left out.
+    /// Creates a user from stored rules. A rule that names a command of a later release is skipped; any other invalid rule
+    /// results in a user without permissions.
     init(stored rules: [ByteString]) {
         for rule in rules {
             do { try apply(rule) } catch {
@@ -42,7 +43,7 @@ struct AccessUser {
         }
     }
 
-    /// The words of ACL SETUSER, of which several may make one selector.
+    /// Applies the arguments of ACL SETUSER. A selector in parentheses may span several arguments.
     mutating func apply(_ words: ArraySlice<ByteString>) throws(RedisError) {
         var words = words
         while let first = words.popFirst() {
@@ -111,16 +112,16 @@ struct AccessUser {
         (needsNoPassword, passwords) = (false, [AccessUser.digest(password.bytes)])
     }
 
-    /// Compares in constant time.
+    /// Returns whether the user can log in with `password`. The hashes are compared in constant time.
     func accepts(_ password: ByteString) -> Bool {
         let digest = AccessUser.digest(password.bytes).bytes
         let isKnown = passwords.contains { zip($0.bytes, digest).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0 }
         return isOn && (needsNoPassword || isKnown)
     }
 
-    // MARK: Calls
+    // MARK: Permission checks
 
-    /// Nil: the call is allowed. Else the denial of the selector that came furthest.
+    /// Returns nil if any selector allows the call, and otherwise the denial at the highest argument position.
     func denial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
         var furthest: AccessDenial?
         for selector in selectors {
@@ -137,6 +138,6 @@ extension [ByteString] {
 
 extension Limits {
     static let stateUsersMaximum = 4_096
-    /// All rules of one user, and the words of one ACL SETUSER.
+    /// The maximum size of one user's rules, and of the arguments of one ACL SETUSER.
     static let stateUserRulesBytesMaximum = 16 << 10
 }

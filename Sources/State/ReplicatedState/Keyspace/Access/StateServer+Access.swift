@@ -2,19 +2,19 @@
 //
 // Theory of operation
 //
-//   Users are entries of the catalog, so every replica has them. A connection has only its user's name, and each call is
-//   checked against the user as it is then: when it arrives, again in EXEC, and in scripts.
+//   Users are entries of the catalog, so every replica has them. A connection stores only its user's name, and each call is
+//   checked against the user's current rules: when it arrives, again in EXEC, and in scripts.
 //
-//   A replica may not know yet that the default user has been closed: it is new, or behind. So a connection that gave
-//   no password loses its access when that update arrives. Only the connection that closed the user keeps it.
+//   A new or lagging replica may not know yet that the default user was disabled or given a password. So a connection that gave
+//   no password loses its access when that update arrives. Only the connection that made the change keeps its access.
 //
-//   In a strong state the leader checks what it runs. Each call goes there behind the words `MESH.AS name`, which a leader
-//   of release 0.1.0 refuses. Calls without them are the default user's, who gave no password.
+//   With strong consistency, the leader checks the calls that it runs. Each call is forwarded with the prefix `MESH.AS name`,
+//   which a leader of release 0.1.0 rejects. Calls without that prefix run as the default user without a password.
 
 import Primitives
 
 extension StateServer {
-    /// Nil: there is none of this name.
+    /// Returns the user named `name`, or nil if there is none.
     func user(_ name: ByteString) -> AccessUser? {
         guard name == AccessUser.defaultName else { return administration.users[name] }
         var user = administration.users[name] ?? .unrestricted
@@ -24,10 +24,10 @@ extension StateServer {
 
     private var isDefaultUserOpen: Bool { administration.users[AccessUser.defaultName]?.isOpen ?? true }
 
-    /// A new connection needs no AUTH.
+    /// Whether a new connection can run commands without AUTH.
     var isOpen: Bool { configuration.password == nil && isDefaultUserOpen }
 
-    // MARK: Signing in
+    // MARK: Authentication
 
     mutating func authenticate() throws(RedisError) {
         let arguments = keyspace.arguments
@@ -43,7 +43,7 @@ extension StateServer {
     }
 
     mutating func authenticate(_ name: ByteString, _ password: ByteString) throws(RedisError) {
-        // The check takes just as long for an unknown name.
+        // Check an unknown name against an empty user, so that the check takes the same time.
         guard (user(name) ?? AccessUser()).accepts(password) else {
             log(AccessDenial(reason: .auth, object: "AUTH"), of: name)
             throw RedisError(coded: "WRONGPASS invalid username-password pair or user is disabled.")
@@ -53,7 +53,7 @@ extension StateServer {
         current.hasSignedIn = name != AccessUser.defaultName || !isDefaultUserOpen
     }
 
-    /// The client has made this call with success: if it changed the default user, it stays that user.
+    /// Keeps `client` authenticated if its successful call `words` was an ACL SETUSER of its own user.
     func keepAccess(_ client: StateClient, after words: ContiguousArray<ByteString>) {
         guard words.count > 2, words[0].isWord("acl"), words[1].isWord("setuser"), words[2] == client.user
         else { return }
@@ -61,15 +61,15 @@ extension StateServer {
         client.hasSignedIn = true
     }
 
-    // MARK: Calls
+    // MARK: Permission checks
 
-    /// Why the current connection may not make this call.
+    /// Returns the reason why the current connection may not make this call, or nil if it may.
     func denial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
         if let user = administration.users[current.user] { return user.denial(of: command, words) }
         return current.user == AccessUser.defaultName ? nil : AccessUser().denial(of: command, words)
     }
 
-    /// Checks the call in the keyspace's arguments against the user. The error's wording depends on where the call was made.
+    /// Throws unless the current user may make the call in `keyspace.arguments`. The error text differs in scripts and in EXEC.
     mutating func admitToUser(_ command: RedisCommand, isInExec: Bool = false) throws(RedisError) {
         guard let denial = denial(of: command, keyspace.arguments) else { return }
         log(denial, of: current.user, isInExec: isInExec)
@@ -112,9 +112,9 @@ extension StateServer {
         administration.denials = Array(([entry] + administration.denials).prefix(setting("acllog-max-len")))
     }
 
-    // MARK: Changes
+    // MARK: Catalog changes
 
-    /// Reads what has changed in the catalog.
+    /// Reloads the users and function libraries whose catalog entries have changed, and applies changed users to their connections.
     mutating func readCatalog() {
         var hasUsers = false
         var hasLibraries = false
@@ -137,7 +137,7 @@ extension StateServer {
         settleGuards()
     }
 
-    /// Closes a connection whose user is gone, or that would keep receiving data that it may no longer see.
+    /// Closes a connection whose user was deleted, or that would keep receiving data that it may no longer see.
     private mutating func enforce(on client: StateClient) {
         guard let user = administration.users[client.user] else {
             if client.user != AccessUser.defaultName { closeSoon(client) }
@@ -158,11 +158,12 @@ extension StateServer {
         if isRefused || listens && !client.isAuthenticated { closeSoon(client) }
     }
 
-    // MARK: At the leader of a strong state
+    // MARK: Forwarding the user to the Raft leader
 
     private static let signature: ByteString = "MESH.AS"
 
-    /// The calls with their user's name, or with an empty one for the default user without a password.
+    /// Returns the calls prefixed with `MESH.AS` and the client's user name, which is empty if the client hasn't signed in. Calls
+    /// of an unmodified default user get no prefix.
     func signed(_ calls: GroupCalls, by client: StateClient) -> GroupCalls {
         guard client.user != AccessUser.defaultName || administration.users[client.user] != nil else {
             return calls
@@ -171,7 +172,7 @@ extension StateServer {
         return calls.mapCommands { head + $0 }
     }
 
-    /// Makes the guest the user that has asked, and returns the calls without its name.
+    /// Sets the user of `guest`, the client that runs forwarded calls, from the `MESH.AS` prefix. Returns the calls without the prefix.
     mutating func signIn(_ calls: GroupCalls) -> GroupCalls {
         let first =
             calls.calls.first.flatMap { $0.transaction == nil ? $0.words : $0.transaction?.first } ?? []

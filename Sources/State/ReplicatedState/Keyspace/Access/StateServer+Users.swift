@@ -147,7 +147,7 @@ extension StateServer {
         }
     }
 
-    /// ACL LOAD and ACL SAVE.
+    /// Rejects ACL LOAD and ACL SAVE, because users are stored with the keys rather than in a file.
     mutating func refuseUserFile() throws(RedisError) {
         throw RedisError(
             "This Redis instance is not configured to use an ACL file: users are stored with the keys, at once"

@@ -1,4 +1,4 @@
-// BITFIELD: strings as integers of 1 to 64 bits at any place (bitops.c).
+// BITFIELD: treats parts of a string as integers of 1 to 64 bits at any bit offset (Redis's bitops.c).
 
 extension Keyspace {
     private struct FieldStep {
@@ -31,7 +31,7 @@ extension Keyspace {
         for answer in answers { if let answer { reply.integer(answer) } else { reply.null() } }
     }
 
-    /// Parses the operations, and finds the last bit that they write; nil if they write none.
+    /// Parses the BITFIELD operations. Also returns the offset of the last bit that they write, or nil if they only read.
     private func fieldSteps() throws(RedisError) -> ([FieldStep], last: Int?) {
         var steps: [FieldStep] = []
         var overflow = FieldStep.Overflow.wrap
@@ -78,7 +78,7 @@ extension Keyspace {
         throw RedisError("Invalid OVERFLOW type specified")
     }
 
-    /// The answer of one step; nil: it would have overflowed, and did nothing.
+    /// Runs one BITFIELD operation and returns its reply. Returns nil, changing nothing, if it overflows under OVERFLOW FAIL.
     private static func run(_ step: FieldStep, on bytes: inout [UInt8], _ count: inout Int) -> Int64? {
         let old = step.field.value(at: step.position, of: bytes)
         guard step.kind != .get else { return old }
@@ -99,10 +99,10 @@ extension Keyspace {
     }
 }
 
-/// `i8`, `u63`: an integer of some bits.
+/// The integer type of a BITFIELD operation, such as `i8` or `u63`.
 struct BitField {
     let isSigned: Bool
-    /// 1 ... 64, unsigned 1 ... 63.
+    /// The width in bits: 1 to 64 if signed, 1 to 63 if unsigned.
     let width: Int
 
     init?(_ word: ByteString) {
@@ -122,7 +122,7 @@ struct BitField {
     }
     var lowest: Int64 { isSigned ? -highest - 1 : 0 }
 
-    /// Whether the sum leaves the field, at its high end or its low one; nil: it doesn't.
+    /// Returns true if the sum exceeds the field's maximum, false if it is below the minimum, and nil if it fits.
     func overflows(_ base: Int64, _ added: Int64) -> Bool? {
         guard isSigned else {
             let value = UInt64(bitPattern: base)
@@ -131,7 +131,7 @@ struct BitField {
             if value > most || added > 0 && added > room { return true }
             return added < 0 && added < 0 &- base ? false : nil
         }
-        // For an out-of-range base, `room` wraps around visibly: Redis treats the minimum as too high.
+        // If `base` is out of range, `room` can wrap around. As in Redis, the minimum integer then counts as too high.
         let room = highest &- base
         if base > highest || (width != 64 || base >= 0 && added > 0) && added > room { return true }
         let rest = lowest &- base
@@ -139,14 +139,14 @@ struct BitField {
         return nil
     }
 
-    /// The low bits, as a number of this field.
+    /// Truncates `number` to the field's width, sign-extending the result if the field is signed.
     func wrapped(_ number: Int64) -> Int64 {
         let shift = Int64(64 - width)
         if isSigned { return (number << shift) >> shift }
         return Int64(truncatingIfNeeded: (UInt64(bitPattern: number) << UInt64(shift)) >> UInt64(shift))
     }
 
-    /// Bits beyond the end are zeros.
+    /// Reads the field at bit offset `index`. Bits beyond the end of `bytes` read as zero.
     func value(at index: Int, of bytes: [UInt8]) -> Int64 {
         var number: UInt64 = 0
         for bit in index..<index + width {
@@ -156,7 +156,7 @@ struct BitField {
         return wrapped(Int64(bitPattern: number))
     }
 
-    /// The field lies within the bytes.
+    /// Writes `number` to the field at bit offset `position`. The field must fit within `bytes`.
     func set(_ number: Int64, at position: Int, of bytes: inout [UInt8]) {
         for index in 0..<width {
             let bit = position + index

@@ -37,9 +37,9 @@ extension Keyspace {
         return Int(offset)
     }
 
-    /// Changes a string that is made long enough first, and recorded if that or `change` did something.
+    /// Extends the string to include bit `last`, and applies `change`. Records a mutation if the string was extended or changed.
     ///
-    /// - Parameter change: Answers how many changes it made.
+    /// - Parameter change: Modifies the bytes, and returns the number of changes.
     mutating func changeBits(
         upTo last: Int, _ change: (inout [UInt8]) -> Int
     ) throws(RedisError) {
@@ -90,7 +90,7 @@ extension Keyspace {
         return false
     }
 
-    /// The bits between two places of `count` bytes, which count from the end where they are negative.
+    /// Converts inclusive byte or bit offsets into a range of bits in a string of `count` bytes. Negative offsets count from the end.
     private static func bits(_ start: Int64, _ end: Int64, of count: Int, areBits: Bool) -> Range<Int> {
         let unit = areBits ? 1 : 8
         let total = Int64(count * 8 / unit)
@@ -108,8 +108,7 @@ extension Keyspace {
         return sum
     }
 
-    /// Visits bytes with those of their bits that aren't within `bits` cleared, and the mask that did it,
-    /// until the visitor answers false.
+    /// Calls `visit` with each byte that overlaps `bits`, until it returns false. Bits outside the range are cleared with `mask`.
     private static func forEachByte(
         _ bits: Range<Int>, of bytes: [UInt8], _ visit: (Int, UInt8, _ mask: UInt8) -> Bool
     ) {
@@ -144,7 +143,7 @@ extension Keyspace {
             found = index * 8 + wanted.leadingZeroBitCount
             return false
         }
-        // A string is followed by zeros, unless the range says where it ends.
+        // Unless the caller gave an end offset, the string is treated as followed by zero bits.
         let isOpen = bit == 0 && arguments.count < 5
         reply.integer(found ?? (isOpen ? string.count * 8 : -1))
     }
@@ -194,7 +193,7 @@ extension Keyspace {
         reply.integer(length)
     }
 
-    /// SET of bytes that aren't looked at: OBJECT ENCODING calls them raw, whatever they spell.
+    /// Stores `bytes` like SET, but with the `raw` encoding even if they spell an integer.
     mutating func storeRaw(_ bytes: ByteString, under key: ByteString) {
         let index = store(bytes, under: key, at: find(key))
         replace(at: index, .raw(bytes))

@@ -9,7 +9,7 @@ extension Keyspace {
     private struct RestoreOptions {
         var replaces = false
         var isAbsolute = false
-        /// Seconds since its last use.
+        /// The IDLETIME option: seconds since the key was last used.
         var idle: Int64?
     }
 

@@ -1,7 +1,7 @@
 // Key expiry commands (expire.c).
 
 extension Keyspace {
-    /// EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT.
+    /// Implements EXPIRE, PEXPIRE, EXPIREAT and PEXPIREAT.
     mutating func expire(milliseconds: Bool, absolute: Bool) throws(RedisError) {
         let conditions = try expiryConditions()
         var time = try integer(2)
@@ -68,7 +68,7 @@ extension Keyspace {
         return conditions
     }
 
-    /// TTL, PTTL, EXPIRETIME, PEXPIRETIME.
+    /// Implements TTL, PTTL, EXPIRETIME and PEXPIRETIME.
     mutating func timeToLive(milliseconds: Bool, absolute: Bool) {
         guard let index = find(arguments[1]) else {
             notify(.missed, "keymiss", arguments[1])

@@ -1,7 +1,7 @@
-// Places as members of a sorted set: GEOADD, GEOPOS, GEODIST, GEOHASH (geo.c).
+// Geospatial commands, which store locations in a sorted set: GEOADD, GEOPOS, GEODIST, GEOHASH (Redis's geo.c).
 
 extension Keyspace {
-    /// A place among the arguments, longitude first.
+    /// Parses the longitude at argument `index` and the latitude that follows it.
     func place(_ index: Int) throws(RedisError) -> Geohash.Coordinates {
         let longitude = try double(index)
         let latitude = try double(index + 1)
@@ -14,7 +14,7 @@ extension Keyspace {
         return coordinates
     }
 
-    /// Metres of a unit.
+    /// Parses the distance unit at argument `index`, and returns its length in metres.
     func unit(_ index: Int) throws(RedisError) -> Double {
         let word = arguments[index]
         if word.isWord("m") { return 1 }
@@ -97,7 +97,7 @@ extension Keyspace {
 }
 
 extension DecimalText {
-    /// As C's `%.4f`.
+    /// Formats `value` with `fraction` decimal places, like C's `%.*f`.
     static func fixed(_ value: Double, fraction: Int) -> [UInt8] {
         if value.sign == .minus { return [UInt8(ascii: "-")] + fixed(-value, fraction: fraction) }
         if value.isInfinite { return Array("inf".utf8) }
@@ -118,7 +118,7 @@ extension DecimalText {
 }
 
 extension RESPWriter {
-    /// A number as `%.17Lf` without trailing zeros; RESP2 has it as a bulk string.
+    /// Writes a number formatted like `%.17Lf` without trailing zeros: a double in RESP3, a bulk string in RESP2.
     mutating func humanDouble(_ value: Double) {
         let text = ExtendedDouble(exactly: value).text
         guard isRESP3 else { return bulk(text) }

@@ -1,10 +1,11 @@
-// GEOSEARCH, GEORADIUS and their relatives (geo.c). Unsorted results come square by square, and the squares differ from Redis's.
+// GEOSEARCH, GEORADIUS and their variants (Redis's geo.c). Unsorted results are grouped by geohash cell, and the cells searched
+// differ from Redis's.
 
 extension Keyspace {
     /// The variant of the search command, including how its centre is given.
     struct GeoForm: OptionSet {
         let rawValue: UInt8
-        /// GEORADIUS: a place; GEORADIUSBYMEMBER: a member.
+        /// The centre is given as coordinates (`byPlace`, GEORADIUS) or as a member (`byMember`, GEORADIUSBYMEMBER).
         static let byPlace = GeoForm(rawValue: 1)
         static let byMember = GeoForm(rawValue: 2)
         static let search = GeoForm(rawValue: 4)
@@ -15,7 +16,7 @@ extension Keyspace {
     private struct GeoQuery {
         var center: Geohash.Coordinates?
         var shape: GeoShape?
-        /// Metres of the unit of distances.
+        /// The length of the query's distance unit, in metres.
         var unit = 1.0
         var (hasCenter, hasShape) = (false, false)
         var (isByMember, isByRadius) = (false, false)
@@ -33,7 +34,7 @@ extension Keyspace {
         var member: ByteString
         var score: Double
         var coordinates: Geohash.Coordinates
-        /// In metres.
+        /// The distance from the centre of the search, in metres.
         var distance: Double
     }
 
@@ -139,7 +140,7 @@ extension Keyspace {
         }
     }
 
-    /// - Returns: How many words it takes beside its first.
+    /// Parses the GEOSEARCH option at argument `index`, and returns the number of values that it consumed after its keyword.
     private func readSearchOption(
         _ form: GeoForm, _ index: Int, _ left: Int, _ sorted: SortedObject?, _ query: inout GeoQuery
     ) throws(RedisError) -> Int {

@@ -3,9 +3,9 @@
 import Primitives
 
 extension Keyspace {
-    // MARK: Finding
+    // MARK: Lookup
 
-    /// The hash of a key, for a command that reads it.
+    /// Looks up the hash stored at `key` for a read command. Returns nil if the key doesn't exist.
     private mutating func hashToRead(_ key: ByteString) throws(RedisError) -> HashObject? {
         guard let index = findToRead(key) else { return nil }
         guard case .hash(let object) = value(at: index) else { throw .wrongType }
@@ -174,9 +174,9 @@ extension Keyspace {
         }
     }
 
-    // MARK: Drawing
+    // MARK: Random sampling
 
-    /// The count of HRANDFIELD and ZRANDMEMBER, and whether their option is given.
+    /// Parses the count of HRANDFIELD or ZRANDMEMBER, and whether `option` (WITHVALUES or WITHSCORES) follows it.
     func sampleCount(option: StaticString) throws(RedisError) -> (Int, Bool) {
         let count = try integer(2, in: -Int64.max...Int64.max)
         guard arguments.count <= 4, arguments.count < 4 || arguments[3].isWord(option) else {
@@ -188,7 +188,7 @@ extension Keyspace {
         return (Int(try sampleBound(count)), arguments.count == 4)
     }
 
-    /// Limits a negative count, which would otherwise allow a reply of any size.
+    /// Rejects a very negative count, which would otherwise allow a reply of any size.
     func sampleBound(_ count: Int64) throws(RedisError) -> Int64 {
         guard count >= -Int64(Limits.stateSampleMaximum) else {
             throw RedisError("value is out of range")
@@ -196,7 +196,7 @@ extension Keyspace {
         return count
     }
 
-    /// Indices below `total`: `count` different ones, or, of a negative count, as many with repetition.
+    /// Returns random indices below `total`: up to `count` distinct ones, or `-count` with repetition if `count` is negative.
     mutating func sample(_ count: Int, of total: Int) -> [Int] {
         guard total > 0 else { return [] }
         if count < 0 { return (0..<(0 - count)).map { _ in dice.below(total) } }

@@ -1,10 +1,10 @@
-// PFADD, PFCOUNT, PFMERGE, PFDEBUG (hyperloglog.c). To replicas such a value is a string: of two changes at the
-// same time the later stays.
+// PFADD, PFCOUNT, PFMERGE, PFDEBUG (Redis's hyperloglog.c). A HyperLogLog is replicated as a string, so the later of two
+// concurrent changes wins.
 
 extension Keyspace {
     private static let corrupted = RedisError(coded: "INVALIDOBJ Corrupted HLL object detected")
 
-    /// nil: there is no key.
+    /// Returns the HyperLogLog stored at item `index`, or nil if `index` is nil because the key doesn't exist.
     private func hyperLogLog(_ index: Int?) throws(RedisError) -> HyperLogLog? {
         guard let index else { return nil }
         guard let string = value(at: index).string else { throw .wrongType }
@@ -14,7 +14,7 @@ extension Keyspace {
         return found
     }
 
-    /// As above, for a command that may write: the string becomes one that is changed in place.
+    /// Returns the HyperLogLog at item `index` for a command that may write, and converts its string to the mutable `raw` encoding.
     private mutating func hyperLogLogToChange(_ index: Int?) throws(RedisError) -> HyperLogLog? {
         guard let index, let found = try hyperLogLog(index) else { return nil }
         if case .text(let string) = value(at: index) {
@@ -23,7 +23,7 @@ extension Keyspace {
         return found
     }
 
-    /// The values of all registers of all these keys.
+    /// Returns the merged registers of the keys at the argument `positions`, and whether any of them uses the dense encoding.
     private mutating func union(_ positions: Range<Int>) throws(RedisError) -> (
         values: [UInt8], isDense: Bool
     ) {
@@ -52,7 +52,7 @@ extension Keyspace {
                 isCorrupted = true
             }
         }
-        // Elements that were added before the corruption was found stay.
+        // Store the elements added so far, even if the value then turned out to be corrupted.
         if isChanged {
             sum.forgetCount()
             keep(sum, key, at: existing)
@@ -62,14 +62,14 @@ extension Keyspace {
         reply.integer(isChanged ? 1 : 0)
     }
 
-    /// The expiry stays, unlike with SET.
+    /// Stores the HyperLogLog under `key`. Unlike SET, this preserves the key's expiry.
     private mutating func keep(_ sum: HyperLogLog, _ key: ByteString, at index: Int?) {
         let bytes = ByteString(sum.bytes)
         if let index { replace(at: index, .raw(bytes)) } else { add(key, .raw(bytes)) }
         record(.editString(stored(key), bytes))
     }
 
-    /// A read: unlike Redis it doesn't remember the count in the string, since replicas would see that as a write.
+    /// Implements PFCOUNT. Unlike Redis, it doesn't cache the count in the string, because that would be replicated as a write.
     mutating func countHyperLogLog() throws(RedisError) {
         if arguments.count == 2 {
             guard let one = try hyperLogLogToChange(findToRead(arguments[1])) else {

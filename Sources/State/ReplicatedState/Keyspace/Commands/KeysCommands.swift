@@ -1,4 +1,4 @@
-// Keys, whatever they hold (db.c).
+// Commands that apply to keys of any type (Redis's db.c).
 
 import Primitives
 
@@ -77,7 +77,7 @@ extension Keyspace {
         if onlyNew { reply.integer(1) } else { reply.ok() }
     }
 
-    /// Gives a key's value and expiry to one that isn't there.
+    /// Moves the value and expiry of `source` to `target`, which must not exist.
     private mutating func move(_ source: ByteString, at index: Int, to target: ByteString, in database: Int) {
         let home = selected
         let expiry = item(at: index).expiry
@@ -91,9 +91,9 @@ extension Keyspace {
         if isCopied { record(.delete(name)) }
     }
 
-    /// Adds a whole value under a key that isn't there, with the mutations that make it.
+    /// Adds a complete value under a key that must not exist, and records the mutations that create it.
     ///
-    /// - Parameter source: the key that has had this value, as mutations name it.
+    /// - Parameter source: the key that the value was copied or moved from, in the form used in mutations.
     mutating func put(
         _ value: Value, under key: ByteString, expiry: Int64, isNew: Bool = true,
         from source: ByteString? = nil
@@ -201,7 +201,7 @@ extension Keyspace {
         }
     }
 
-    /// MEMORY USAGE: what the key adds to the keyspace's footprint.
+    /// Implements MEMORY USAGE: replies with the key's contribution to the keyspace's memory footprint.
     mutating func memoryUsage() throws(RedisError) {
         if arguments.count > 3 {
             guard arguments.count == 5, arguments[3].isWord("samples") else { throw .syntax }
@@ -236,7 +236,7 @@ extension Keyspace {
         reply.ok()
     }
 
-    /// Records that each key of one database goes, before it does.
+    /// Records the deletion of every key of one database. Call this before deleting the keys.
     mutating func recordFlush(of database: Int) {
         let items = databases[database].items
         let change = LargeChange(.flush(database: database)) {
@@ -276,7 +276,7 @@ extension Keyspace {
         databases[b].expiries = expiries
         (databases[a].footprint, databases[b].footprint) = (databases[b].footprint, databases[a].footprint)
         for (from, to) in [(a, b), (b, a)] {
-            // Keys of `to` stood in `from`, and are recorded as if they had been moved.
+            // The keys now in `to` came from `from`. Record their deletion from `from`, as if they had been moved.
             selected = from
             let items = databases[to].items
             for index in 0..<items.count {

@@ -1,4 +1,4 @@
-// LMOVE, LMPOP and the commands that wait for an element (t_list.c, blocked.c).
+// LMOVE, LMPOP and the blocking list commands (Redis's t_list.c and blocked.c).
 
 extension Keyspace {
     func listEnd(_ index: Int) throws(RedisError) -> ListEnd {
@@ -20,7 +20,7 @@ extension Keyspace {
         try move(arguments[1], from, to: arguments[2], to)
     }
 
-    /// The source must be an existing list.
+    /// Moves one element from the list `source`, which must exist, to `destination`, and replies with the element.
     private mutating func move(
         _ source: ByteString, _ from: ListEnd, to destination: ByteString, _ to: ListEnd
     ) throws(RedisError) {
@@ -28,7 +28,7 @@ extension Keyspace {
         _ = try listToChange(destination)
         guard let (index, object) = try listToChange(source) else { return reply.null() }
         if source == destination {
-            // The list never is empty meanwhile, and so keeps its expiry.
+            // Rotate in place, so that the key is never deleted as empty and retains its expiry.
             let last = object.ring.count - 1
             let element = from == .left ? object.ring.popFirst() : object.ring.popLast()
             if to == .left { object.ring.prepend(element) } else { object.ring.append(element) }
@@ -69,7 +69,7 @@ extension Keyspace {
         try waitToMove(from: .right, to: .left, timeout: try timeout(3))
     }
 
-    // MARK: Popping from the first list that has something
+    // MARK: Popping from the first non-empty list
 
     mutating func waitToPop(_ end: ListEnd) throws(RedisError) {
         let timeout = try timeout(arguments.count - 1)
@@ -84,7 +84,7 @@ extension Keyspace {
         wait = Wait(keys: keys, purpose: .pop(from: end), timeout: timeout)
     }
 
-    /// LMPOP, and BLMPOP where `first` is 2: the index of the number of keys.
+    /// Implements LMPOP and BLMPOP. `first` is the index of the `numkeys` argument, which is 2 for BLMPOP.
     mutating func popFromFirst(countAt first: Int) throws(RedisError) {
         let number = try count(first, atLeast: 1, or: "numkeys should be greater than 0")
         guard number < arguments.count, first + number + 1 < arguments.count else { throw .syntax }
@@ -102,7 +102,7 @@ extension Keyspace {
         wait = Wait(keys: keys, purpose: .popMany(from: end, count: wanted), timeout: timeout)
     }
 
-    /// `COUNT n` at the end of LMPOP and ZMPOP; 1 without it.
+    /// Parses the optional `COUNT n` at the end of LMPOP and ZMPOP. The default is 1.
     func popCount(from start: Int) throws(RedisError) -> Int {
         guard start < arguments.count else { return 1 }
         guard arguments[start].isWord("count"), start + 1 < arguments.count else { throw .syntax }
@@ -111,7 +111,7 @@ extension Keyspace {
         return count
     }
 
-    // MARK: Serving who waited
+    // MARK: Serving blocked clients
 
     /// Serves a blocked command from `key`, and writes the reply. Returns false if the key has nothing for it yet.
     mutating func serve(_ purpose: Wait.Purpose, from key: ByteString) -> Bool {

@@ -35,7 +35,7 @@ extension Keyspace {
             }
         }
         if isRecording {
-            // Loops, since `reversed()` is compiled with a bounds check in one build and without it in the next.
+            // Use a loop instead of `reversed()`, whose bounds check the compiler emits in some builds and omits in others.
             var elements: [ByteString] = []
             elements.reserveCapacity(arguments.count - 2)
             for step in 2..<arguments.count {
@@ -49,7 +49,7 @@ extension Keyspace {
         reply.integer(object.ring.count)
     }
 
-    /// Adds one element, making the list where there is none.
+    /// Pushes one element, creating the list if it doesn't exist.
     mutating func push(_ element: ByteString, to key: ByteString, _ end: ListEnd) throws(RedisError) {
         var found = try listToChange(key)
         if found == nil {
@@ -72,7 +72,7 @@ extension Keyspace {
         notify(.list, end == .left ? "lpop" : "rpop", key)
     }
 
-    /// Takes one element of a list that has one.
+    /// Pops one element from a non-empty list, and deletes the key if the list becomes empty.
     mutating func pop(_ key: ByteString, at index: Int, _ object: ListObject, _ end: ListEnd) -> ByteString {
         let element = take(key, object, end)
         notifyPop(key, end)
@@ -80,14 +80,14 @@ extension Keyspace {
         return element
     }
 
-    /// As `pop`, but an empty list stays, until it is settled.
+    /// Pops one element, but leaves an emptied list in place until the caller calls `settle`.
     mutating func take(_ key: ByteString, _ object: ListObject, _ end: ListEnd) -> ByteString {
         record(
             .removeElements(stored(key), index: end == .left ? 0 : object.ring.count - 1, count: 1))
         return end == .left ? object.ring.popFirst() : object.ring.popLast()
     }
 
-    /// Takes up to `count` elements, and writes them as an array.
+    /// Pops up to `count` elements, and replies with them as an array.
     mutating func popMany(
         _ key: ByteString, at index: Int, _ object: ListObject, _ end: ListEnd, _ count: Int
     ) {
@@ -144,7 +144,7 @@ extension Keyspace {
         let ring = object.ring
         let element = arguments[2]
         var found: [Int] = []
-        // In Redis, negating the minimum gives the minimum again, a rank that any match reaches.
+        // Treat a rank of `Int64.min` as 1, because in Redis its negation overflows, so that every match qualifies.
         let rank = options.rank == .min ? 1 : options.rank.magnitude
         var matches: UInt64 = 0
         let length = options.longest == 0 ? ring.count : min(ring.count, Int(options.longest))
@@ -192,7 +192,7 @@ extension Keyspace {
         Int64(try count(index, atLeast: 0, or: error))
     }
 
-    // MARK: Changing
+    // MARK: Modifying lists
 
     mutating func setElement() throws(RedisError) {
         let key = arguments[1]
@@ -229,7 +229,7 @@ extension Keyspace {
         let key = arguments[1]
         let element = arguments[3]
         guard let (index, object) = try listToChange(key) else { return reply.integer(0) }
-        // To compare an element costs far less than to remove it, and a queue's LREM with a count stops early.
+        // Estimate the cost: comparing an element is far cheaper than removing it, and a queue's LREM with a count stops early.
         if defers(
             touching: wanted == 0
                 ? object.ring.count / 32 : min(Int(clamping: wanted.magnitude), object.ring.count))
@@ -258,7 +258,7 @@ extension Keyspace {
         reply.integer(positions.count)
     }
 
-    /// Without a mutation.
+    /// Removes a range of elements from `list` without recording a mutation.
     mutating func remove(_ range: Range<Int>, of list: ListObject) {
         let pages = list.ring.remove(range)
         discard(pages, elements: range.count)

@@ -1,4 +1,4 @@
-// SCAN and its relatives (db.c).
+// SCAN, HSCAN, SSCAN and ZSCAN (Redis's db.c).
 
 import Primitives
 
@@ -11,7 +11,7 @@ extension Keyspace {
 
     private func cursor(_ index: Int) throws(RedisError) -> UInt64 {
         let text = arguments[index].text
-        // C's strtoul takes a sign, and wraps below zero.
+        // Like C's strtoul, accept a sign, and wrap a negative value around.
         let digits = text.first == "-" || text.first == "+" ? text.dropFirst() : text[...]
         if text.isEmpty { return 0 }
         guard digits.utf8.first.map({ $0 >= 48 && $0 <= 57 }) == true, let value = UInt64(digits) else {
@@ -153,7 +153,7 @@ extension Keyspace {
         writeScan(cursor, found)
     }
 
-    /// As Redis keeps a score in its compact form: whole numbers as integers.
+    /// Formats a score as Redis's listpack encoding stores it, with whole numbers as integers.
     private static func compactScore(_ score: Double) -> ByteString {
         guard score == score.rounded(.towardZero), abs(score) < 0x1p62 else {
             return ByteString(DecimalText.score(score))

@@ -104,7 +104,7 @@ extension Keyspace {
         for index in 0..<set.count { reply.bulk(set[index]) }
     }
 
-    // MARK: Drawing
+    // MARK: Random sampling
 
     mutating func popMembers() throws(RedisError) {
         guard arguments.count <= 3 else { throw .syntax }
@@ -150,7 +150,7 @@ extension Keyspace {
         for index in sample { reply.bulk(object[index]) }
     }
 
-    // MARK: Several sets
+    // MARK: Union, intersection and difference
 
     /// The raw values are spelled as in the commands' names.
     enum SetOperation: String {
@@ -165,7 +165,7 @@ extension Keyspace {
         return sets
     }
 
-    /// A new set, or one of the operands where it is the result.
+    /// Returns a new set with the union, intersection or difference of `sets`. An intersection stops at `limit` members.
     private func combined(_ operation: SetOperation, _ sets: [SetObject?], limit: Int = .max) -> SetObject {
         let result = SetObject(hash: hash)
         switch operation {
@@ -225,7 +225,7 @@ extension Keyspace {
         reply.integer(combined(.intersection, sets, limit: limit == 0 ? .max : limit).count)
     }
 
-    /// Replaces the key's value with a result. An empty result deletes the key, and returns false.
+    /// Replaces the key's value with a command's result. If the result is empty, deletes the key and returns false.
     mutating func replaceWhole(_ value: Value, under key: ByteString, isEmpty: Bool) -> Bool {
         let existed = delete(key)
         if isEmpty {

@@ -6,9 +6,9 @@ extension Keyspace {
         var isAlphabetic = false
         var start: Int64 = 0
         var count: Int64 = -1
-        /// Where the weights are; nil: the elements are weights themselves.
+        /// The BY pattern that looks up each element's sort key, or nil to sort by the elements themselves.
         var by: SortPattern?
-        /// `BY` a constant: the elements stay in their own order.
+        /// Whether sorting is skipped, because the BY pattern has no `*`.
         var keepsOrder = false
         var gets: [SortPattern] = []
         var target: ByteString?
@@ -19,7 +19,7 @@ extension Keyspace {
         /// The element's original index.
         var position: Int
         var score = 0.0
-        /// nil: nothing is there to compare.
+        /// The key for an ALPHA sort, or nil if the element has none.
         var text: ByteString?
     }
 
@@ -27,7 +27,7 @@ extension Keyspace {
         var options = try sortOptions(isReadOnly)
         let (elements, kind) = try elementsToSort(options)
         if options.keepsOrder, kind == .set, options.target != nil || isInScript {
-            // A set has no order of its own to keep.
+            // A set is unordered, so sort it alphabetically to make the result deterministic.
             options.keepsOrder = false
             options.isAlphabetic = true
             options.by = nil
@@ -73,7 +73,7 @@ extension Keyspace {
             } else if word.isWord("by"), left >= 1 {
                 let pattern = SortPattern(arguments[position + 1])
                 options.by = pattern
-                // As in Redis, a later BY doesn't undo a constant one.
+                // As in Redis, once a BY pattern without `*` has disabled sorting, a later BY doesn't enable it again.
                 if !pattern.hasStar { options.keepsOrder = true }
                 position += 1
             } else if word.isWord("get"), left >= 1 {
@@ -103,7 +103,7 @@ extension Keyspace {
         return (elements, value.kind)
     }
 
-    /// LIMIT: which of the elements are wanted.
+    /// Returns the range of elements that `LIMIT start count` selects.
     private static func range(_ start: Int64, _ count: Int64, of total: Int) -> Range<Int> {
         let first = Int(min(max(start, 0), Int64(total)))
         return first..<(count < 0 ? total : first + min(Int(count), total - first))
@@ -117,7 +117,7 @@ extension Keyspace {
         }
     }
 
-    // MARK: Order
+    // MARK: Sorting
 
     private mutating func sorted(
         _ elements: [ByteString], _ options: SortOptions
@@ -128,7 +128,7 @@ extension Keyspace {
             var one = Weighed(element: element, position: index)
             let weight: ByteString? = if let by = options.by { lookUp(by, element) } else { element }
             if options.isAlphabetic {
-                // Where nothing is stored Redis compares as C does: up to a zero byte.
+                // Without STORE, Redis compares C strings, which end at the first zero byte.
                 one.text =
                     options.target != nil
                     ? weight : weight.map { ByteString(Array($0.bytes.prefix { $0 != 0 })) }
@@ -160,7 +160,7 @@ extension Keyspace {
         return first < second
     }
 
-    /// As C's `strtod` reads it, with space before and nothing after.
+    /// Parses a sort key like C's `strtod`. Leading white space is allowed, but trailing characters aren't.
     private static func score(_ bytes: ByteString) -> Double? {
         let text = bytes.bytes.prefix { $0 != 0 }
         if text.isEmpty { return 0 }
@@ -169,7 +169,7 @@ extension Keyspace {
 
     // MARK: Patterns
 
-    /// The value that a pattern names for an element.
+    /// Returns the value that a BY or GET pattern refers to for `element`, or nil if there is none.
     private mutating func lookUp(_ pattern: SortPattern, _ element: ByteString) -> ByteString? {
         if pattern.isElement { return element }
         guard pattern.hasStar, let value = valueToRead(pattern.key(of: element)) else { return nil }
@@ -179,7 +179,7 @@ extension Keyspace {
     }
 }
 
-/// `weight_*`, `object_*->name`, `#`: a pattern that looks up a value for an element.
+/// A BY or GET pattern of SORT, such as `weight_*`, `object_*->name` or `#`, which looks up a value for each element.
 private struct SortPattern {
     private let before: [UInt8]
     private let after: [UInt8]

@@ -1,4 +1,4 @@
-// ZUNION, ZINTER, ZDIFF (t_zset.c): of sorted sets, and of sets, whose members score 1.
+// ZUNION, ZINTER and ZDIFF (Redis's t_zset.c). The operands are sorted sets, or plain sets whose members have the score 1.
 
 extension Keyspace {
     private enum Aggregate {
@@ -58,7 +58,8 @@ extension Keyspace {
         var limit = 0
     }
 
-    /// `first`: the index of the number of keys. `stores`: the key before it gets the result.
+    /// Implements ZUNION, ZINTER, ZDIFF and their variants. `first` is the index of the `numkeys` argument. If `stores` is true,
+    /// the result is stored under the key before it.
     mutating func combineSorted(
         _ operation: SetOperation, countAt first: Int, stores: Bool = false, onlyCounts: Bool = false
     ) throws(RedisError) {
@@ -142,7 +143,7 @@ extension Keyspace {
         _ operation: SetOperation, _ combination: Combination, _ onlyCounts: Bool
     ) -> SortedObject {
         let result = SortedObject(hash: hash)
-        // Packed when it is stored, not before.
+        // The result is converted to the listpack encoding only when it is stored.
         result.isListpack = false
         switch operation {
         case .union: unite(combination, into: result)
@@ -189,7 +190,7 @@ extension Keyspace {
         }
     }
 
-    /// The smallest first, as Redis takes them: floating-point sums depend on the order.
+    /// Returns the operands from smallest to largest, as Redis processes them, because floating-point sums depend on the order.
     private func ordered(_ combination: Combination) -> [(operand: Operand?, weight: Double)] {
         combination.operands.enumerated().sorted { a, b in
             let m = a.element.operand?.count ?? 0

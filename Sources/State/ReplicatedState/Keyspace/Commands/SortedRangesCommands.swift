@@ -1,4 +1,4 @@
-// ZRANGE and its relatives: by rank, by score, by name (t_zset.c).
+// ZRANGE and its variants, which select by rank, by score or lexicographically (Redis's t_zset.c).
 
 /// A range of scores; each end is inclusive or exclusive.
 struct ScoreBounds {
@@ -90,7 +90,8 @@ extension Keyspace {
         var limit: Int64 = -1
     }
 
-    /// ZRANGE and what it replaces. `first`: the index of the key; `stores`: ZRANGESTORE.
+    /// Implements ZRANGE and the older commands that it replaces. `first` is the index of the source key; `stores` is true for
+    /// ZRANGESTORE.
     mutating func scoredRange(
         _ kind: RangeKind? = nil, reversed: Bool? = nil, first: Int = 1, stores: Bool = false
     ) throws(RedisError) {
@@ -174,7 +175,7 @@ extension Keyspace {
         return bounds
     }
 
-    /// The ranks that are asked for, counted from the lowest score.
+    /// Returns the ranks that the bounds and LIMIT select, counted from the lowest score.
     private func ranks(
         _ bounds: Bounds, _ isReversed: Bool, _ options: RangeOptions, _ object: SortedObject
     ) -> Range<Int> {
@@ -195,7 +196,7 @@ extension Keyspace {
         return isReversed ? end - taken..<end : start..<start + taken
     }
 
-    /// Members in an array, with scores in pairs of their own where RESP3 is spoken.
+    /// Replies with an array of members and, optionally, their scores. In RESP3, each member and its score form a nested pair.
     mutating func write(_ found: [(Double, ByteString)], withScores: Bool) {
         let nested = withScores && reply.isRESP3
         reply.array(withScores && !nested ? found.count * 2 : found.count)

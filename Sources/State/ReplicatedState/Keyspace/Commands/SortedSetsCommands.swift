@@ -123,7 +123,7 @@ extension Keyspace {
         if options.lt, new >= old { return .nothing }
         if options.gt, new <= old { return .nothing }
         if new == old {
-            // Another replica may remove it at this moment.
+            // Record the unchanged score too, because another replica may be removing the member concurrently.
             if settings.hasReplicas { record(score, of: member, key, options) }
             return .same(new)
         }
@@ -171,7 +171,7 @@ extension Keyspace {
         popScores(key, at: index, object, highest: highest, count: taken, nested: nested)
     }
 
-    /// Removes members from an end, and writes each with its score.
+    /// Pops up to `count` members with the highest or lowest scores, and writes each to the reply with its score.
     mutating func popScores(
         _ key: ByteString, at index: Int, _ object: SortedObject, highest: Bool, count: Int, nested: Bool
     ) {
@@ -200,7 +200,7 @@ extension Keyspace {
         wait = Wait(keys: keys, purpose: .popScore(highest: highest), timeout: timeout)
     }
 
-    /// ZMPOP, and BZMPOP where `first` is 2: the index of the number of keys.
+    /// Implements ZMPOP and BZMPOP. `first` is the index of the `numkeys` argument, which is 2 for BZMPOP.
     mutating func popScoresFromFirst(countAt first: Int) throws(RedisError) {
         let number = try count(first, atLeast: 1, or: "numkeys should be greater than 0")
         guard number < arguments.count, first + number + 1 < arguments.count else { throw .syntax }

@@ -1,6 +1,6 @@
-// XGROUP, and the changes that all commands of consumer groups are made of.
+// XGROUP, and the basic operations that all consumer group commands use.
 
-/// A group that a command changes, with its stream.
+/// A consumer group that a command is working on, with its stream and the stream's key.
 struct OpenGroup {
     let key: ByteString
     let stream: StreamObject
@@ -8,14 +8,14 @@ struct OpenGroup {
 }
 
 extension Keyspace {
-    // MARK: Changes
+    // MARK: Basic operations on consumer groups
 
     mutating func change(_ open: OpenGroup, _ change: GroupRecord) {
         open.stream.apply(change, to: open.group.name)
         if isRecording { record(change.mutation(of: stored(open.key), open.group.name)) }
     }
 
-    /// The command has changed the group. As in Redis, that disturbs nobody who watches or tracks the key.
+    /// Accounts for a command's change to the group. As in Redis, clients that watch or track the key aren't notified.
     mutating func finish(_ open: OpenGroup) {
         changes &+= 1
         if let index = databases[selected].items.index(of: open.key) { resized(at: index) }
@@ -27,7 +27,7 @@ extension Keyspace {
         if open.group.consumers[consumer]?.seen != now { change(open, .consumer(consumer, seen: now)) }
     }
 
-    /// Nothing up to the position is due any more.
+    /// Sets the group's last-delivered position, so that no entry up to it remains to be delivered.
     mutating func move(_ open: OpenGroup, to position: StreamGroup.Position) {
         let starts = open.group.starts
         change(open, .start(position.id, read: position.read))
@@ -35,7 +35,7 @@ extension Keyspace {
         if open.group.progress != nil { change(open, .progress(nil)) }
     }
 
-    /// The entry is no longer pending, and doesn't become due by that. false: it wasn't pending.
+    /// Removes an entry from the pending list, without making it deliverable again. Returns false if it wasn't pending.
     @discardableResult
     mutating func release(_ id: EntryID, _ open: OpenGroup) -> Bool {
         guard let delivery = open.group.delivery(of: id) else { return false }
@@ -46,14 +46,15 @@ extension Keyspace {
         return true
     }
 
-    /// Removes the record that an entry is done, with a delivery that it hides.
+    /// Removes the group's record that an entry is done, and any delivery record that it was masking.
     mutating func forgetDone(_ id: EntryID, _ open: OpenGroup) {
         guard let done = open.group.done[id] else { return }
         if open.group.deliveries[id]?.fingerprint == done { change(open, .delivery(id, nil)) }
         change(open, .done(id, fingerprint: nil))
     }
 
-    /// A value of a stream that is no entry comes from another replica, or from the log; nil: it is removed.
+    /// Applies a stream's metadata record, such as consumer group state, from another replica or the log. A nil `value` removes
+    /// the record.
     mutating func applyRecord(
         _ name: ByteString, _ value: ByteString?, to key: ByteString, at index: Int, _ stream: StreamObject
     ) {
@@ -69,7 +70,7 @@ extension Keyspace {
         case (_, _?, nil): notify(.stream, "xgroup-destroy", key)
         case (.consumer, let old?, let new?) where new.consumers.count != old.consumers:
             notify(.stream, value == nil ? "xgroup-delconsumer" : "xgroup-createconsumer", key)
-        // Under `strong` each delivery moves the start.
+        // Notify only under eventual consistency, because under strong consistency every delivery moves the start.
         case (.start, let old?, let new?) where new.start != old.start && settings.hasReplicas:
             notify(.stream, "xgroup-setid", key)
         default: break
@@ -92,7 +93,7 @@ extension Keyspace {
                 + "MKSTREAM option to create an empty stream automatically.")
     }
 
-    /// The group that the fourth word names.
+    /// Returns the consumer group named by `arguments[3]`, or throws NOGROUP.
     func namedGroup(of stream: StreamObject) throws(RedisError) -> OpenGroup {
         guard let group = stream.group(arguments[3]) else {
             throw RedisError(
@@ -102,7 +103,7 @@ extension Keyspace {
         return OpenGroup(key: arguments[2], stream: stream, group: group)
     }
 
-    /// CREATE and SETID.
+    /// Implements XGROUP CREATE and XGROUP SETID.
     mutating func placeGroup(creates: Bool) throws(RedisError) {
         var index = 5
         var makes = false
@@ -156,7 +157,7 @@ extension Keyspace {
         notify(.stream, "xgroup-create", key)
     }
 
-    /// Makes all entries after the position due again.
+    /// Resets the group to `position`, so that all later entries are delivered again.
     private mutating func reset(_ open: OpenGroup, to position: StreamGroup.Position) {
         for id in open.group.done.keys.filter({ $0 > position.id }).sorted() { forgetDone(id, open) }
         for index in open.group.pending.positions(from: position.id) {
@@ -204,7 +205,7 @@ extension Keyspace {
 }
 
 extension RedisError {
-    /// As C has it, a word ends at its first zero byte.
+    /// Concatenates an error code and `parts`. Each part is cut at its first zero byte, like a C string.
     fileprivate init(code: String, _ parts: ByteString...) {
         text = ByteString(Array((code + " ").utf8) + parts.flatMap { $0.bytes.prefix { $0 != 0 } })
     }

@@ -1,4 +1,4 @@
-// XINFO.
+// The XINFO command, which describes streams, consumer groups and consumers.
 
 extension Keyspace {
     private mutating func describedStream() throws(RedisError) -> StreamObject {
@@ -55,7 +55,7 @@ extension Keyspace {
         var (read, lag) = (
             position.read == StreamGroup.Position.unknown ? nil : position.read, stream.lag(of: group)
         )
-        // The counters of several replicas don't add up: what is due is counted.
+        // Count the undelivered entries directly, because the read counters of several replicas can't be summed.
         if settings.hasReplicas, lag != nil {
             let due = Int64(stream.countDue(for: group))
             read = read.map { _ in stream.added &- due }
@@ -77,7 +77,7 @@ extension Keyspace {
         let given: Int64 = arguments.count == 6 ? try integer(5) : -1
         let most = given < 0 ? 10 : given == 0 ? Int.max : Int(given)
         let groups = stream.sortedGroups.filter(\.exists)
-        // There is no radix tree: these are the nodes that an approximate bound goes by.
+        // Streams here have no radix tree, so report the number of nodes that approximate trimming assumes.
         let nodes = (stream.count + streamNodeEntries - 1) / streamNodeEntries
         reply.map(isFull ? 9 : 10)
         field("length", count: stream.count)

@@ -1,7 +1,7 @@
-// Entries that a consumer group has delivered: XACK, XPENDING, XCLAIM, XAUTOCLAIM.
+// Commands on a consumer group's pending entries: XACK, XPENDING, XCLAIM, XAUTOCLAIM.
 
 extension Keyspace {
-    /// The group that the second and third word name.
+    /// Returns the consumer group named by `arguments[2]` of the stream at `arguments[1]`, or throws NOGROUP.
     private mutating func pendingGroup() throws(RedisError) -> OpenGroup {
         guard let stream = try streamToRead(arguments[1]), let group = stream.group(arguments[2]) else {
             throw .noGroup(arguments[1], arguments[2])
@@ -85,7 +85,7 @@ extension Keyspace {
 
     private struct Claim {
         var time: Int64
-        /// Below 0: one more than before.
+        /// The delivery count to set (RETRYCOUNT). If negative, the count is incremented, unless JUSTID is given.
         var count: Int64 = -1
         var isJustID = false
     }
@@ -97,11 +97,11 @@ extension Keyspace {
         return number
     }
 
-    /// Gives an entry to the consumer of the fourth word.
+    /// Assigns an entry to the consumer named by `arguments[3]`.
     private mutating func take(_ entry: StreamObject.Entry, _ claim: Claim, _ open: OpenGroup) {
         see(arguments[3], open)
         let count = open.group.delivery(of: entry.id)?.count ?? 1
-        // The entry stays due if it was, and else stays delivered.
+        // Claiming doesn't change whether the group still has to deliver the entry as new.
         let isRecorded = entry.id > open.group.start && !open.group.isDue(entry)
         let delivery = StreamGroup.Delivery(
             consumer: arguments[3], time: claim.time,

@@ -1,4 +1,4 @@
-// XREAD and XREADGROUP, at once or after a wait.
+// XREAD and XREADGROUP, blocking and non-blocking.
 
 /// The XREADGROUP options that apply to each of its streams.
 struct GroupRead {
@@ -10,16 +10,16 @@ struct GroupRead {
 
 extension Keyspace {
     private struct ReadOptions {
-        /// 0: all there are.
+        /// The COUNT option, or 0 for no limit.
         var count = 0
         var block: Int64?
         var member: (group: ByteString, consumer: ByteString)?
         var needsAcknowledgement = true
-        /// Where the keys begin.
+        /// The index of the first key in the arguments.
         var keys = 0
     }
 
-    /// A read that has waited gets so many entries at most, unless it says COUNT.
+    /// The maximum number of entries that a blocked read returns if it has no COUNT option.
     private static let entriesAfterWait = 1_000
 
     private func readOptions(asGroup: Bool) throws(RedisError) -> ReadOptions {
@@ -69,7 +69,7 @@ extension Keyspace {
         return options
     }
 
-    /// The group that these words read as; nil: they are no XREADGROUP.
+    /// Returns the consumer group that the command `words` reads with, or nil if it isn't a valid XREADGROUP.
     mutating func group(readBy words: ContiguousArray<ByteString>) -> ByteString? {
         guard words.first?.isWord("xreadgroup") == true else { return nil }
         let before = arguments
@@ -96,7 +96,7 @@ extension Keyspace {
                 group: $0.group, consumer: $0.consumer, count: most,
                 needsAcknowledgement: options.needsAcknowledgement)
         }
-        // The reply's header precedes the streams, but is known only after them: a key may be named twice.
+        // Insert the reply's header afterwards, because the number of streams served isn't known in advance: a key may be named twice.
         let start = reply.bytes.count
         var served = 0
         for (key, object, after) in streams {
@@ -118,7 +118,7 @@ extension Keyspace {
             timeout: block)
     }
 
-    /// `>` is the greatest id.
+    /// Parses the ID after which to read. `$` is the stream's last ID, and `>` is represented by the greatest ID.
     private static func position(
         _ text: ByteString, _ object: StreamObject?, asGroup: Bool
     ) throws(RedisError) -> EntryID {
@@ -136,7 +136,7 @@ extension Keyspace {
         )
     }
 
-    // MARK: Answering
+    // MARK: Replies
 
     private mutating func insertHead(_ streams: Int, at start: Int) {
         reply.bytes.insert(contentsOf: "\(reply.isRESP3 ? "%" : "*")\(streams)\r\n".utf8, at: start)
@@ -148,7 +148,7 @@ extension Keyspace {
         reply.array(entries)
     }
 
-    /// false: there is nothing behind the id.
+    /// Writes up to `count` entries with IDs above `after` to the reply. Returns false if there are none.
     private mutating func write(_ object: StreamObject, of key: ByteString, after: EntryID, count: Int)
         -> Bool
     {
@@ -159,7 +159,8 @@ extension Keyspace {
         return true
     }
 
-    /// Delivers what is due, or what is pending at the consumer behind an id. false: nothing is due.
+    /// Delivers new entries for `>`, and otherwise the consumer's pending entries above `after`. Returns false if there are no
+    /// new entries for `>`.
     private mutating func deliver(
         _ read: GroupRead, of key: ByteString, _ object: StreamObject, after: EntryID
     ) -> Bool {
@@ -201,7 +202,7 @@ extension Keyspace {
             }
         }
         if settings.hasReplicas { return change(open, .progress(position)) }
-        // A state that was eventual may have further due entries below the highest delivered one.
+        // A store that used to be eventually consistent may still have undelivered entries below the highest delivered ID.
         position.id = stream[positions[positions.count - 1]].id
         move(open, to: position)
     }
@@ -223,9 +224,9 @@ extension Keyspace {
         }
     }
 
-    // MARK: After a wait
+    // MARK: Serving blocked reads
 
-    /// Answers a XREAD that waited; false: there is nothing for it.
+    /// Replies to a blocked XREAD. Returns false if there are no entries for it yet.
     mutating func serve(_ object: StreamObject, of key: ByteString, after: EntryID, count: Int) -> Bool {
         let start = reply.bytes.count
         guard write(object, of: key, after: after, count: count) else { return false }
@@ -233,7 +234,7 @@ extension Keyspace {
         return true
     }
 
-    /// Answers a XREADGROUP that waited; false: there is nothing for it.
+    /// Replies to a blocked XREADGROUP. Returns false if it must keep waiting.
     mutating func serve(_ read: GroupRead, from key: ByteString) -> Bool {
         let start = reply.bytes.count
         if let index = find(key), case .stream(let object) = value(at: index), object.group(read.group) != nil
@@ -241,14 +242,14 @@ extension Keyspace {
             guard deliver(read, of: key, object, after: .greatest) else { return false }
             insertHead(1, at: start)
         } else {
-            // An expired key stays while a job holds it.
+            // The stream may still exist, because an expired key isn't removed while a job holds it.
             guard let error = loss(of: read.group, key, in: selected) else { return false }
             reply.error(error.text)
         }
         return true
     }
 
-    /// The error for a blocked reader whose stream or group is gone; nil if both exist.
+    /// Returns the error for a blocked reader whose stream or group was deleted, or nil if both exist.
     func loss(of group: ByteString, _ key: ByteString, in database: Int) -> RedisError? {
         guard case .stream(let object)? = databases[database].items[key]?.value else {
             return RedisError(coded: "UNBLOCKED the stream key no longer exists")

@@ -1,20 +1,19 @@
-// Entries of streams (t_stream.c).
+// Commands on the entries of streams (Redis's t_stream.c).
 //
 // Theory of operation
 //
-//   Under `eventual` an entry is a value of its id, observed and removed as a hash's field is. A stream of which
-//   every entry was removed still has its last id: that is the value of the id 0-0, which no entry has, and it is
-//   written when the entry that showed it goes. Ids that a replica makes of the time (`*`) end with a number of
-//   its own, so that no two replicas make the same one. What is given as an id at two replicas at once is one
-//   entry, the later.
+//   Under `eventual` consistency, an entry is a value keyed by its ID, with the same observed-remove semantics as a hash field. A
+//   stream retains its last ID even if all entries are removed. That ID is stored under the ID 0-0, which no entry has, and is
+//   written when the entry that carried it is removed. IDs generated from the time (`*`) end in a number specific to the replica,
+//   so that no two replicas generate the same ID. If two replicas concurrently add the same explicit ID, the later entry wins.
 //
-//   Entries of other replicas come with ids of their own clocks: a reader that asks for what is after the last
-//   one that it saw can miss such an entry. A consumer group doesn't; see `StreamGroup`.
+//   Entries from other replicas have IDs from those replicas' clocks. So a reader that requests the entries after the last ID
+//   that it saw can miss such an entry. A consumer group doesn't; see `StreamGroup`.
 
 import Primitives
 
 extension Keyspace {
-    // MARK: Finding
+    // MARK: Lookup
 
     mutating func streamToRead(_ key: ByteString) throws(RedisError) -> StreamObject? {
         guard let index = findToRead(key) else { return nil }
@@ -94,7 +93,7 @@ extension Keyspace {
             let milliseconds = max(UInt64(max(now, 0)), last.milliseconds)
             let own = settings.streamSequence
             if milliseconds > last.milliseconds { return EntryID(milliseconds: milliseconds, sequence: own) }
-            // This replica's next sequence number; its numbers lie `streamSequenceStep` apart.
+            // Compute this replica's next sequence number. Each replica's numbers are `streamSequenceStep` apart.
             let step = KeyspaceSettings.streamSequenceStep
             let (sum, over) = last.sequence.addingReportingOverflow(own == 0 ? 1 : step)
             guard !over else { return EntryID(milliseconds: milliseconds &+ 1, sequence: own) }
@@ -166,8 +165,8 @@ extension Keyspace {
         return isGiven ? trimming : nil
     }
 
-    /// Returns the number of removed entries. An approximate bound takes whole nodes, as if the stream had always been cut into
-    /// nodes of `streamNodeEntries`.
+    /// Trims the stream, and returns the number of removed entries. Approximate trimming removes whole nodes, as if the stream
+    /// had always been divided into nodes of `streamNodeEntries` entries.
     private mutating func trim(_ key: ByteString, _ object: StreamObject, _ trimming: Trimming) -> Int {
         var excess = 0
         if let count = trimming.count { excess = max(object.count - count, 0) }
@@ -175,7 +174,7 @@ extension Keyspace {
         if trimming.isApproximate {
             let limit = trimming.limit ?? 100 * streamNodeEntries
             if limit > 0 { excess = min(excess, limit) }
-            // If all entries go, a partly filled last node goes too.
+            // Round down to whole nodes, unless all entries are removed, including a partly filled last node.
             if excess < object.count {
                 let gone = Int(object.removed.magnitude % UInt64(streamNodeEntries))
                 excess = max(excess - (gone + excess) % streamNodeEntries, 0)
@@ -202,7 +201,7 @@ extension Keyspace {
         reply.integer(count)
     }
 
-    /// The last id outlasts the entry that had it.
+    /// Removes an entry. The stream's last ID is preserved, even if it belongs to that entry.
     private mutating func removeEntry(_ id: EntryID, of key: ByteString, _ object: StreamObject) {
         if id == object.last || object.count == 1 {
             record(.setEntry(stored(key), id: EntryID.least.bytes, object.last.bytes))
@@ -214,7 +213,7 @@ extension Keyspace {
         for group in object.sortedGroups { forgetDone(id, OpenGroup(key: key, stream: object, group: group)) }
     }
 
-    /// Counts entries that were removed. Not beside a replica of release 0.1.0, which would forget the count.
+    /// Adds to the stream's count of removed entries. Does nothing if a replica runs release 0.1.0, which would lose the count.
     private mutating func noteRemovals(
         _ count: Int, of key: ByteString, _ object: StreamObject, deleted: EntryID = .least
     ) {
@@ -222,7 +221,7 @@ extension Keyspace {
         object.removed &+= Int64(count)
         object.highestDeleted = max(object.highestDeleted, deleted)
         record(object.removals(of: stored(key)))
-        // Records are left of entries that one replica acknowledged while another removed them.
+        // Clean up the records left over when one replica acknowledged an entry while another removed it.
         for group in object.sortedGroups where group.done.count > 2 * object.count {
             for id in group.done.keys.sorted() where !object.contains(id) {
                 forgetDone(id, OpenGroup(key: key, stream: object, group: group))
@@ -329,7 +328,7 @@ extension Keyspace {
         return inner
     }
 
-    // MARK: Ids
+    // MARK: Parsing entry IDs
 
     /// Parses `ms-seq`. `ms` alone gets the given sequence; `-` and `+`, where allowed, are the least and greatest ids.
     static func streamID(
@@ -345,7 +344,7 @@ extension Keyspace {
         return EntryID(milliseconds: milliseconds, sequence: sequence)
     }
 
-    /// Nil unless the bytes are all decimal digits and the number fits.
+    /// Parses a decimal number. Returns nil if a byte isn't a digit or the number overflows.
     private static func unsigned(_ digits: ArraySlice<UInt8>) -> UInt64? {
         guard !digits.isEmpty, digits.count <= 20 else { return nil }
         var value: UInt64 = 0

@@ -44,9 +44,9 @@ extension Keyspace {
         reply.integer(whole.count)
     }
 
-    /// Changes a string's bytes in place, if nobody else holds them.
+    /// Modifies a string's bytes, in place unless they are shared, and returns the new string.
     ///
-    /// - Parameter notes: false: the caller says itself that the key has changed.
+    /// - Parameter notes: whether to mark the key as changed. If false, the caller must do so.
     mutating func edit(
         at index: Int, notes: Bool = true, _ change: (inout [UInt8]) -> Void
     ) -> ByteString {
@@ -177,7 +177,7 @@ private struct CommonSubsequence {
         var count: Int
     }
 
-    /// From the end to the beginning, as Redis does it: where several are longest the choice shows.
+    /// Backtracks from the end of both strings, as Redis does, so that ties between equally long subsequences resolve in the same way.
     func walk() -> (bytes: [UInt8], ranges: [Range]) {
         var i = a.count
         var j = b.count

@@ -18,13 +18,13 @@ extension Keyspace {
 
     mutating func set() throws(RedisError) {
         if arguments.count == 3 {
-            // Taken out and not copied, so that no reference is counted.
+            // Swap the arguments out instead of copying them, to avoid reference counting.
             var key = ByteString.empty
             var value = ByteString.empty
             swap(&key, &arguments[1])
             swap(&value, &arguments[2])
             store(value, under: key, at: find(key))
-            // MONITOR and the slow log read them afterwards.
+            // Swap the arguments back, because MONITOR and the slow log read them afterwards.
             swap(&key, &arguments[1])
             swap(&value, &arguments[2])
             return reply.ok()
@@ -55,7 +55,7 @@ extension Keyspace {
         reply.bulk(bytes)
     }
 
-    /// SET of a whole string, over whatever the key held.
+    /// Stores a string under `key` as SET does, replacing a value of any type. Returns the item's index.
     @discardableResult
     mutating func store(
         _ bytes: ByteString, under key: ByteString, at existing: Int?, keepingExpiry: Bool = false
@@ -71,7 +71,7 @@ extension Keyspace {
             bytes, at: now, hasReplicas: settings.hasReplicas)
         grow(by: old.growth)
         if let other = old.otherKind { discard(other, elements: other.pieces) }
-        // The key that stands in the table: the argument's copy of it needn't be kept.
+        // Record the table's copy of the key, so that the argument's copy can be freed.
         let stored = stored(old.key)
         if old.otherKind != nil {
             record(.delete(stored))
@@ -85,7 +85,7 @@ extension Keyspace {
             if !keepingExpiry {
                 setExpiry(key, at: existing, Item.never)
             } else if old.otherKind != nil {
-                // The deletion also removes the expiry at the replicas, so record it again if it is kept.
+                // The recorded deletion also removes the expiry on the other replicas, so record the retained expiry again.
                 record(.setExpiry(stored, WallTime(milliseconds: old.expiry)))
             }
         }
@@ -214,9 +214,9 @@ extension Keyspace {
 }
 
 extension HashTable.Entry where Value == Keyspace.Item {
-    /// Replaces any value with a string. The expiry stays.
+    /// Replaces a value of any type with a string, leaving the expiry unchanged.
     ///
-    /// Done in one call, since each access from the keyspace to an item makes uniqueness checks on three arrays.
+    /// This is a single call, because each access from the keyspace to an item performs uniqueness checks on three arrays.
     fileprivate mutating func replaceString(_ bytes: ByteString, at now: Int64, hasReplicas: Bool) -> (
         key: ByteString, otherKind: ReplicatedState.Value?, expiry: Int64, growth: Int
     ) {
@@ -229,7 +229,7 @@ extension HashTable.Entry where Value == Keyspace.Item {
 }
 
 extension Value {
-    /// nil: no string; nil inside: a string that is no number.
+    /// The value as an integer: nil if the value isn't a string, and `.some(nil)` if the string isn't an integer.
     var number: Int64?? {
         switch self {
         case .integer(let number): .some(number)
@@ -251,7 +251,7 @@ struct SetOptions {
     var isMilliseconds = false
     var isAbsolute = false
 
-    /// The time that the options name, in milliseconds since 1970.
+    /// Returns the expiry time that the options specify, in milliseconds since 1970, or nil if they specify none.
     func expiry(at now: Int64, for command: String) throws(RedisError) -> Int64? {
         guard let amount else { return nil }
         guard var time = amount.integer else { throw .notInteger }
@@ -299,7 +299,8 @@ extension Keyspace {
 }
 
 extension SetOptions {
-    /// A time is given once, or again in the same unit.
+    /// Returns whether an expiry option with this unit is allowed. It may be repeated only with the same unit, and excludes
+    /// KEEPTTL and PERSIST.
     func takes(_ unit: (isMilliseconds: Bool, isAbsolute: Bool)) -> Bool {
         !keepsExpiry && !persists && (amount == nil || unit == (isMilliseconds, isAbsolute))
     }
