@@ -14,7 +14,8 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// The state of the HTTP process. While it is unavailable, new connections are balanced as a whole.
+    /// The state of the HTTP process, which balances individual requests. While the process is unavailable, each new connection
+    /// goes to a single instance instead.
     package enum BalancerState: Sendable { case unavailable, stopped, starting, running }
 
     package enum BalancingInput: Sendable {
@@ -70,10 +71,11 @@ extension SidecarCore {
         }
     }
 
-    /// The connection that an upstream flow belongs to.
+    /// Returns the balanced connection that the upstream flow `id` serves, or nil if the flow isn't an upstream.
     package mutating func balancedConnection(of id: FlowHandle) -> FlowHandle? { flows[id]?.route.connection }
 
-    /// Takes over a flow that is about to start on `link`, if its requests can be balanced.
+    /// Diverts a flow that is about to start on `link` to the HTTP process, if its requests can be balanced. Returns whether the
+    /// flow was handed over or queued until the process starts.
     mutating func balance(_ id: FlowHandle, _ flow: Flow, on link: LinkID) -> Bool {
         guard balancing.state != .unavailable, flow.route.connection == nil,
             let verdict = verdict(flow.port, on: link), verdict.http != nil, !verdict.balancesByConnection,
@@ -99,7 +101,8 @@ extension SidecarCore {
         return true
     }
 
-    /// The launcher starts no process after its program's exit, so the flows that wait for one continue without it.
+    /// Lets the flows that wait for the HTTP process continue without it, because the launcher starts no process after the
+    /// program has exited.
     mutating func stopAwaitingBalancer() {
         if balancing.state == .starting { handleBalancing(.state(.unavailable)) }
     }
@@ -111,7 +114,8 @@ extension SidecarCore {
         }
         (flow.since, flow.refusals, flow.refusal) = (now.monotonic, [], nil)
         flow.route = FlowRoute(subset: flow.route.subset, connection: connection, preferred: preferred)
-        // A new connection would be refused now, so a request doesn't wait either.
+        // Fail the request immediately if the callee has no session and none is expected, because a new connection would be
+        // refused too.
         guard !sessions(of: flow.workload, in: flow.route.subset).isEmpty || isAwaited(flow, of: callee)
         else {
             return effects.append(.cut(id, .unreachable))
@@ -128,7 +132,8 @@ extension SidecarCore {
         return link
     }
 
-    /// A connection loses its authorization with any of its upstreams, because it may still hold their bytes.
+    /// Closes a balanced connection if one of its upstream flows has lost its authorization, because the connection may still
+    /// buffer bytes from that flow.
     mutating func upstreamEnded(of connection: FlowHandle, _ reason: CloseReason) {
         switch reason {
         case .policy, .expiry, .revocation, .untrusted, .lock, .freshness: cutBalanced(connection, reason)
@@ -142,7 +147,7 @@ extension SidecarCore {
 
     // MARK: Routes
 
-    /// Sends the routes that this input has changed.
+    /// Sends the HTTP process any routes that have changed as a result of `input`.
     mutating func updateRoutes(after input: Input) {
         guard !balancing.routes.isEmpty else { return }
         switch input {
@@ -193,7 +198,8 @@ extension SidecarCore {
         updateStatistics(of: InstancePort(instance: instance, port: key.port), key.workload) {
             $0.add(summary, at: $1)
         }
-        // Requests on open flows would otherwise wait a whole lease for a host that is gone.
+        // Check that the peer is still alive, because requests on open flows would otherwise wait a full lease period for a
+        // failed host.
         if summary.hasUnanswered { expectReply(of: summary.link) }
     }
 }

@@ -23,9 +23,9 @@ extension SidecarCore {
         var link: LinkID?
         var flow: FlowHandle?
         var failures: UInt64 = 0
-        /// Set after a failed flow or dial, until the retry is due.
+        /// Whether a flow or dial to this subscriber has failed and the retry isn't due yet.
         var isBackingOff = false
-        /// The decision epoch in which either end refused.
+        /// The decision epoch (the version of the authorization inputs) in which either end refused the channel flow.
         var refusedEpoch: DecisionEpoch?
     }
 
@@ -66,7 +66,8 @@ extension SidecarCore {
             let gone = known.keys.filter { wanted[$0] == nil }
             let new = wanted.keys.filter { known[$0] == nil }
             for topic in SidecarCore.ordered(gone) { effects.append(.unsubscribe(topic)) }
-            // New rules may match subscribers that were skipped before.
+            // If the `publishes` rules changed, resubscribe to all topics, because the new rules may match subscribers that were
+            // skipped before.
             let isOther = channels.publishRules != configuration.publishes
             for topic in SidecarCore.ordered(isOther ? Array(wanted.keys) : new) {
                 effects.append(.subscribe(topic))
@@ -116,7 +117,7 @@ extension SidecarCore {
                 "ignoring instance \(id): more than \(Limits.channelListenersMaximum) subscribers")
         }
         channels.subscribers[id, default: Subscriber(provider: provider)].provider = provider
-        // An announcement is either periodic or signals a change, and both justify a retry.
+        // Retry immediately. An announcement is either periodic or signals a change, and both cases justify a retry.
         resetBackoff(subscriber: id)
         connect(subscriber: id)
     }
@@ -190,7 +191,7 @@ extension SidecarCore {
             return openChannels(to: id, on: link)
         }
         guard subscriber.link.flatMap({ links[$0] }) == nil, !isOwnCertificateExpired else { return }
-        // A dial to this instance as a callee is in progress. Reuse its session, or retry if it fails.
+        // If this instance is already being dialled as a callee, wait for that session, and retry later in case the dial fails.
         let isDialled = callees.values.contains { $0.providers[id]?.link != nil }
         guard !isDialled else {
             return timers.set(.subscriberRetry(id), at: now.monotonic + Limits.redialDelayMaximum)
@@ -231,7 +232,7 @@ extension SidecarCore {
         effects.append(.openStream(handle, link, FlowOpen(port: .channels, sourcePort: 0), permit))
     }
 
-    /// The base of channel flow handles. The shell numbers all other flows from 1.
+    /// The first handle number for channel flows. The sidecar's I/O shell numbers all other flows from 1.
     private static let firstChannelFlow: UInt64 = 1 << 62
 
     private func channelFlow(
@@ -317,7 +318,7 @@ extension SidecarCore {
             permit: nil, since: now.monotonic)
     }
 
-    // MARK: Decisions
+    // MARK: Authorization
 
     func decideChannels(_ direction: FlowDirection, with peer: Authorizer.Peer) -> Decision {
         direction == .outbound
@@ -337,7 +338,7 @@ extension SidecarCore {
             : authorizer.mayHear(channel, from: peer, at: now)
     }
 
-    /// Returns the record for a subscriber that has started to miss messages.
+    /// Returns the flow record reporting that a subscriber is too slow and has started to miss messages.
     package func recordOfMissing(on id: FlowHandle, at now: Now) -> FlowRecord? {
         record(.refused, of: id, "subscriber is too slow and misses channel messages", .limit, at: now)
     }
@@ -352,6 +353,8 @@ extension SidecarCore {
             decision.isAllowed ? nil : decision.reason, at: now)
     }
 
+    /// Returns a flow record for the channel flow `id` with the given rule and reason, without changing any state.
+    ///
     /// - Parameter event: `.refused` for a refusal, or `.minute` for an interim record.
     private func record(
         _ event: FlowRecord.Event, of id: FlowHandle, _ rule: String, _ reason: CloseReason?, at now: Now
@@ -366,7 +369,7 @@ extension SidecarCore {
         return record
     }
 
-    /// The progress of finding the subscribers that may get the program's first messages.
+    /// The progress of discovering and connecting to the subscribers that should receive the program's first messages.
     package var audience: CalleeDiscovery {
         if configuration.publishes.isEmpty { return .complete }
         if channels.subscribers.isEmpty { return .unannounced }

@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// Applies a new configuration. The shell has checked that no key requiring a restart has changed.
+    /// Applies a new configuration. The caller has already checked that none of the changed keys requires a restart.
     mutating func adopt(_ configuration: WorkloadConfiguration) {
         let announcedBefore = (self.configuration.serves, self.configuration.servesWhatListens)
         let wasServer = self.configuration.isServer
@@ -27,8 +27,8 @@ extension SidecarCore {
         requestPortScan()
     }
 
-    /// Whether the certificate lacks the service topic, as it does if the workload served nothing when it was
-    /// issued.
+    /// Whether this server's certificate lacks its service topic. This happens if the workload served no ports when the
+    /// certificate was issued.
     private var lacksTopic: Bool {
         guard configuration.isServer, configuration.isNamed, let credential else { return false }
         return !credential.certificate.topics.contains(TopicName.service(configuration.workload))
@@ -63,7 +63,7 @@ extension SidecarCore {
         }
     }
 
-    /// Closes a session that neither side wants any more.
+    /// Closes a session that this sidecar no longer needs, unless the peer calls through it or it carries channels.
     private mutating func releaseLink(_ id: LinkID) {
         guard let link = links[id] else { return }
         let hasChannels = link.flows.values.contains { flows[$0]?.port == .channels }

@@ -23,9 +23,9 @@ extension SidecarCore {
         var isOpen = false
     }
 
-    /// The relays to try besides an instance's own endpoints.
+    /// Returns the relays to try in addition to an instance's own endpoints.
     ///
-    /// - Parameter turn: how many dials have failed before.
+    /// - Parameter turn: the number of earlier failed dials, which selects the subset of hosts to try.
     func relays(of provider: Provider, turn: UInt64) -> [Endpoint] {
         let named = provider.announcement.relays
         guard provider.certificate.issuerKeyID != credential?.certificate.issuerKeyID else { return named }
@@ -58,7 +58,7 @@ extension SidecarCore {
         if isDomainStore { timers.remove(.replicaProbe(id)) }
     }
 
-    /// Probes a silent replica with CALLS, which every sidecar answers with VERDICTS.
+    /// Probes a replica that hasn't replied by sending a CALLS frame, which every sidecar answers with a VERDICTS frame.
     mutating func replicaProbeDue(_ id: LinkID) {
         if links[id]?.stateAwaited != nil { effects.append(.send(id, .calls(.anyPort))) }
     }
@@ -81,6 +81,8 @@ extension SidecarCore {
         dial(replica: peer, isDirect: true)
     }
 
+    /// Dials another replica of this workload's state store.
+    ///
     /// - Parameter isDirect: whether to skip relays.
     mutating func dial(replica id: InstanceID, isDirect: Bool = false) {
         guard let replica = replicas[id], let topic = replicaTopic else { return }
@@ -105,7 +107,7 @@ extension Limits {
     static let detoursTried = 4
     /// How long a replica may be silent before it is dialled again; doubled each time, until it answers.
     static let replicaSilence = MonotonicTime.Duration.seconds(2)
-    /// In the domain store, `backoffFactor` grows by one for every this many replicas.
+    /// The number of connected domain store replicas for which `backoffFactor` increases by one.
     static let replicasPerSilence = 8
     /// How long a domain store replica may be silent before it is probed. Exceeds the heartbeat interval.
     static let replicaProbeDelay = MonotonicTime.Duration.milliseconds(1_200)

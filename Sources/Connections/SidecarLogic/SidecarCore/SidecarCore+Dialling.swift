@@ -39,8 +39,8 @@ extension SidecarCore {
         subscribeToChannels()
     }
 
-    /// Reuses existing sessions and dials the remaining instances, unless a dial is in progress or backing
-    /// off.
+    /// Connects to a callee: reuses existing sessions, and dials each remaining instance that isn't already being dialled or in
+    /// backoff.
     mutating func connect(_ name: WorkloadName) {
         guard !isStopping, !authorizer.isOwnRevoked, let callee = callees[name], callee.isWanted else {
             return
@@ -52,6 +52,8 @@ extension SidecarCore {
         for instance in instancesToDial(name) { dial(instance, of: name, on: topic) }
     }
 
+    /// Dials one instance of the callee `name`.
+    ///
     /// - Parameter isDirect: whether to skip relays.
     mutating func dial(
         _ instance: InstanceID, of name: WorkloadName, on topic: TopicID, isDirect: Bool = false
@@ -103,7 +105,7 @@ extension SidecarCore {
         timers.set(.redial(name, instance), at: now.monotonic + delay)
     }
 
-    /// Clears the provider's dial in progress, whether it succeeded or failed.
+    /// Marks the dial to a callee's instance as finished, whether it succeeded or failed.
     mutating func dialEnded(_ id: LinkID, _ dialled: (name: WorkloadName, instance: InstanceID)?) {
         guard let dialled, callees[dialled.name]?.providers[dialled.instance]?.link == id else { return }
         callees[dialled.name]?.providers[dialled.instance]?.link = nil
@@ -169,7 +171,7 @@ extension SidecarCore {
         callees[name]?.providers[id]?.certificate = provider.certificate
         callees[name]?.providers[id]?.expiry = provider.expiry
         callees[name]?.providers[id]?.issuer = provider.issuer
-        // A fresh sidecar needn't wait for the back-off that its predecessor caused.
+        // Cancel the redial backoff if the instance has a new sidecar, because the earlier failures were its predecessor's.
         if isNew { timers.remove(.redial(name, id)) }
         if isElsewhere { instanceMoved(id, name) }
         address(of: provider.announcement.tag, of: name)

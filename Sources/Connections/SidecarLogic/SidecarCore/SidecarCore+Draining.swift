@@ -5,7 +5,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// The facts that decide a flow, for bytes that are still being delivered after its stream has ended.
+/// The data needed to reauthorize a flow whose stream has closed while its remaining bytes are still being delivered.
 package struct FlowSubject {
     fileprivate let direction: FlowDirection
     fileprivate let port: ServicePort
@@ -13,7 +13,8 @@ package struct FlowSubject {
 }
 
 extension CloseReason {
-    /// Whether the bytes that have arrived may still be delivered. Every other reason stops them immediately.
+    /// Whether bytes that were already received may still be delivered after a close for this reason. All other reasons stop
+    /// delivery immediately.
     package var allowsDelivery: Bool {
         self == .finished || self == .workloadReset || self == .shutdown || self == .sessionLost
     }
@@ -22,8 +23,8 @@ extension CloseReason {
 extension SidecarCore {
     // MARK: The local program has exited
 
-    /// Starts draining. Open flows continue under the policy; new callers are refused and find the
-    /// replacement.
+    /// Starts draining. Open flows continue, subject to the policy. New flows are refused, so that callers use the replacement
+    /// instance.
     mutating func startDraining() {
         guard !isDraining, !isStopping else { return }
         withdraw()
@@ -33,17 +34,17 @@ extension SidecarCore {
         sendAllVerdicts()
     }
 
-    // MARK: A stream has ended before its socket
+    // MARK: Flows whose stream closes before their socket
 
-    /// The subject of an open flow, or of one that the last input has cut.
+    /// Returns the data needed to reauthorize a flow that is open, or that was cut while handling the last input.
     package mutating func subject(of id: FlowHandle) -> FlowSubject? {
         guard let flow = flows[id] else { return cutSubjects[id] }
         guard let link = flow.link, let peer = links[link]?.peer else { return nil }
         return FlowSubject(direction: flow.direction, port: flow.port, peer: peer)
     }
 
-    /// Whether the config and the policy still allow the flow. The lease isn't required, because the peer may
-    /// be gone.
+    /// Returns whether the config and the policy still allow the flow. An expired lease is ignored, because the peer may already
+    /// have exited.
     package mutating func allows(_ subject: FlowSubject, at now: Now) -> Bool {
         var peer: Authorizer.Peer = subject.peer
         peer.leaseEnd = now.monotonic + Limits.lease
@@ -55,7 +56,6 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// How long a TCP flow may wait for its callee's program to accept it. The kernel retries a SYN for 127
-    /// s.
+    /// How long a TCP flow may wait for the callee's program to accept it. For comparison, the kernel retries a SYN for 127 seconds.
     package static let backlogTimeout = MonotonicTime.Duration.seconds(130)
 }

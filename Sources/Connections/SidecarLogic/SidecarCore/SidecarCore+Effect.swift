@@ -1,4 +1,4 @@
-// The actions that the core asks its shell to carry out.
+// The actions that the sidecar's state machine (the core) requests from its I/O layer (the shell).
 
 import Identity
 import Primitives
@@ -6,8 +6,8 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// Effects are carried out in their order. `persistAddresses` completes before any effect that follows
-    /// it; `record` is handed over before a `cut` or `closeLink` that follows it.
+    /// An action for the I/O shell to perform. Effects are performed in order: `persistAddresses` completes before any later
+    /// effect, and a `record` is handed off before a later `cut` or `closeLink`.
     package enum Effect {
         /// Send the node this sidecar's announcements, and the tombstone to publish if the sidecar dies.
         case register(announcements: [[UInt8]], certificates: [[UInt8]], tombstone: [UInt8])
@@ -31,10 +31,10 @@ extension SidecarCore {
         case listen(IPAddress, ServicePort)
         case unlisten(IPAddress, ServicePort)
         indirect case dial(LinkID, DialTarget)
-        /// Send the instance the request from `callRoute`, and start a handshake on the inbound connection
-        /// that presents the request's number.
+        /// Request a callback: send the instance the request built by `callRoute`, and start a handshake on the inbound
+        /// connection that presents the request's number.
         indirect case askForCall(LinkID, DialTarget)
-        /// Connect to a caller, send the number, and then treat the connection as inbound.
+        /// Answer a callback request: connect to the caller, send the request's number, and then treat the connection as inbound.
         case callBack(CallNumber, [Endpoint])
         case closeLink(LinkID, CloseReason)
         case send(LinkID, ControlFrame)
@@ -56,8 +56,7 @@ extension SidecarCore {
         case cut(FlowHandle, CloseReason)
         /// The user-space stack may open flows to this endpoint, until the time given or permanently.
         case allowEgress(Endpoint, until: MonotonicTime?)
-        /// Revoke that permission, and close open flows to the endpoint unless another permission covers
-        /// them.
+        /// Revoke an `allowEgress` permission, and close open flows to the endpoint unless another permission covers them.
         case revokeEgress(Endpoint)
         /// Like `allowEgress`, for a range of addresses or ports.
         case allowEgressRange(EgressRange, until: MonotonicTime?)
@@ -70,7 +69,7 @@ extension SidecarCore {
         case probe(ServicePort)
         /// Send `portsSeen` after the results of all earlier `findPorts` and `probe` effects.
         case sayWhenSeen(LinkID)
-        /// Release a dial reported by `dialHeld`. It is refused unless a listener exists by now.
+        /// Let a connection attempt that was paused by `dialHeld` proceed. The attempt is refused unless a listener now exists for it.
         case releaseDial(HeldDialID)
         /// Another replica has become reachable or unreachable. Emitted only after `Input.stateBegan`.
         case replicaUp(InstanceID)

@@ -33,18 +33,19 @@ extension SidecarCore {
         address.isIPv4 ? ranges.contains(address) : addresses?.v4(of: address) != nil
     }
 
-    /// The answer to a query for the reverse name of an outside address.
+    /// Returns the answer to a reverse DNS query for an address outside the mesh.
     func reverseAnswer(_ question: NameQuestion, about address: IPAddress) -> NameAnswer {
         let scopes: Set<AddressScope> = egress.reverseScopes(of: address, at: now.monotonic)
         guard !scopes.isEmpty else { return .nameError }
-        // Relayed records aren't filtered, so an address record could lead into the mesh.
+        // Address queries aren't relayed, because relayed records aren't filtered and could point into the mesh.
         guard question.kind != .a, question.kind != .aaaa, question.isOfRecords else { return .noData }
         return .reverse(address, name: question.name, type: question.type, scopes: scopes)
     }
 
     /// Whether the host's search list applies to the name of a `lookUp` effect.
     package func usesSearchList(for host: String) -> Bool {
-        // The workload's resolver never sees the target of an entry of `names`, and so can't complete it.
+        // The targets of `names` entries also use the search list, because the workload's resolver never sees them and so can't
+        // expand them.
         egress.usesSearchList(for: host) || configuration.names.contains { $0.target == .host(host) }
     }
 
@@ -52,14 +53,14 @@ extension SidecarCore {
     mutating func lookedUp(_ host: String, _ result: NameLookup) {
         let (waiting, addresses) = egressNames.ended(host, result)
         egress.dropExpired(at: now.monotonic)
-        // The owner of an outside name must not direct the program to a callee or to its state.
+        // Drop mesh addresses, so that the owner of an external name can't direct the program to a callee or to its state store.
         let outside: [IPAddress] = addresses.filter { !isInMesh($0) }
         let (usable, grants) = egress.resolved(
             host, outside, until: now.monotonic + Limits.egressAddressKept)
         if mayLeave {
             for range in grants { allow(range, until: egress.grants[range]?.until) }
         }
-        // The name may have been meant for a workload.
+        // Record an unknown, unlisted single-label name as refused, because the program may have meant a workload.
         if result == .noSuchName, !host.contains("."), !egress.isListed(host) {
             recordRefusal(name: NameQuestion(kind: .a, name: host))
         }
@@ -67,7 +68,7 @@ extension SidecarCore {
         if egress.isListed(host) {
             warnAboutInternalAddresses(host, inward)
         } else if egress.isPublic, usable.isEmpty {
-            // Block lists answer with loopback addresses and 0.0.0.0, which no line of `egress` could allow.
+            // Ignore loopback addresses and 0.0.0.0: DNS blocklists return them, and no `egress` entry could allow them.
             recordRefusal(host, leadingTo: inward.first { !$0.isLoopback && $0.v4 != 0 })
         }
         for question in waiting {
@@ -86,7 +87,7 @@ extension SidecarCore {
         timers.set(.egressName(host), at: now.monotonic + pause)
     }
 
-    /// Refreshes a listed name, because the program may cache its address indefinitely.
+    /// Resolves a name listed in `egress` again, because the program may cache its address indefinitely.
     mutating func lookUpAgain(_ host: String) {
         guard !isStopping else { return }
         guard egress.isListed(host) else { return egressNames.forget(host) }
@@ -146,7 +147,8 @@ extension SidecarCore {
     mutating func allowLiterals() {
         guard mayLeave else { return }
         for (range, grant) in egress.grants where grant.until == nil { allow(range, until: nil) }
-        // A replacement sidecar doesn't know which names the workload asked its predecessor for.
+        // After a sidecar restart, resolve all listed names, because the new sidecar doesn't know which of them the workload has
+        // already looked up.
         guard incarnation > 1 else { return }
         for host in egress.names { lookUpAgain(host) }
     }
@@ -155,11 +157,11 @@ extension SidecarCore {
         let old = egress
         egress = EgressPolicy(configuration)
         egress.inherit(from: old)
-        // Allow before revoking, so that a flow survives if another line allows it now.
+        // Add the new permissions before revoking the old ones, so that a flow survives if a different `egress` entry now allows it.
         allowLiterals()
         for range in old.grants.keys.sorted() where egress.grants[range] == nil { revoke(range) }
-        // A known name may now allow other ports or addresses. Under `public`, queried names weren't tracked,
-        // so all listed names are resolved.
+        // Resolve known names again, because they may now allow other ports or addresses. If the old policy was `public`, queried
+        // names weren't tracked, so all listed names are resolved.
         for host in old.isPublic ? egress.names : egressNames.hosts { lookUpAgain(host) }
     }
 

@@ -1,4 +1,4 @@
-// Flows and their permits, from the first decision to the last record.
+// The lifecycle of flows and their permits (authorizations), from the first authorization check to the final flow record.
 
 import Identity
 import Primitives
@@ -28,7 +28,8 @@ extension SidecarCore {
     mutating func begin(_ id: FlowHandle, _ flow: Flow) {
         let name = flow.workload
         flows[id] = flow
-        // A published port has a limit of its own, and an upstream's connection is already open.
+        // Two kinds of flows are exempt from the limit on waiting flows: published ports have their own limit, and an HTTP
+        // upstream belongs to a connection that is already open.
         guard
             flow.publication != nil || flow.route.connection != nil
                 || (callees[name]?.waiting.count ?? 0) < Limits.waitingFlowsMaximum
@@ -59,7 +60,8 @@ extension SidecarCore {
         flows.change(id) { [now] in ($0.permit, $0.phase, $0.since) = (permit, .opening, now.monotonic) }
         trackFlowStart(id, link)
         awaitAcceptance(of: id, flow.port)
-        // Set even for a callee's only instance, so that a new one is preferred to it at once.
+        // Start the answer timer even if the callee has only one instance, so that a new instance is preferred immediately if
+        // this one is silent.
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
         var open = FlowOpen(port: flow.port, sourcePort: flow.source.port)
         if flow.publication != nil, way(of: flow).isOutside { open.client = flow.source }
@@ -72,8 +74,8 @@ extension SidecarCore {
         effects.append(.offerStream(id, link, open, permit))
     }
 
-    /// Sets the accept timeout. A program with a full backlog gets as long as the kernel would allow; the
-    /// lease detects a dead session sooner.
+    /// Sets the timeout for accepting a flow. A TCP flow waits as long as the kernel would for a program with a full backlog;
+    /// lease expiry detects a dead session sooner.
     private mutating func awaitAcceptance(of id: FlowHandle, _ port: ServicePort) {
         let isConnection: Bool = port.protocol == .tcp && port != .channels
         timers.set(.wait(id), at: now.monotonic + (isConnection ? Limits.backlogTimeout : Limits.flowWait))
@@ -146,8 +148,7 @@ extension SidecarCore {
         effects.append(.deliver(id, source: source, localSource: local, open.port, permit))
     }
 
-    /// Closes a UDP association on a retired session, because its caller reuses the source port on the new
-    /// one.
+    /// Closes an inbound UDP association on a replaced session when its caller reuses the same source port on the new session.
     private mutating func closeStaleAssociation(_ source: Endpoint, _ port: ServicePort) {
         guard port.protocol == .udp, links.values.contains(where: \.isRetired) else { return }
         let former = flows.first { _, flow in
@@ -162,7 +163,7 @@ extension SidecarCore {
     ) {
         let reason = decision.isAllowed ? CloseReason.limit : decision.reason
         effects.append(.send(link, .reset(stream, reason)))
-        // The peer may have opened the flow without waiting for the current verdicts.
+        // Send the current per-port verdicts, because the peer may have opened the flow without waiting for them.
         sendVerdicts(on: link)
     }
 
@@ -249,7 +250,8 @@ extension SidecarCore {
             balancing.connections[id] = nil
             return
         }
-        // The shell hasn't attached an offered flow to its stream, so it can't reset the stream itself.
+        // Reset the stream of a flow that is still only offered, because the I/O shell hasn't attached the flow to the stream and
+        // can't reset it.
         if flow.isOffered, let link = flow.link, let stream = flow.stream {
             effects.append(.send(link, .reset(stream, reason)))
         }
@@ -298,7 +300,7 @@ extension SidecarCore {
         if let link = flow.link, let stream = flow.stream { links.change(link) { $0.flows[stream] = nil } }
     }
 
-    // MARK: Decisions
+    // MARK: Authorization
 
     func decide(
         _ direction: FlowDirection, _ workload: WorkloadName, _ port: ServicePort, on link: LinkID
@@ -353,8 +355,8 @@ extension SidecarCore {
             }
         }
         for (id, rule) in rules { flows[id]?.rule = rule }
-        // Each cut adds a record, a frame and the cut itself; with thousands, growing the array would double
-        // the cost.
+        // Reserve three effects per cut flow (a record, a frame and the cut). With thousands of flows, growing the array would
+        // double the cost.
         effects.reserveCapacity(effects.count + 3 * losers.count)
         for (id, reason) in losers.sorted(by: { $0.0 < $1.0 }) {
             if flows[id]?.isOffered == true {

@@ -1,4 +1,4 @@
-// The events that the shell passes to the core.
+// The events that the sidecar's I/O layer (the shell) passes to its state machine (the core).
 
 import Identity
 import Primitives
@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// Large cases are indirect, since every input has the size of the largest.
+    /// An event for the core to handle. Large cases are indirect, because every value occupies the size of the largest case.
     package enum Input: Sendable {
         /// The certificate at start, and each renewed one.
         indirect case credential(Credential)
@@ -14,7 +14,7 @@ extension SidecarCore {
         case renewalFailed(String)
         /// The persisted signed policy. Sent at startup, before or after the first certificate.
         case policy([UInt8])
-        /// A signed beacon.
+        /// A signed policy beacon has been received.
         case beacon([UInt8])
         /// The result of `readPolicy`.
         indirect case policyRead(Result<ReadPolicy, PolicyError>, as: PolicyHead)
@@ -41,46 +41,46 @@ extension SidecarCore {
         /// A callback request, with the issuer key ID and the endpoints of the caller's host.
         case callRequested([UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
         case nameQuery(QueryID, NameQuestion)
-        /// The operator wants a session with a callee, as if the workload had asked for its name.
+        /// The operator requests a session with a callee, as if the workload had looked up the callee's name.
         case wanted(WorkloadName)
         /// The workload connected to a listener, or sent the first datagram of an association.
         case workloadDialled(FlowHandle, source: Endpoint, destination: Endpoint, FlowProtocol)
         indirect case linkEstablished(LinkID, SessionPeer, LinkPath = .direct)
-        /// The shell will report every connection that finds no listener.
+        /// The I/O shell is able to report every connection attempt that finds no listener, and will do so.
         case seesRefusedDials
         case dialRefused(RefusedDial)
         /// The workload has sent an ICMP echo request to this address.
         case pinged(IPAddress)
-        /// A connection or datagram that finds no listener, and waits for `releaseDial`.
+        /// A connection attempt or datagram found no listener, and is paused until the core emits `releaseDial`.
         case dialHeld(HeldDialID, RefusedDial)
         /// A session's peer has reauthenticated with a renewed certificate.
         indirect case linkRenewed(LinkID, SessionPeer)
-        /// The link is gone, or a dial failed; `detail` is for the log.
+        /// The link was closed or a dial failed. `detail` is text for the log.
         case linkClosed(LinkID, CloseReason, detail: String)
-        /// A frame other than `open`.
+        /// A control frame other than `open` has arrived on a link.
         case frame(LinkID, ControlFrame)
         /// The peer requests a flow, to which the shell has assigned a handle.
         case inboundOpen(FlowHandle, LinkID, StreamID, FlowOpen)
-        /// The stream that the shell opened for a flow of ours.
+        /// The I/O shell has opened this stream for an outbound flow.
         case streamOpened(FlowHandle, StreamID)
         /// The shell could not open a stream for `offerStream`.
         case offerFailed(FlowHandle, LinkID, CloseReason)
         /// The workload accepted, or refused, the connection of an inbound flow.
         case delivered(FlowHandle)
         case deliveryFailed(FlowHandle, CloseReason)
-        /// Both directions ended, or one side reset; the flow's permit holds the final counts.
+        /// The flow has closed in both directions, or one side reset it. The flow's permit holds the final byte counts.
         case flowEnded(FlowHandle, CloseReason)
         /// The result of `lookUp`.
         case lookedUp(String, NameLookup)
-        /// The user-space stack opened, or refused, a flow out of the mesh.
+        /// The user-space stack opened or refused a flow to a destination outside the mesh.
         case egressAttempted(source: Endpoint, destination: Endpoint, FlowProtocol, isAllowed: Bool)
-        /// `egress` allows the flow, but the stack has no room for it.
+        /// The `egress` rules allow the flow, but the user-space stack has reached its flow limit.
         case egressLimited(source: Endpoint, destination: Endpoint, FlowProtocol)
         indirect case egressEnded(
             source: Endpoint, destination: Endpoint, FlowProtocol, sent: UInt64, received: UInt64, CloseReason
         )
-        /// The result of `Effect.probe`. Also sent as down before the program starts, to mark the port as
-        /// starting.
+        /// The result of `Effect.probe`. This input is also sent with `isUp: false` before the program starts, to mark the port
+        /// as starting.
         case probed(ServicePort, isUp: Bool)
         /// The state store has started. No replica events are emitted before this input.
         case stateBegan
@@ -95,7 +95,7 @@ extension SidecarCore {
         /// Outside clients have connected, been refused or disconnected.
         case cameToPortProxy([PortProxyReport])
         indirect case requestRefused(RefusedRequest, on: FlowHandle?)
-        /// A request has lost its rule while its response was being sent.
+        /// An HTTP request lost its authorization while its response was being sent.
         case requestRevoked(FlowHandle)
         indirect case balancing(BalancingInput)
         /// A client connected, or sent its first datagram, to a published port that leads to a callee.
@@ -104,13 +104,13 @@ extension SidecarCore {
         case leaving
         /// The program has exited. Its open flows continue until `stop`.
         case programExited
-        /// Cut the flows to this callee and port (nil for all): the program's clients have lost access to it.
+        /// Close the flows to this callee and port (nil means all ports), because the program's clients have lost access to the callee.
         case cutCalls(WorkloadName, UInt16?)
         /// Whether flow records are about to be dropped.
         case recordsPressed(Bool)
         /// Whether the program is ready for callers.
         case readiness(Bool)
-        /// The wall clock stepped against the monotonic one.
+        /// The wall clock has jumped relative to the monotonic clock.
         case clockStepped
         /// `nextDeadline` has passed.
         case deadline

@@ -16,11 +16,12 @@ extension SidecarCore {
         let name: WorkloadName = configuration.workload
         ownInstanceAddress = VirtualAddresses.preferred(name, instance: tag, domain: domain, in: ranges.own)
         _ = addresses?.assign(name, instance: tag)
-        // The workload's address is free to stand for the other instances.
+        // Unreserve the workload's shared address, so that it can refer to the other instances of this workload.
         addresses?.own = nil
     }
 
-    /// Returns another instance's address, or nil if it is in use. A predecessor shares this instance's tag.
+    /// Returns the virtual address of another instance, or nil if that address is already in use. A predecessor of this instance
+    /// has the same tag, and therefore gets nil.
     @discardableResult
     mutating func address(of tag: InstanceTag?, of name: WorkloadName) -> UInt32? {
         guard let tag, let address = addresses?.assign(name, instance: tag), address != ownInstanceAddress
@@ -31,7 +32,7 @@ extension SidecarCore {
         return address
     }
 
-    /// Stores the peer's statement, which is sent once per session, before any flows and verdicts.
+    /// Stores the peer's description of its instance, which it sends once per session, before any flows and verdicts.
     mutating func receive(_ statement: InstanceStatement, on id: LinkID) {
         guard let name = links[id]?.peer?.workload, links[id]?.route.statement == nil else { return }
         links[id]?.route.statement = statement
@@ -66,7 +67,8 @@ extension SidecarCore {
 
     // MARK: Names
 
-    /// Parses a name that is neither a workload's nor listed in `egress`. Returns nil for an external name.
+    /// Parses a DNS name as an instance name or an instance list, after it has matched no workload and no `egress` entry. Returns
+    /// nil for an external name.
     func instanceQuery(_ asked: String, _ query: QueryID) -> (name: WorkloadName, subject: HeldQuery.Subject)?
     {
         let namespace: String = configuration.workload.namespace
@@ -79,7 +81,8 @@ extension SidecarCore {
         }
         for (name, label, hasProject) in MeshNames.instances(called: asked, namespace: namespace)
         where isKnown(name) {
-            // `db-backup` may be a machine of the local network, whose lookup must not wait for `db`.
+            // Match only known labels, or numbers in a name with a project prefix. A name like `db-backup` may be a machine on
+            // the local network, whose lookup must not wait for `db`.
             let isKnown: Bool =
                 addresses?.tag(of: name, label: label) != nil || hasProject && UInt16(label) != nil
             if isKnown { return (name, .instance(label, otherwise: asked)) }
@@ -95,8 +98,8 @@ extension SidecarCore {
         return (own.map { [$0] } ?? []) + others[first...] + others[..<first]
     }
 
-    /// Whether this name of the workload resolves to all its instances, as they declare. It always does for
-    /// the workload's own instances.
+    /// Returns whether the name `asked` resolves to all instances of the workload, as declared by those instances. For the
+    /// sidecar's own workload, this holds whenever this instance has a statement. Names ending in `.mesh` are never lists.
     func isList(_ asked: String, of name: WorkloadName) -> Bool {
         guard !asked.hasSuffix(".mesh") else { return false }
         if name == configuration.workload { return statement != nil }
@@ -110,7 +113,8 @@ extension SidecarCore {
         let live: InstanceTag? = liveTags(of: name).first { $0.label == label }
         if let tag = live ?? addresses?.tag(of: name, label: label) {
             guard let address = wantedAddress(of: tag, of: name) else { return nil }
-            // A reverse lookup is usually followed by a check that the name has that same address.
+            // Return the address form in which the caller appeared, because programs usually follow a reverse lookup with a
+            // forward lookup and compare the addresses.
             let isLocal: Bool =
                 callees[name] == nil && callers[name].map(VirtualAddresses.isLocalHalf) == true
             return isLocal ? VirtualAddresses.localHalf(of: address) : address
@@ -124,11 +128,12 @@ extension SidecarCore {
 
     // MARK: Dials to instances without a session
 
-    /// Holds a dial while its instance is discovered and dialled. Returns false if neither is in progress.
+    /// Pauses a connection attempt while the target instance is discovered and dialled. Returns false if neither is in progress.
     mutating func holdForInstance(_ id: HeldDialID, at address: UInt32) -> Bool {
         guard instanceDials.count < Limits.heldDialsMaximum else { return false }
         if addresses?.workload(at: address) == nil {
-            // The address may be that of an instance whose workload has never been asked for.
+            // Start discovering all remaining callees, because the unknown address may belong to an instance of a workload that
+            // hasn't been looked up yet.
             let unasked: [WorkloadName] = callees.filter { !$0.value.isWanted }.keys.sorted()
             guard addresses?.isOfWorkloads(address) == true, !unasked.isEmpty else { return false }
             for name in unasked { want(name) }
@@ -150,7 +155,7 @@ extension SidecarCore {
             && sessions(of: name, in: subset).allSatisfy { links[$0]?.verdicts == nil }
     }
 
-    /// Releases the dials that needn't wait any longer, after an announcement or verdicts.
+    /// Resumes the paused connection attempts that no longer need to wait. Called after an announcement or verdicts arrive.
     mutating func reviewInstanceDials() {
         for (id, address) in instanceDials.sorted(by: { $0.key.number < $1.key.number })
         where addresses?.workload(at: address) != nil && !isConnectingToInstance(at: address) {

@@ -23,7 +23,7 @@ extension SidecarCore {
         }
     }
 
-    /// The instances that announce themselves, and have no session with this sidecar.
+    /// Returns the callee's announced instances that have no session with this sidecar.
     func unconnectedInstances(of name: WorkloadName) -> [PeerView.Unconnected] {
         guard let callee = callees[name] else { return [] }
         let connected = Set(callee.sessions.compactMap { links[$0]?.session?.certificate.instance })

@@ -37,7 +37,8 @@ extension SidecarCore {
         links[id]?.verdicts?.ports.first { $0.port == port }
     }
 
-    /// Returns nil if the instance has sent no verdicts yet, or the two ends have never agreed on a policy.
+    /// Returns whether the instance on session `id` can accept a flow to `port`. Returns nil if the instance has sent no verdicts
+    /// yet, or if the two ends have never agreed on a policy.
     func availability(_ port: ServicePort, on id: LinkID) -> Availability? {
         guard let link = links[id], let peer = link.peer, peer.hasAgreed, link.verdicts != nil
         else { return nil }
@@ -74,7 +75,7 @@ extension SidecarCore {
             || callee.sessions.contains { links[$0]?.verdicts == nil || links[$0]?.peer?.hasAgreed != true }
     }
 
-    /// A callee's ports, each with the best verdict among its instances.
+    /// Returns a callee's ports, each with the most permissive verdict (allow, down or deny) that any of its instances has sent.
     func ports(of name: WorkloadName, in subset: Subset? = nil) -> [Verdicts.Port] {
         let spoken = sessions(of: name, in: subset).compactMap { links[$0]?.verdicts?.ports }
         guard spoken.count > 1 else { return spoken.first ?? [] }
@@ -90,11 +91,12 @@ extension SidecarCore {
         callees[name]?.sessions.contains { links[$0]?.verdicts != nil } == true
     }
 
-    /// The discovery progress of the callees for which `calls` lists no ports.
+    /// The progress of discovering peers, such as the callees for which `calls` lists no ports: finished, no instance announced
+    /// yet, or connecting.
     package enum CalleeDiscovery: Comparable { case complete, unannounced, meeting }
 
     package var acquaintance: CalleeDiscovery {
-        // Instances that start together must not wait for each other.
+        // Ignore this workload's own instances until one is announced, so that instances that start together don't wait for each other.
         let unknown = callees.filter { name, callee in
             callee.interest == .anyPort && !callee.isSettled
                 && (!isSibling(name) || !callee.providers.isEmpty)
@@ -103,8 +105,8 @@ extension SidecarCore {
         return unknown.contains { !$0.providers.isEmpty } ? .meeting : .unannounced
     }
 
-    /// Whether the callee stands for the other instances of a workload whose instances have addresses of
-    /// their own.
+    /// Returns whether `name` is this sidecar's own workload and its instances have individual addresses. As a callee, the name
+    /// then refers to the other instances.
     func isSibling(_ name: WorkloadName) -> Bool { statement != nil && name == configuration.workload }
 
     // MARK: Waiting for instances
@@ -124,7 +126,8 @@ extension SidecarCore {
         placeWaiting(for: name)
     }
 
-    /// Whether the callee has opened none of its ports, and may be about to. A name query can wait for that.
+    /// Returns whether the callee has no open port yet and all of its allowed ports are starting. DNS queries for the callee can
+    /// be delayed until a port opens.
     func isStarting(_ name: WorkloadName) -> Bool {
         guard let callee = callees[name], callee.interest == .anyPort, callee.listeners.isEmpty,
             !isSibling(name)
@@ -145,7 +148,7 @@ extension SidecarCore {
     /// Whether all ports listed in `calls` are open. False if it lists none, since any instance may add
     /// ports.
     private func areCalledPortsOpen(_ callee: Callee, _ name: WorkloadName) -> Bool {
-        // Splitting flows among versions requires knowing all of them.
+        // Return false if the callee has a traffic split, because splitting flows requires knowing all of its versions.
         guard case .ports(let numbers) = callee.interest, splits[name] == nil else { return false }
         let open = ports(of: name).filter { $0.verdict == .allow && !$0.isStarting }
         return numbers.allSatisfy { number in open.contains { $0.port.port == number } }
@@ -153,7 +156,7 @@ extension SidecarCore {
 
     // MARK: Flows
 
-    /// Tries again to route each waiting flow.
+    /// Tries again to route each flow that is waiting for the callee `name`.
     mutating func placeWaiting(for name: WorkloadName) {
         guard hasVerdicts(name) else { return }
         let waiting = callees[name]?.waiting ?? []
@@ -193,7 +196,7 @@ extension SidecarCore {
         return callee.sessions.count > 1 || callee.providers.count > 1
     }
 
-    /// Retries an offered flow on another instance. None of its data has been sent.
+    /// Retries a flow on another instance. The flow must only have been offered, which means that none of its data has been sent.
     mutating func move(_ id: FlowHandle, _ reason: CloseReason, notifyPeer: Bool) {
         guard let flow = flows[id], flow.isOffered, let link = flow.link else { return }
         trackFlowEnd(id, reason)
@@ -224,7 +227,7 @@ extension SidecarCore {
                 log(.info, "an instance of \(flow.workload) is not responding; preferring other instances")
             }
         }
-        // Bytes already sent to one instance can't go to another.
+        // Only an offered flow can move, because bytes already sent to one instance can't be redirected to another.
         guard flow.isOffered else { return }
         var elsewhere = flow
         elsewhere.refusals.insert(link)
@@ -242,7 +245,7 @@ extension SidecarCore {
 }
 
 extension Verdicts.Port {
-    /// Callers get the verdict of the lowest rank.
+    /// The sort order of this verdict. When instances disagree about a port, the caller uses the verdict with the lowest rank.
     fileprivate var rank: Int {
         switch verdict {
         case .allow: isStarting ? 1 : 0

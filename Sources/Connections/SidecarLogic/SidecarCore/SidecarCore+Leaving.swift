@@ -16,7 +16,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    // MARK: As callee
+    // MARK: Replacement of this instance
 
     mutating func beginLeaving() {
         isLeaving = true
@@ -26,8 +26,8 @@ extension SidecarCore {
     /// The sessions whose peers call this workload.
     package var callerLinks: [LinkID] { links.filter { $0.value.interest != nil }.keys.sorted() }
 
-    /// Whether a connection came so recently that the program may not have accepted or answered it yet.
-    /// A connection to an HTTP port always counts, because its caller closes it after the last response.
+    /// Returns whether an inbound connection is so recent that the program may not have accepted or answered it yet. An open
+    /// connection to an HTTP port qualifies at any age, because its caller closes it after the last response.
     package func hasYoungFlow(at now: MonotonicTime) -> Bool {
         flows.values.contains {
             SidecarCore.isCallerConnection($0)
@@ -44,7 +44,7 @@ extension SidecarCore {
     /// Whether the readiness check hides the program from callers.
     package var isUnready: Bool { isWithheld }
 
-    // MARK: As caller
+    // MARK: Replacement of a callee's instance
 
     /// Updates the ports that wait for a replacement, after an instance sends verdicts or disconnects.
     mutating func reviewAwaited(of name: WorkloadName) {
@@ -81,7 +81,7 @@ extension SidecarCore {
         return callee.routes.subsets[subset]?.awaited.contains(flow.port) == true
     }
 
-    /// Whether a flow to an awaited port keeps waiting, given the best availability among the instances.
+    /// Returns whether a flow keeps waiting for a replacement instance, given the best availability among the current instances.
     func awaitsSuccessor(_ flow: Flow, _ availability: Availability?) -> Bool {
         switch availability {
         case nil, .starting?, .down?: true
@@ -103,6 +103,7 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// Within `leavingDuration`, a leaving instance also waits for connections that are younger than this.
+    /// The minimum connection age at shutdown. An instance that is being replaced waits for younger connections, for at most
+    /// `leavingDuration`.
     static let youngFlowDuration = MonotonicTime.Duration.milliseconds(500)
 }

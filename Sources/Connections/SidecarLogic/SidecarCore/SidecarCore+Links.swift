@@ -1,4 +1,4 @@
-// Sessions: policy heads, leases and verdicts.
+// Session management: exchanging policy heads (version identifiers), renewing leases, and exchanging per-port verdicts.
 
 import Identity
 import Primitives
@@ -52,7 +52,7 @@ extension SidecarCore {
         if let rival, isBetter(path, than: rival) {
             retire(rival, inFavourOf: id, or: rival)
         } else if let rival, isAbandoned(rival), links[rival]?.replicaPermit != nil {
-            // Replication continues on the old session until the new one has a permit.
+            // Keep the old session open, so that replication continues on it until the new session is authorized.
             retire(rival, inFavourOf: id, or: rival)
         } else if let rival, isAbandoned(rival) {
             failOver(rival, to: id)
@@ -73,13 +73,14 @@ extension SidecarCore {
         }?.key
     }
 
-    /// Whether an older session is presumed dead. Neither end would have redialled while it worked.
+    /// Returns whether an older duplicate session is presumed dead, because neither end would have redialled while it still worked.
     private func isAbandoned(_ rival: LinkID) -> Bool {
         guard let rival = links[rival] else { return false }
         return rival.liveness.isUnresponsive || now.monotonic - rival.establishedAt > Limits.simultaneousDial
     }
 
-    /// Breaks the tie between simultaneous dials: the session initiated by the lower static key wins.
+    /// Returns the session to retire after simultaneous dials. The old session wins if it has a better path; otherwise the
+    /// session initiated by the lower static key wins.
     private func loser(between new: LinkID, and old: LinkID) -> LinkID {
         guard let first = links[old]?.session, let second = links[new]?.session, let credential else {
             return new
@@ -171,11 +172,12 @@ extension SidecarCore {
                 .info,
                 "session with \(name?.description ?? "a peer") closed: \(reason.name) \(detail)\(times)")
         }
-        // If a session exists, the failed dial only looked for a better path.
+        // Record the error only if the callee has no session. Otherwise the failed dial was just an attempt to find a better path.
         if let dialled = dialledInstance(of: id)?.name, callees[dialled]?.sessions.isEmpty == true {
             callees[dialled]?.problem = detail.isEmpty ? reason.name : detail
         }
-        // A peer that refuses this workload's certificate has still completed the handshake.
+        // Restore the failure count if the peer refused this workload's certificate, because the completed handshake has reset
+        // the count.
         let isRefused: Bool = [.revocation, .untrusted].contains(reason) || link.peer?.head == nil
         if isRefused, let name, let instance = link.session?.certificate.instance {
             callees[name]?.providers[instance]?.failures = link.earlierFailures
@@ -226,17 +228,17 @@ extension SidecarCore {
             refreshListeners(of: name)
             connect(name)
         }
-        // A flow that was only offered goes to another instance, or waits for the next session.
+        // Move each flow that has sent no data yet to another instance, or queue it for the next session.
         for flow in offered { move(flow, reason, notifyPeer: false) }
         if let name = dialled?.name ?? link.peer?.workload { resumeWaiters(name) }
         decideReplicas()
     }
 
-    // MARK: Heads and leases
+    // MARK: Policy heads and session leases
 
     mutating func sendPolicyHeads(on id: LinkID) {
         guard links[id]?.peer != nil, !policyHeads.isEmpty else { return }
-        // Send the heads of all conflicting policies, so that a peer with one learns of the other.
+        // If policies conflict, send the head of each, so that a peer that has only one of them learns about the others.
         for head in policyHeads { effects.append(.send(id, .head(head))) }
         timers.set(.headDue(id), at: now.monotonic + Limits.lease / 3)
     }
@@ -271,7 +273,7 @@ extension SidecarCore {
         case .policy(let message): policyMessage(message, from: .link(id))
         case .instance(let statement): receive(statement, on: id)
         case .bundle(let number): links[id]?.peerBundle = number
-        // The link handles these frames itself, as it does datagrams.
+        // Ignore these frames, because the link layer handles them itself, like datagrams.
         case .port, .socket, .account, .borrows, .finishesStreams: break
         case .calls(let interest): handleCallInterest(interest, nil, by: id)
         case .ask(let interest, let question): handleCallInterest(interest, question, by: id)
@@ -287,7 +289,7 @@ extension SidecarCore {
         }
     }
 
-    // MARK: Verdicts, as callee
+    // MARK: Sending port verdicts to callers
 
     private mutating func handleCallInterest(_ interest: CallInterest, _ question: UInt64?, by id: LinkID) {
         links[id]?.interest = interest
@@ -307,7 +309,7 @@ extension SidecarCore {
         sendVerdicts(on: id)
     }
 
-    /// Sends the peer its verdicts if they have changed or it has a query pending.
+    /// Sends a caller its verdicts (allow, deny or down for each port) if they have changed or the caller has a pending port query.
     mutating func sendVerdicts(on id: LinkID) {
         guard let link = links[id], let peer = link.peer, let interest = link.interest,
             let head = policyHead, !isAwaitingPorts
@@ -355,7 +357,7 @@ extension SidecarCore {
         for id in links.keys.sorted() { sendVerdicts(on: id) }
     }
 
-    // MARK: Verdicts, as caller
+    // MARK: Receiving port verdicts from callees
 
     private mutating func receive(_ verdicts: Verdicts, on id: LinkID) {
         guard let link = links[id], let name = link.peer?.workload, let callee = callees[name],
@@ -366,7 +368,8 @@ extension SidecarCore {
         if verdicts.question != nil { links[id]?.supportsPortQueries = true }
         receive(verdicts.load, on: id)
         let open = ports(of: name).filter { $0.verdict != .deny }.map(\.port)
-        // If the shell reports refused dials, only ports that were really tried are recorded.
+        // Record denied ports here only if the I/O shell can't report refused connections. If it can, only the ports that the
+        // program actually tried are recorded.
         for port in verdicts.ports
         where port.verdict == .deny && callee.interest.covers(port.port) && !open.contains(port.port)
             && !seesRefusedDials
@@ -382,7 +385,7 @@ extension SidecarCore {
         }
         handlePortQueryReply(verdicts.question, by: id, name)
         reviewInstanceDials()
-        // An instance that allows no port frees a session slot.
+        // Dial further instances, because an instance that allows no port doesn't count toward the session limit.
         if allowsNoPorts(id) { connect(name) }
         resumeWaiters(name)
     }

@@ -26,7 +26,7 @@ extension SidecarCore {
         var isAsked = false
         /// The byte counts of the session's flows at the last check.
         var byteCounts = ByteCounts()
-        /// How often the wait for a reply was extended because of data being sent.
+        /// The number of times that the wait for a reply was extended because flow data was being transferred.
         var delays = 0
         /// Whether the probe has timed out.
         var isUnresponsive = false
@@ -46,7 +46,7 @@ extension SidecarCore {
         var theirs: Set<IPAddress> = []
     }
 
-    /// Whether the session has been silent for so long that a new flow should only be offered.
+    /// Returns whether the session has been silent for so long that a new flow must hold back its data until the peer accepts the flow.
     func isIdle(_ id: LinkID) -> Bool {
         guard let liveness = links[id]?.liveness else { return false }
         return liveness.isUnresponsive
@@ -81,13 +81,13 @@ extension SidecarCore {
     mutating func livenessProbeDue(_ id: LinkID) {
         guard !isStopping, let link = links[id], let since = link.liveness.awaitedSince else { return }
         guard link.liveness.isAsked else {
-            // The timer may be an earlier flow's.
+            // The timer may have been set for an earlier flow, so check the deadline again before probing.
             let due = since + Limits.livenessProbeDelay
             return now.monotonic < due ? timers.set(.livenessProbe(id), at: due) : sendLivenessProbe(of: id)
         }
-        // The reply may be queued behind flow data. Sent data may only be filling kernel buffers, so it
-        // extends the wait a limited number of times. An earlier release gets longer, because it would close
-        // this session when a new one arrives.
+        // Extend the wait while data is moving, because the reply may be queued behind it. Sent data extends the wait only a
+        // limited number of times, because it may just be filling kernel buffers. A peer of an earlier release gets more
+        // extensions, because it would close this session when a new one arrives.
         let before = link.liveness.byteCounts
         let after = byteCounts(on: link)
         let isFull = after.sent &- before.sent >= Limits.saturatedPathBytes
@@ -136,11 +136,11 @@ extension SidecarCore {
             if flow.isOffered {
                 move(id, .unreachable, notifyPeer: true)
             } else if flow.port.protocol == .udp {
-                // The next datagram makes a new association.
+                // Close UDP flows. The next datagram creates a new association.
                 cut(id, .sessionLost, notifyPeer: true)
             }
         }
-        // A peer that was only paused answers on both sessions now, in either order.
+        // Allow a grace period, because a peer that was only paused now replies on both sessions, in either order.
         timers.set(.livenessProbe(old), at: now.monotonic + Limits.livenessProbeDelay)
         closeIfPathIsGone(old)
     }
@@ -174,7 +174,7 @@ extension SidecarCore {
 
     /// Probes the sessions with an instance whose announced addresses have changed.
     mutating func instanceMoved(_ instance: InstanceID, _ name: WorkloadName) {
-        // A pending dial to the old address would block the new dial.
+        // Cancel any pending dial to the old address, because it would block the new dial.
         if let dial = callees[name]?.providers[instance]?.link {
             callees[name]?.providers[instance]?.link = nil
             links[dial] = nil

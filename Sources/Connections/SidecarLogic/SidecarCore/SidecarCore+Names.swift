@@ -48,7 +48,8 @@ extension SidecarCore {
             return .nameError
         }
         let tag: InstanceTag? = addresses?.instance(at: asked)
-        // A reverse lookup is usually followed by a check that the name has that same address.
+        // Remember which address form was queried, because programs usually follow a reverse lookup with a forward lookup and
+        // compare the addresses.
         if callers[workload] != nil, let own = tag == nil ? asked : addresses?.address(of: workload) {
             callers[workload] =
                 tag != nil && VirtualAddresses.isLocalHalf(asked) ? VirtualAddresses.localHalf(of: own) : own
@@ -149,7 +150,7 @@ extension SidecarCore {
         guard callee.queries.count < Limits.heldQueriesMaximum else {
             return effects.append(.answer(query, .serverFailure))
         }
-        // A resolver with a short timeout retries, so the hold time counts from its first query.
+        // Measure the hold time from the first query, because a resolver with a short timeout sends retries.
         let isFresh = callee.askedAt.map { now.monotonic - $0 >= Limits.queryPause } ?? true
         let since = isFresh ? now.monotonic : callee.askedAt ?? now.monotonic
         callees[name]?.askedAt = since
@@ -210,7 +211,7 @@ extension SidecarCore {
         }
     }
 
-    /// Answers a held query after its timeout, even if the address has no listener.
+    /// Answers a delayed DNS query when its timeout expires, even if the address has no listener yet.
     mutating func queryTimedOut(_ query: QueryID) {
         guard let held = queries.removeValue(forKey: query) else { return }
         callees[held.name]?.queries.removeAll { $0 == query }
@@ -242,7 +243,7 @@ extension SidecarCore {
         }
     }
 
-    /// Whether this is the address of a workload that `calls` names.
+    /// Returns whether `address` belongs to a workload listed in `calls`.
     package func isCallee(at address: IPAddress) -> Bool {
         addresses?.v4(of: address).flatMap { addresses?.workload(at: $0) }.flatMap { callees[$0] } != nil
     }
@@ -309,7 +310,7 @@ extension SidecarCore {
         if let addresses { effects.append(.persistAddresses(addresses.encoded())) }
     }
 
-    /// `calls`, grouped by callee. An entry without a port subsumes those with one.
+    /// The ports that this workload may call on each callee, derived from `calls`. An entry without a port means all ports.
     var interests: [WorkloadName: CallInterest] {
         var interests: [WorkloadName: CallInterest] = [:]
         let callsOwn: Bool = configuration.callsOwnInstances || statement != nil

@@ -1,5 +1,5 @@
-// The workload's ICMP echo requests. The kernel or the user-space stack replies for every mesh address, so a
-// request passes only if the callee is running and accepts this workload.
+// Filtering of the workload's ICMP echo requests. The kernel or the user-space stack would reply for every mesh address, so a
+// request is let through only if the callee is running and accepts this workload.
 
 import Identity
 import Primitives

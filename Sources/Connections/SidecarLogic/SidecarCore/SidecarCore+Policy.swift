@@ -29,10 +29,10 @@ extension SidecarCore {
         case link(LinkID)
     }
 
-    /// The policy heads reported to peers.
+    /// The heads (version identifiers) of the policies in force, as reported to peers.
     var policyHeads: [PolicyHead] { authorizer.heads }
 
-    /// The head for records and verdicts.
+    /// The policy head (version identifier) that is written into flow records and verdicts.
     var policyHead: PolicyHead? { authorizer.heads.first }
 
     // MARK: Inputs
@@ -65,8 +65,8 @@ extension SidecarCore {
         apply(exchange?.judgeEarlyBeacon(at: now) ?? [])
     }
 
-    /// Compiles a policy, reusing an existing index. A policy whose key is revoked keeps its head but denies
-    /// nothing.
+    /// Compiles a policy, reusing an existing index if possible. A policy whose signing key is revoked is compiled as an empty
+    /// policy with the same head, so it denies nothing.
     private func compiled(_ policy: SignedPolicy) -> CompiledPolicy {
         guard exchange?.store.policies.standing.contains(where: { $0.head == policy.head }) != false else {
             let ended = policy.document
@@ -92,7 +92,7 @@ extension SidecarCore {
 
     mutating func policyAnswerDue() { apply(exchange?.deadline(at: now.monotonic) ?? []) }
 
-    // MARK: The policy floor
+    // MARK: Minimum policy required by the certificate
 
     /// Adopts the minimum policy that the certificate requires.
     mutating func adoptFloor(of credential: Credential, isFirst: Bool) {
@@ -116,7 +116,7 @@ extension SidecarCore {
         if exchange?.store.wants(head) == true, isNodeConnected { policyOffered(head, by: .node) }
     }
 
-    /// Enforces a renewed certificate's policy floor once the grace period is over.
+    /// Enforces the minimum policy that a renewed certificate requires, after the grace period for fetching it has expired.
     mutating func policyFloorDue() {
         guard let credential else { return }
         if exchange?.isReading == true, !isPolicyDeadlineExtended {
@@ -145,7 +145,7 @@ extension SidecarCore {
                 domain: credential.bundle.id))
     }
 
-    // MARK: Results of the exchange
+    // MARK: Policy exchange events
 
     private mutating func apply(_ events: [PolicyExchange<PolicyPeer>.Event]) {
         for event in events {
@@ -187,7 +187,8 @@ extension SidecarCore {
 
     private mutating func adopt(_ policy: SignedPolicy) {
         let asksAgain = authorizer.policy?.asksForBeacons != true && !policy.document.freshnessKeys.isEmpty
-        // Open flows never needed a beacon, so they get a grace period. At startup there are no such flows.
+        // When a new policy starts to require freshness beacons, grant a grace period, because open flows didn't need a beacon
+        // before. At startup there are no such flows.
         if asksAgain, let floor = authorizer.standing?.head, policy.head.epoch > floor.epoch {
             exchange?.beginFreshness(at: now.monotonic)
         }
@@ -259,9 +260,10 @@ extension SidecarCore {
         if isOwn { register() }
     }
 
-    // MARK: Agreement
+    // MARK: Policy agreement with peers
 
-    /// Renews the leases of peers that reported our new head before we had it, from the time of their report.
+    /// Renews the leases of peers that had already reported the policy that this sidecar has just adopted. Each lease runs from
+    /// the time of the peer's report.
     private mutating func recheckPolicyAgreement() {
         for (id, link) in links {
             guard let peer = link.peer, let head = peer.head else { continue }
@@ -269,7 +271,8 @@ extension SidecarCore {
         }
     }
 
-    /// Renews the lease if the head matches ours. Permits require both ends to enforce the same policy.
+    /// Renews the session's lease if the peer's policy head matches a local one. Flows are authorized only while both ends
+    /// enforce the same policy.
     mutating func agree(on head: PolicyHead, statedAt: MonotonicTime, on id: LinkID) {
         guard let peer = links[id]?.peer, policyHeads.contains(head) else { return }
         links[id]?.peer?.hasAgreed = true
@@ -278,7 +281,7 @@ extension SidecarCore {
         timers.set(.lease(id), at: end)
     }
 
-    // MARK: Time
+    // MARK: Time-dependent policy changes
 
     mutating func armPolicyChange() {
         if let next = authorizer.policy?.nextChange(after: now) {
@@ -309,8 +312,8 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// How long a renewed certificate's newer policy may take to arrive before everything is closed.
+    /// How long to wait for the newer policy that a renewed certificate requires, before all connections are blocked.
     package static let policyArrivalDuration = MonotonicTime.Duration.seconds(2)
-    /// A single extension of that time, if the policy has arrived and is being parsed.
+    /// A one-time extension of `policyArrivalDuration`, granted if the policy has arrived and is still being parsed.
     package static let policyReadingDuration = MonotonicTime.Duration.seconds(5)
 }

@@ -51,7 +51,8 @@ extension SidecarCore {
         }
     }
 
-    /// Returns the record for a report, or nil before the first certificate, when no client is admitted.
+    /// Returns the flow record for a port proxy report. Returns nil before the first certificate arrives, when no client is
+    /// admitted anyway.
     package func record(of report: PortProxyReport, at now: Now) -> FlowRecord? {
         guard let credential else { return nil }
         let own = credential.certificate

@@ -16,7 +16,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// The connections and datagrams that the shell holds for one callee.
+    /// The connection attempts and datagrams to one callee that are paused until a port query finishes.
     struct HeldDials {
         struct Dial {
             var id: HeldDialID
@@ -73,16 +73,16 @@ extension SidecarCore {
         ask(id, callee.interest, callee.held.question)
     }
 
-    /// Sends a port query. Release 0.1.0, which never reports its bundle, would close the session on a
-    /// numbered query, so it gets plain CALLS.
+    /// Asks a callee instance for its current ports. A peer of release 0.1.0, recognized by its never reporting a trust bundle,
+    /// gets a plain CALLS frame, because it would close the session on a numbered query.
     ///
-    /// - Parameter question: the query's number, or 0 if any reply will do.
+    /// - Parameter question: the query's number, or 0 if any reply is sufficient.
     mutating func ask(_ id: LinkID, _ interest: CallInterest, _ question: UInt64) {
         let isEarly = links[id]?.peerBundle == nil
         effects.append(.send(id, isEarly ? .calls(interest) : .ask(interest, question)))
     }
 
-    /// Advances the query in flight. The listeners must already match the new verdicts.
+    /// Handles an instance's reply to the pending port query. The listeners must already have been updated for the new verdicts.
     mutating func handlePortQueryReply(_ question: UInt64?, by id: LinkID, _ name: WorkloadName) {
         guard let callee = callees[name], !callee.held.asked.isEmpty else { return }
         releaseDialsWithListener(name)
@@ -141,10 +141,12 @@ extension CallInterest {
 }
 
 extension Limits {
-    /// The maximum number of held dials per callee.
+    /// The maximum number of paused connection attempts per callee.
     package static let heldDialsMaximum = 1_024
-    /// How long dials are held for a silent callee: as long as a program may take to open its first port.
+    /// How long connection attempts stay paused if the callee doesn't answer a port query. Equals the time that a program may
+    /// take to open its first port.
     static let portQueryTimeout = startTimeout
-    /// How long to wait for the second reply from an earlier release.
+    /// How long to wait for the second reply to a port query from a peer of an earlier release, which replies before and after
+    /// its port scan.
     static let secondAnswerDuration = MonotonicTime.Duration.milliseconds(20)
 }

@@ -11,7 +11,7 @@ extension WorkloadConfiguration {
         serves.contains(.any) || network.lastPorts.keys.contains { $0.protocol == .udp }
     }
 
-    /// The ports that are served, among those on which the program listens.
+    /// Returns the ports that the workload serves, given the program's listening sockets.
     func served(of listeners: [ProgramListener]) -> [ServicePort] {
         guard !serves.isEmpty else {
             return Set(listeners.filter { !$0.isLocal && $0.port.protocol == .tcp }.map(\.port)).sorted()
@@ -52,12 +52,13 @@ extension SidecarCore {
 
     /// Updates the served ports from a scan of the program's sockets.
     mutating func updateListeningPorts(on listeners: [ProgramListener]) {
-        // A program that is being replaced closes its ports, but callers must keep waiting for them.
+        // Ignore scans while the program is being replaced, because it closes its ports but callers must keep waiting for them.
         guard configuration.servesWhatListens, !isStopping, !isLeaving else { return }
         let since = portsAwaitedSince ?? now.monotonic
         portsAwaitedSince = since
         let open = configuration.served(of: withoutClients(listeners))
-        // A program may close its listener and keep using the connections that it has accepted.
+        // Keep serving closed ports that still have inbound flows, because a program may close its listener and keep using the
+        // accepted connections.
         let left = authorizer.found.filter { port in
             !open.contains(port) && flows.values.contains { $0.direction == .inbound && $0.port == port }
         }
@@ -73,13 +74,14 @@ extension SidecarCore {
         downPorts.formUnion(published.subtracting(found))
         downPorts.subtract(listeners.map(\.port))
         downPorts.formUnion(left)
-        // Callers wait for the first port until the start timeout.
+        // Don't send unchanged verdicts while waiting for the program's first port, so that callers keep waiting until the start
+        // timeout.
         if isChanged || !isAwaitingPorts { sendAllVerdicts() }
         schedulePortScan()
     }
 
-    /// Filters out short-lived UDP sockets, such as those of DNS lookups. A possible client socket counts
-    /// once it has stayed open, or when a caller sends a port query because its datagram found no listener.
+    /// Filters out short-lived UDP sockets, such as those of DNS lookups. A possible client socket is included once it has stayed
+    /// open long enough, or when a caller sends a port query because its datagram found no listener.
     private mutating func withoutClients(_ listeners: [ProgramListener]) -> [ProgramListener] {
         let doubtful = listeners.filter { $0.mayBeClient && !configuration.isInRange($0.port) }
         clientPortsSince = Dictionary(doubtful.map { ($0.port, clientPortsSince[$0.port] ?? now.monotonic) })
@@ -134,6 +136,6 @@ extension Limits {
     /// The scan intervals while a caller waits for a port, and otherwise.
     static let fastPortScanInterval = MonotonicTime.Duration.milliseconds(50)
     static let portScanInterval = MonotonicTime.Duration.seconds(1)
-    /// The time in which most programs open all of their ports.
+    /// The startup period during which ports are scanned frequently. Most programs open all of their ports within it.
     static let portStartupDuration = MonotonicTime.Duration.seconds(10)
 }

@@ -23,14 +23,15 @@ extension SidecarCore {
         var all: [Endpoint] = []
         /// The endpoints that belong to relays.
         var relays: Set<Endpoint> = []
-        /// Where a peer may call back.
+        /// The endpoints to which a peer may connect when this sidecar asks it to call back.
         var callable: [Endpoint] = []
         var zone: Zone?
     }
 
-    // MARK: As caller
+    // MARK: Requesting callbacks
 
-    /// Whether the instance can be asked to call back. Instances on this host never need to.
+    /// Returns whether the instance can be asked to connect back to this sidecar. Instances on this host are never asked, because
+    /// they are directly reachable.
     func canRequestCallback(_ provider: Provider) -> Bool {
         isNodeConnected && (endpoints.relays.isEmpty || detours.isOpen) && !endpoints.callable.isEmpty
             && provider.certificate.issuerKeyID != credential?.certificate.issuerKeyID
@@ -69,10 +70,9 @@ extension SidecarCore {
                     versions: announcement.versions)))
     }
 
-    /// Builds the request for `askForCall`, or returns nil if it is no longer needed.
+    /// Builds the callback request for the `askForCall` effect, or returns nil if the request is no longer needed.
     ///
-    /// - Parameters:
-    ///   - number: random and unique to this request, like the ephemeral key.
+    /// - Parameter number: a random value that is unique to this request, as is the ephemeral key.
     package func callRoute(
         for id: LinkID, _ number: CallNumber, ephemeral: X25519KeyPair, at now: Now
     ) -> CallRoute? {
@@ -171,7 +171,7 @@ extension SidecarCore {
         timers.remove(.retirement(old))
     }
 
-    // MARK: As callee
+    // MARK: Answering callback requests
 
     /// Validates a callback request and connects to the caller.
     ///

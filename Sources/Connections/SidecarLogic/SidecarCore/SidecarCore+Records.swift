@@ -6,12 +6,14 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
+    /// Emits a flow record of `event` for the flow `id`.
+    ///
     /// - Parameter isCounted: whether to include byte counts, which may require a system call.
     mutating func record(
         _ event: FlowRecord.Event, flow id: FlowHandle, reason: CloseReason?, isCounted: Bool = true
     ) {
         guard let flow = flows[id] else { return }
-        // A flow that never reached an instance has no rule.
+        // A flow that never reached an instance matched no rule, so record why the callee was unreachable instead.
         let rule = event == .refused && flow.rule.isEmpty ? unreachableReason(of: flow.workload) : flow.rule
         record(
             event, direction: flow.direction, port: flow.port.recorded, workload: flow.workload,
@@ -21,7 +23,7 @@ extension SidecarCore {
             since: flow.since)
     }
 
-    /// Whether no flow may open, since its records might be lost.
+    /// Whether new flows must be refused, because the config requires flow records and the record queue is full.
     var isUnrecordable: Bool { isRecordingPressed && configuration.records == .required }
 
     mutating func setRecordQueueFull(_ isPressed: Bool) {

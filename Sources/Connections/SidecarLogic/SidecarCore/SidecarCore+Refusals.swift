@@ -15,7 +15,7 @@ extension SidecarCore {
             isSecondHalf: question.kind == .aaaa)
     }
 
-    /// Records a name that only `public` permits, but that resolves to the private `address`.
+    /// Records the refusal of a name that only the `public` egress rule permits, but that resolves to the private `address`.
     mutating func recordRefusal(_ host: String, leadingTo address: IPAddress?) {
         guard let address else { return }
         recordAttempt(
@@ -48,7 +48,7 @@ extension SidecarCore {
 
     /// Records a multicast or broadcast datagram. The sender gets no error, so it is also logged once.
     private mutating func recordRefusal(multicast dial: RefusedDial) {
-        // Programs repeat discovery messages over IPv6, so those count as the same group.
+        // Match IPv6 datagrams to a discovery group by port alone, because programs repeat their IPv4 discovery messages over IPv6.
         let group = DiscoveryGroup.allCases.first {
             dial.destination.address.isV6
                 ? $0.endpoint.port == dial.destination.port : $0.endpoint == dial.destination
@@ -67,7 +67,7 @@ extension SidecarCore {
         }
     }
 
-    /// Why there is no listener for a port of `name`.
+    /// Returns the explanation of why a port of the workload `name` has no listener.
     private func refusalReason(_ name: WorkloadName, _ port: ServicePort) -> String {
         let named = authorizer.mayName(name, port: port.port)
         guard named.isAllowed, callees[name] != nil else { return named.rule }
@@ -81,7 +81,7 @@ extension SidecarCore {
         }
     }
 
-    /// Why there is no session with a callee.
+    /// Returns the explanation of why there is no session with a callee.
     func unreachableReason(of name: WorkloadName) -> String {
         callees[name]?.providers.isEmpty == false ? Remedy.notReached : Remedy.notRunning
     }
@@ -112,7 +112,7 @@ extension SidecarCore {
         if let new = refusals.add(record, isSecondHalf: isSecondHalf) { effects.append(.record(new)) }
     }
 
-    /// At shutdown: records the count of each repeated refusal.
+    /// Emits a record with the count of each repeated refusal. Called at shutdown.
     mutating func recordRepetitions() {
         for record in refusals.takeRepetitions() { effects.append(.record(record)) }
     }

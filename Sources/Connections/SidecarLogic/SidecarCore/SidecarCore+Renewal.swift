@@ -38,7 +38,7 @@ extension SidecarCore {
         return now.monotonic + (left > SidecarCore.exactDuration ? left / 16 * 15 : left)
     }
 
-    /// A clock that is slewed gains or loses less than 0.1 ms in this time.
+    /// The remaining time below which an expiry timer is set exactly. A slewed clock drifts by less than 0.1 ms in this time.
     private static let exactDuration = MonotonicTime.Duration.milliseconds(100)
 
     // MARK: Renewal
@@ -100,7 +100,8 @@ extension SidecarCore {
         }
     }
 
-    /// The change in clock offset that counts as a step. Slewing between two inputs stays below it.
+    /// The change in the offset between the wall and monotonic clocks that is treated as a clock jump. Slewing between two inputs
+    /// stays below it.
     static let stepMilliseconds: Int64 = 1000
 
     /// Resets wall-clock deadlines and reauthorizes all flows after a clock step.
@@ -126,7 +127,8 @@ extension SidecarCore {
         for id in links.keys.sorted() { sendBundleNumber(on: id) }
     }
 
-    /// Sends our bundle's number, so that a dry run of a root rotation on the peer's host sees our progress.
+    /// Sends the peer the sequence number of our trust bundle, so that a dry run of a root rotation on the peer's host can see
+    /// which bundle we use.
     mutating func sendBundleNumber(on id: LinkID) {
         guard links[id]?.peer != nil, let number = credential?.bundle.sequence else { return }
         effects.append(.send(id, .bundle(number)))

@@ -25,11 +25,11 @@ extension SidecarCore {
     /// Another replica that has announced itself.
     struct Replica {
         var provider: Provider
-        /// The session that we dial or have dialled.
+        /// The link that this sidecar is dialling or has dialled to the replica.
         var link: LinkID?
         /// The number of failed dials and lost sessions since the replica was last reachable.
         var failures: UInt64 = 0
-        /// The number of dials in parallel to the session since the replica's last message.
+        /// The number of extra dials started alongside the existing session since the replica's last message.
         var parallelDials: UInt64 = 0
         var unreachableSince: MonotonicTime?
         /// Whether the dial is queued because of the session limit.
@@ -114,7 +114,7 @@ extension SidecarCore {
         dial(replica: id)
     }
 
-    /// Free slots for further sessions, or dials.
+    /// The number of further replicas that may be dialled before the session limit is reached.
     private var freeReplicaSlots: Int {
         let dialled = replicas.count { $0.value.link != nil && reachedReplicas[$0.key] == nil }
         return max(0, replicaPeersMaximum - reachedReplicas.count - dialled)
@@ -142,7 +142,8 @@ extension SidecarCore {
         let unreachableSince = replica.unreachableSince ?? now.monotonic
         replica.unreachableSince = unreachableSince
         replicas[peer] = replica
-        // A replica that returns soon is found at once; after a long absence, within a fraction of that time.
+        // Scale the redial delay with the outage, so that a replica is found quickly after a short outage, and within a fraction
+        // of a long one.
         let timeout = min((now.monotonic - unreachableSince) / 16, Limits.replicaRedialDelayMaximum)
         let delay = min(
             Limits.redialDelayFirst * (1 << min(replica.failures, 10)),
@@ -157,7 +158,7 @@ extension SidecarCore {
         return nil
     }
 
-    // MARK: Permits
+    // MARK: Authorization of replication
 
     /// Returns the replica at the other end of a session, or nil if the peer isn't in our replica group.
     func replica(at id: LinkID) -> InstanceID? {
@@ -241,6 +242,8 @@ extension SidecarCore {
         connectWaitingReplicas()
     }
 
+    /// Sets the limits on replicas.
+    ///
     /// - Parameters:
     ///   - peers: the maximum number of connected replicas.
     ///   - known: the maximum number of stored announcements.
@@ -276,7 +279,7 @@ extension SidecarCore {
             return close(id, .protocolError)
         }
         recordReply(of: peer, on: id)
-        // A message that arrives before the state knows its sender will be sent again.
+        // Drop a message that arrives before the state store has been notified of its sender. The sender will send the data again.
         guard reachedReplicas[peer] != nil,
             links[id]?.replicaPermit?.admitReceived(message.count) == true
         else { return }
@@ -301,8 +304,8 @@ extension Limits {
     package static let knownReplicasMaximum = 4 * registeredHostsMaximum
     /// How long the instance with the higher id waits for the other one to dial.
     package static let replicaDialTimeout = MonotonicTime.Duration.seconds(1)
-    /// Replicas recover from a partition only when redialled, so the delay starts short and grows with the
-    /// outage.
+    /// The initial cap on the delay between redials of a replica. Replicas recover from a partition only when redialled, so the
+    /// cap starts short and grows with the outage.
     package static let replicaRedialDelay = MonotonicTime.Duration.milliseconds(250)
     package static let replicaRedialDelayMaximum = MonotonicTime.Duration.seconds(5)
 }

@@ -5,7 +5,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// The facts about a connection that decide which requests it may carry.
+/// The properties of a connection that determine which HTTP requests it may carry.
 package struct RequestSubject: Hashable {
     package let peer: PolicySubject
     package let isMarkedOutside: Bool
@@ -20,12 +20,12 @@ package struct RequestSubject: Hashable {
 }
 
 extension SidecarCore {
-    /// The caller of an inbound flow, and the served port that it has dialled.
+    /// Returns the caller of an inbound flow, the served port that it connected to, and its source endpoint.
     package func origin(of id: FlowHandle) -> (subject: RequestSubject, source: Endpoint)? {
         guard let flow = flows[id], let link = flow.link, var peer = links[link]?.peer?.subject else {
             return nil
         }
-        // No rule matches these, so all instances of one version share a grant.
+        // Clear the per-instance fields, which no rule matches on, so that all instances of one version share a grant.
         (peer.instance, peer.serial, peer.guestTokenID, peer.issuerKeyID) = (nil, nil, nil, [])
         return (
             RequestSubject(peer: peer, isMarkedOutside: flow.isMarkedOutside, port: flow.port), flow.source
@@ -37,7 +37,7 @@ extension SidecarCore {
             for: subject.peer, isMarkedOutside: subject.isMarkedOutside, port: subject.port, at: now)
     }
 
-    /// Records a request that has waited too long at its caller, and so never reached the callee's sidecar.
+    /// Records an HTTP request that timed out in the caller's queue and never reached the callee's sidecar.
     mutating func recordExpiry(of request: String, _ reason: String, on connection: FlowHandle) {
         guard let credential, let flow = balancing.connections[connection] else { return }
         let own = credential.certificate
@@ -56,7 +56,9 @@ extension SidecarCore {
         effects.append(.record(record))
     }
 
-    /// - Parameter id: the request's flow, which may have ended; nil for a client of the workload's own published port.
+    /// Records an HTTP request that was refused, or that would have been refused outside audit mode.
+    ///
+    /// - Parameter id: the request's flow, which may have closed, or nil for a client of the workload's own published port.
     mutating func recordRefusal(_ refused: RefusedRequest, on id: FlowHandle?) {
         guard let credential else { return }
         let own = credential.certificate

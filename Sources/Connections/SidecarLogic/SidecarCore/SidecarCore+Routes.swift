@@ -12,9 +12,10 @@ import Workloads
 extension SidecarCore {
     /// The load-balancing state for a callee.
     struct CalleeRoutes {
-        /// Keyed by instance and port, for instances that are announced or connected.
+        /// The statistics of each announced or connected instance, per port.
         var statistics: [InstancePort: InstanceStatistics] = [:]
-        /// Created for the first flow that is subject to a traffic split.
+        /// The sequence that distributes flows over the shares of a traffic split. Created for the first flow that is subject to
+        /// a split.
         var spread: FlowSpread?
         var subsets: [Subset: SubsetRoute] = [:]
     }
@@ -26,29 +27,31 @@ extension SidecarCore {
 
     struct LinkRoute {
         var version: VersionPrefix?
-        /// Nil if the instance has no address of its own.
+        /// The peer's description of its instance, or nil if the instance has no address of its own.
         var statement: InstanceStatement?
         /// The zone announced when the session was established.
         var zone: Zone?
-        /// The number that this sidecar has assigned to the caller.
+        /// The sequence number that this sidecar has assigned to the calling peer, and reports to it with its load.
         var number: UInt32?
         /// The load that the instance last reported; `others` excludes this sidecar's flows.
         var reportedLoad: (load: InstanceLoad, others: Int, at: MonotonicTime)?
     }
 
     struct FlowRoute {
-        /// Set if the flow is restricted to a subset of the instances.
+        /// The subset of the callee's instances to which the flow is restricted, or nil for all instances.
         var subset: Subset?
-        /// For an upstream flow: its balanced connection, and the instance that the HTTP process has chosen.
+        /// The balanced connection that this upstream flow serves, and the instance that the HTTP process has chosen. Nil for
+        /// other flows.
         var connection: FlowHandle?
         var preferred: LinkID?
-        /// The point that selects the flow's share; it stays the same if the flow moves.
+        /// The value that selects the flow's version in a traffic split. The value is reused if the flow is retried on another
+        /// instance.
         var point: UInt64?
         /// The instance that the flow was sent or offered to.
         var target: InstancePort?
         var acceptedAt: MonotonicTime?
         var isMeasured = false
-        /// The callee's side reset the flow.
+        /// Whether the callee's side reset the flow.
         var isReset = false
     }
 
@@ -92,7 +95,8 @@ extension SidecarCore {
             } ?? 0)
     }
 
-    /// Counts a trial flow as a success if it has had a response, even though it is still open.
+    /// Returns the statistics with an excluded instance's trial flow counted as a success if the flow has received a response,
+    /// even though it is still open.
     private func reviewed(_ experience: InstanceStatistics) -> InstanceStatistics {
         guard let trial = experience.pause?.trial, flows[trial]?.permit?.bytesReceived ?? 0 > 0 else {
             return experience
@@ -108,7 +112,8 @@ extension SidecarCore {
         return spread.next()
     }
 
-    /// If several instances have numbered this caller, all callers use the same instance's number.
+    /// Creates the traffic split sequence from the number that a callee instance assigned to this caller, or from a random start.
+    /// The instance with the lowest ID is used, so that all callers use the same numbering.
     private mutating func newSpread(of name: WorkloadName) -> FlowSpread {
         let numbers = (callees[name]?.sessions ?? []).compactMap { id -> (InstanceID, UInt32)? in
             guard let link = links[id], let reportedLoad = link.route.reportedLoad,
@@ -137,8 +142,8 @@ extension SidecarCore {
         return provider.map(\.announcement.zone) ?? link.route.zone
     }
 
-    /// The dial order: nearest first, then shuffled per caller, because the first instance to respond gets a
-    /// short-lived caller's only flow.
+    /// Returns the sort key for dialling an instance: nearest first, then shuffled per caller, because the first instance to
+    /// respond gets a short-lived caller's only flow.
     func dialPriority(of instance: InstanceID, _ name: WorkloadName) -> UInt64 {
         let provider = callees[name]?.providers[instance]
         let locality = locality(

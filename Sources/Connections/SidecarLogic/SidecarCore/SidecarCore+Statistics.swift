@@ -25,7 +25,7 @@ extension SidecarCore {
             ($0.route.target, $0.route.acceptedAt) = (target, nil)
             ($0.route.isMeasured, $0.route.isReset) = (false, false)
         }
-        // An upstream's requests are counted in its place.
+        // An HTTP upstream flow isn't counted itself, because its requests are counted instead.
         updateStatistics(of: target, flow.workload) {
             $0.begin(id, isCounted: flow.route.connection == nil, at: $1)
         }
@@ -108,7 +108,7 @@ extension SidecarCore {
 
     // MARK: Load
 
-    /// Assigns a caller its number on its first message.
+    /// Assigns a sequence number to a calling peer when its first message arrives.
     mutating func assignCallerNumber(_ id: LinkID) {
         guard links[id]?.route.number == nil else { return }
         links[id]?.route.number = callerCount

@@ -25,12 +25,12 @@ extension SidecarCore {
     }
 
     struct SubsetRoute {
-        /// Nil for `.ownHost`, whose flows arrive through a published port.
+        /// The subset's virtual address. Nil for `.ownHost`, whose flows arrive through a published port.
         var address: UInt32?
         /// Whether the program has resolved or dialled the subset.
         var isWanted: Bool
         var listeners: Set<ServicePort> = []
-        /// See `Callee.awaited`.
+        /// The ports on which flows wait for the replacement of an instance in this subset. See `Callee.awaited`.
         var awaited: Set<ServicePort> = []
     }
 
@@ -78,7 +78,7 @@ extension SidecarCore {
             || callee.providers.values.contains { has(subset, $0) }
     }
 
-    /// Returns the instances to dial beyond the session limit, so that each wanted subset has a session.
+    /// Returns the instances to dial beyond the session limit, so that each subset in use has a session.
     func requiredForSubsets(
         _ others: ArraySlice<InstanceID>, of name: WorkloadName, besides dialled: [InstanceID]
     )
@@ -136,7 +136,7 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// The most listeners opened for a subset before its first use. Programs may learn instance addresses
-    /// from peers instead of DNS.
+    /// The maximum number of listeners opened for a subset before its first use. They are opened early because programs may learn
+    /// instance addresses from peers instead of DNS.
     static let eagerListenersMaximum = 16
 }

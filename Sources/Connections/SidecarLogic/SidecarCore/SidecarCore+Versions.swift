@@ -20,7 +20,7 @@ extension SidecarCore {
         }
     }
 
-    /// The versions that the policy gives a share of the flows.
+    /// Returns the callee's versions that have a nonzero weight in the policy's traffic split.
     func sharedVersions(of name: WorkloadName) -> [VersionPrefix] {
         splits[name].map { shares in zip(shares.versions, shares.weights).filter { $0.1 > 0 }.map(\.0) } ?? []
     }

@@ -40,14 +40,14 @@ package struct SidecarCore {
     /// Identifies this instance to peers if it has its own address. Set before the first certificate arrives.
     package var statement: InstanceStatement?
     var ownInstanceAddress: UInt32?
-    /// Dials that wait for a session with the instance at their address.
+    /// The paused connection attempts that wait for a session with an instance, and the virtual address of each target.
     var instanceDials: [HeldDialID: UInt32] = [:]
     var addresses: VirtualAddresses?
-    /// The previous incarnation's address table, adopted once the trust domain is known.
+    /// The virtual address table saved by the previous sidecar process. It is adopted once the trust domain is known.
     let restoredAddresses: VirtualAddresses?
     var endpoints = OwnEndpoints()
     var detours = Detours()
-    /// Retained because a callback request may have been encrypted to this key.
+    /// The static key used before the last renewal. It is retained because a callback request may have been encrypted to it.
     var previousStaticKey: X25519KeyPair?
     var handledCallbacks = PassedCalls()
     var callbackRateLimit = TokenBucket(
@@ -79,7 +79,7 @@ package struct SidecarCore {
     var downPorts: Set<ServicePort> = []
     /// Ports that the program hasn't opened yet, and when the wait for each started.
     var startingPorts: [ServicePort: MonotonicTime] = [:]
-    /// Workloads that have called this one, and the address in the program's last reverse lookup of each.
+    /// The workloads that have called this one, each with the address that the program used in its last reverse lookup of that caller.
     var callers: [WorkloadName: UInt32] = [:]
     var egress: EgressPolicy
     var egressNames = EgressNames()
@@ -100,11 +100,11 @@ package struct SidecarCore {
     var isWithheld: Bool
     /// Whether callers have been notified that this instance is being replaced.
     var isLeaving = false
-    /// The program has exited, and its last bytes are being delivered.
+    /// Whether the program has exited and its remaining bytes are being delivered.
     var isDraining = false
-    /// The flows that the current input has cut, if their sockets may still deliver what has arrived.
+    /// The authorization data of the flows that the current input has cut, for those whose sockets may still deliver received bytes.
     var cutSubjects: [FlowHandle: FlowSubject] = [:]
-    /// Nil before the first certificate.
+    /// The state of the policy exchange with peers and the node. Nil until the first certificate arrives.
     var exchange: PolicyExchange<PolicyPeer>?
     /// Whether the policy deadline was extended once, because the policy was still loading.
     var isPolicyDeadlineExtended = false
@@ -114,7 +114,7 @@ package struct SidecarCore {
     var earlyPolicy: [UInt8]?
     /// Whether the shell can't write flow records as fast as they are produced.
     package internal(set) var isRecordingPressed = false
-    /// The workload's refused attempts.
+    /// The workload's refused name lookups and connection attempts.
     package internal(set) var refusals = RefusalTable()
     /// Whether the shell reports connections that found no listener.
     var seesRefusedDials = false
@@ -129,7 +129,7 @@ package struct SidecarCore {
     var openGatewayPorts: Set<ServicePort> = []
     /// The rules that the port proxy enforces.
     package internal(set) var portProxyRules = PortProxyRules()
-    /// The inputs of those rules: the decision epoch, `isUnrecordable`, and the latest beacon's expiry.
+    /// The values from which `portProxyRules` were last computed: the decision epoch, `isUnrecordable`, and the latest beacon's expiry.
     private var portProxyInputs: (DecisionEpoch, Bool, MonotonicTime?)?
 
     /// The time of the input that is being handled.
@@ -183,9 +183,11 @@ package struct SidecarCore {
         }
     }
 
+    /// Creates the core for one sidecar process.
+    ///
     /// - Parameters:
-    ///   - gate: shared only with the permits that this core issues.
-    ///   - addresses: the table persisted by the previous incarnation; ignored if malformed.
+    ///   - gate: the decision gate, which is shared only with the permits that this core issues.
+    ///   - addresses: the address table saved by the previous sidecar process; ignored if malformed.
     package init(
         configuration: WorkloadConfiguration, instance: InstanceID, incarnation: UInt64,
         addresses: [UInt8]?, gate: DecisionGate = DecisionGate(), now: Now
@@ -207,8 +209,8 @@ package struct SidecarCore {
         (ownInstanceAddress ?? addresses?.address(of: configuration.workload)).map { IPAddress(v4: $0) }
     }
 
-    /// Returns the local destination of an inbound flow. Like all per-flow queries it is mutating, because a
-    /// non-mutating call would copy the core.
+    /// Returns the local address and port to which an inbound flow is delivered. Like all per-flow queries, the method is
+    /// mutating because a non-mutating call would copy the whole core.
     package mutating func place(of port: ServicePort) -> (address: IPAddress?, port: UInt16) {
         (ownAddress, authorizer.configuration.programPort(of: port).port)
     }
@@ -350,11 +352,12 @@ extension SidecarCore {
     struct Callee {
         var interest: CallInterest
         var address: UInt32
-        /// Whether to connect. Set permanently on first use, or at startup if `calls` lists no port.
+        /// Whether the sidecar should stay connected to this callee. Set permanently on first use, or at startup if `calls` lists
+        /// no port.
         var isWanted = false
         var topic: TopicID?
         var providers: [InstanceID: Provider] = [:]
-        /// The sessions available to flows, one per instance. The first wins a tie.
+        /// The sessions available to flows, one per instance. The first session is preferred if several are equally good.
         var sessions: [LinkID] = []
         /// Whether initial discovery is over: the instances have sent their verdicts or timed out.
         var isSettled = false
@@ -367,11 +370,11 @@ extension SidecarCore {
         var problem: String?
         var routes = CalleeRoutes()
         var held = HeldDials()
-        /// Ports of a departed instance, on which flows wait for its replacement.
+        /// The ports of an instance that is being replaced. Flows to them wait for the replacement.
         var awaited: Set<ServicePort> = []
     }
 
-    /// A DNS query that waits for its callee's verdicts.
+    /// A DNS query whose answer is delayed until the callee has reported which ports it allows.
     struct HeldQuery {
         enum Subject {
             /// The workload, with the name as the program queried it.
@@ -387,7 +390,7 @@ extension SidecarCore {
         var wantsV6: Bool
     }
 
-    /// An instance that announced itself.
+    /// An instance of another workload or replica, as known from its announcement.
     struct Provider {
         var announcement: Announcement
         var certificate: Certificate
@@ -423,14 +426,14 @@ extension SidecarCore {
         }
 
         var phase: Phase
-        /// Nil while dialling.
+        /// The authenticated peer of the session. Nil while dialling.
         var session: SessionPeer?
         var peer: Authorizer.Peer?
         var establishedAt: MonotonicTime
-        /// The failed dials before this session, which count again if the peer refuses this workload.
+        /// The number of failed dials before this session. The count is restored if the peer refuses this workload.
         var earlierFailures: UInt64 = 0
         var path = LinkPath.direct
-        /// Why the path isn't direct.
+        /// The reason why the session doesn't use the direct path, or nil if it does.
         var obstacle: String?
         /// Whether another session with the same instance has superseded this one; see `retire`.
         var isRetired = false
@@ -443,13 +446,13 @@ extension SidecarCore {
         /// Whether the peer has ever replied to a port query with the query's number.
         var supportsPortQueries = false
         var sentVerdicts: Verdicts?
-        /// The peer's latest verdicts on our calls; nil before the first.
+        /// The peer's latest verdicts (allow, deny or down) for the ports that this workload calls. Nil until the first arrive.
         var verdicts: Verdicts?
         var liveness = Liveness()
         var initialAddresses = InitialAddresses()
         var flows: [StreamID: FlowHandle] = [:]
         var route = LinkRoute()
-        /// Set while the session carries our workload's state between two replicas.
+        /// The authorization to replicate this workload's state store over the session, or nil if the session carries no state.
         var replicaPermit: FlowPermit?
         /// When the wait for a message from the remote replica started.
         var stateAwaited: MonotonicTime?
@@ -462,7 +465,7 @@ extension SidecarCore {
         enum Phase { case waiting, opening, open }
 
         let direction: FlowDirection
-        /// Equal at both ends; nil before the flow has a stream.
+        /// The flow's ID, which is the same at both ends. Nil until the flow has a stream.
         var id: FlowID?
         /// The workload at the other end.
         let workload: WorkloadName
@@ -483,7 +486,7 @@ extension SidecarCore {
         var route = FlowRoute()
         /// The `publish` entry that the client connected through, or nil for the program's own flows.
         var publication: Publication?
-        /// For an inbound flow, whether the caller has marked it as that of an outside client.
+        /// Whether the caller has marked this inbound flow as coming from an outside client.
         var isMarkedOutside: Bool = false
     }
 }

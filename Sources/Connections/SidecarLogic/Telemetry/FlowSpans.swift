@@ -1,8 +1,7 @@
-// Ended flows as spans of OpenTelemetry: an `ExportTraceServiceRequest` of OTLP 1.
+// Encodes finished flows as OpenTelemetry spans, in an `ExportTraceServiceRequest` of OTLP 1.
 //
-// The trace's id is the flow's, which both ends have alike, and each end's span id follows from it. So
-// the two spans of a flow join in the collector, the callee's as a child of the caller's, although the
-// two sidecars never spoke of them.
+// The trace ID is the flow ID, which is the same at both ends, and each end derives its span ID from it. The collector therefore
+// joins a flow's two spans, with the callee's as a child of the caller's, although the sidecars exchange no tracing data.
 
 import Identity
 import Primitives
@@ -23,17 +22,17 @@ package struct SpanSource: Hashable, Sendable {
 }
 
 package enum FlowSpans {
-    /// Whether a record is a span: flows that have ended, or never came about.
+    /// Returns whether a record is exported as a span. Spans describe flows that have closed or were refused.
     package static func isSpan(_ record: FlowRecord) -> Bool {
         switch record.event {
         case .close, .refused: true
-        // A name that was only asked for is no flow.
+        // A denied name lookup, which has port 0, is not a flow.
         case .denied: record.port.port != 0
         case .open, .minute, .repeated: false
         }
     }
 
-    /// The body of `POST /v1/traces` (opentelemetry-proto, `trace_service.proto` and `trace.proto`).
+    /// Returns the body of `POST /v1/traces` (opentelemetry-proto, `trace_service.proto` and `trace.proto`).
     package static func request(_ records: [FlowRecord], from source: SpanSource) -> [UInt8] {
         var request = ProtobufWriter()
         request.field(1) { resourceSpans in
@@ -53,10 +52,10 @@ package enum FlowSpans {
         return request.bytes
     }
 
-    /// 16 bytes; never zeros, which would be no trace.
+    /// Returns the record's 16-byte trace ID. The ID must not be all zeros, which means no trace.
     package static func traceID(of record: FlowRecord, source: SpanSource) -> [UInt8] {
         if let flow = record.flow { return flow.bytes }
-        // Without a session both ends share nothing, so the trace is this end's alone.
+        // Without a session the two ends share no flow ID, so derive a trace ID that only this end uses.
         let told =
             "\(record.time.milliseconds) \(record.direction.rawValue) \(record.port) "
             + "\(record.source.endpoint?.description ?? "") \(record.destination.endpoint?.description ?? "") "
@@ -64,7 +63,7 @@ package enum FlowSpans {
         return BLAKE2b.hash(Array(told.utf8), key: source.instance.bytes, count: 16)
     }
 
-    /// 8 bytes, of one end of the flow.
+    /// Returns the 8-byte span ID for one end of a flow.
     package static func spanID(_ trace: [UInt8], _ direction: FlowDirection) -> [UInt8] {
         Array(BLAKE2b.hash(trace, key: Array(direction.rawValue.utf8), count: 16).prefix(8))
     }
@@ -93,7 +92,7 @@ extension ProtobufWriter {
         field(2, bytes: FlowSpans.spanID(trace, record.direction))
         if !isCaller, record.flow != nil { field(4, bytes: FlowSpans.spanID(trace, .outbound)) }
         field(5, text: "\(record.port) \(record.destination.identity.isEmpty ? "egress" : "flow")")
-        // SPAN_KIND_CLIENT, SPAN_KIND_SERVER.
+        // The span kind: 3 is SPAN_KIND_CLIENT, and 2 is SPAN_KIND_SERVER.
         field(6, varint: isCaller ? 3 : 2)
         let end = UInt64(clamping: record.time.milliseconds)
         let start = end - min(end, record.durationMilliseconds)
@@ -103,7 +102,7 @@ extension ProtobufWriter {
         guard let reason = record.reason, reason != .finished else { return }
         field(15) { status in
             status.field(2, text: reason.name)
-            // STATUS_CODE_ERROR; how a workload ended its own flow is no error of the mesh.
+            // Set STATUS_CODE_ERROR, except if the workload reset its own flow or left it idle, which isn't a mesh error.
             if reason != .workloadReset, reason != .idle { status.field(3, varint: 2) }
         }
     }

@@ -1,11 +1,11 @@
-// A collector's response to a request that it took in part: an `ExportTraceServiceResponse` of OTLP 1.
+// Parses a collector's response to a partly accepted request: an `ExportTraceServiceResponse` of OTLP 1.
 
-/// Spans that weren't taken, and why.
+/// The number of spans that the collector rejected, and its explanation.
 package struct PartialSuccess: Hashable, Sendable {
     package private(set) var rejected: UInt64 = 0
     package private(set) var message = ""
 
-    /// Nil where the answer says nothing of the kind, or isn't Protocol Buffers.
+    /// Parses a response. Returns nil if the response reports no partial success or isn't valid Protocol Buffers.
     package init?(response bytes: [UInt8]) {
         var outer = Fields(bytes[...])
         var inner: ArraySlice<UInt8>?
@@ -20,14 +20,14 @@ package struct PartialSuccess: Hashable, Sendable {
                 message = String(decoding: content, as: UTF8.self)
             }
         }
-        // An empty message means full success.
+        // No rejected spans and an empty message mean that the request fully succeeded.
         guard fields.isWhole, rejected > 0 || !message.isEmpty else { return nil }
-        // A negative number means nothing.
+        // The count is a signed 64-bit field. Ignore a negative value, which is meaningless.
         if rejected > UInt64(Int64.max) { rejected = 0 }
     }
 }
 
-/// The fields of one message, one after the other.
+/// Reads the fields of one Protocol Buffers message in order.
 private struct Fields {
     struct Field {
         var number: UInt64
@@ -40,7 +40,7 @@ private struct Fields {
 
     init(_ bytes: ArraySlice<UInt8>) { rest = bytes }
 
-    /// Whether all of it could be read.
+    /// Whether the entire message was read without an error.
     var isWhole: Bool { !isBroken && rest.isEmpty }
 
     mutating func next() -> Field? {
@@ -70,7 +70,7 @@ private struct Fields {
         return rest.prefix(count)
     }
 
-    /// A varint of ten bytes at most.
+    /// Reads a varint of at most ten bytes. Returns nil if it is truncated or longer.
     private mutating func number() -> UInt64? {
         var value: UInt64 = 0
         for shift in stride(from: UInt64(0), to: 70, by: 7) {

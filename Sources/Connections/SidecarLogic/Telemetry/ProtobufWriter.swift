@@ -1,5 +1,4 @@
-/// Writes messages in the wire format of Protocol Buffers (protobuf.dev, "Encoding"): the four shapes that
-/// spans need.
+/// Writes messages in the Protocol Buffers wire format (protobuf.dev, "Encoding"). Only the field types that spans need are supported.
 package struct ProtobufWriter: Sendable {
     package private(set) var bytes: [UInt8] = []
 

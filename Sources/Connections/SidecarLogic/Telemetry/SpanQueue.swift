@@ -1,4 +1,4 @@
-// Spans on their way to a collector: which go next, which are lost, and when to try again. It does no I/O.
+// The queue of spans to export to a collector. The queue batches spans, counts drops and schedules retries, but does no I/O.
 
 import Primitives
 import SidecarProtocol
@@ -7,14 +7,14 @@ package struct SpanQueue: Sendable {
     /// The outcome of a request.
     package enum Reply: Hashable, Sendable {
         case taken
-        /// The collector is busy, or can't be reached: the same spans again, later.
+        /// The collector is busy or unreachable, so the same spans must be sent again later.
         case later
         /// The collector will never accept these spans.
         case refused
     }
 
     private var waiting: [FlowRecord] = []
-    /// Sent, and not answered.
+    /// The spans of the request that has been sent and not yet answered.
     private var sending: [FlowRecord] = []
     private var failures: UInt64 = 0
     /// The earliest time of the next attempt.
@@ -22,7 +22,7 @@ package struct SpanQueue: Sendable {
     private var firstAt: MonotonicTime?
 
     package private(set) var sentCount: UInt64 = 0
-    /// Lost: the queue was full, or the collector doesn't want them.
+    /// The number of spans dropped because the queue was full or the collector rejected them.
     package private(set) var droppedCount: UInt64 = 0
 
     package init() {}
@@ -30,7 +30,7 @@ package struct SpanQueue: Sendable {
     package var isEmpty: Bool { waiting.isEmpty && sending.isEmpty }
     package var isSending: Bool { !sending.isEmpty }
 
-    /// Takes ended flows; false where there is no room.
+    /// Queues a record for export, ignoring records that aren't spans. Returns false if the queue is full.
     @discardableResult
     package mutating func append(_ record: FlowRecord, at now: MonotonicTime) -> Bool {
         guard FlowSpans.isSpan(record) else { return true }
@@ -43,7 +43,7 @@ package struct SpanQueue: Sendable {
         return true
     }
 
-    /// When the next request is due; nil while one is on its way, or there is nothing.
+    /// The time at which the next request is due. Nil while a request is in flight or the queue is empty.
     package var deadline: MonotonicTime? {
         guard sending.isEmpty, !waiting.isEmpty else { return nil }
         if let retryAt { return retryAt }
@@ -51,9 +51,9 @@ package struct SpanQueue: Sendable {
         return firstAt.map { $0 + Limits.spanGathering }
     }
 
-    /// The spans of the next request; empty where none may go now.
+    /// Returns the spans for the next request, or an empty array if no request may be sent now.
     ///
-    /// - Parameter isLast: whether to wait for no more of them.
+    /// - Parameter isLast: whether to send immediately instead of waiting for the deadline.
     package mutating func take(at now: MonotonicTime, isLast: Bool = false) -> [FlowRecord] {
         guard sending.isEmpty, let deadline, isLast || deadline <= now else { return [] }
         sending = Array(waiting.prefix(Limits.spanBatchMaximum))
@@ -63,10 +63,12 @@ package struct SpanQueue: Sendable {
         return sending
     }
 
+    /// Handles the outcome of the request in flight.
+    ///
     /// - Parameters:
-    ///   - rejected: spans of a request that was taken which the collector didn't want.
-    ///   - wait: what a busy collector has asked for.
-    ///   - jitter: any number, so that the sidecars of a host don't all come again at one time.
+    ///   - rejected: the number of spans that the collector rejected from an otherwise accepted request.
+    ///   - wait: the retry delay that a busy collector has requested.
+    ///   - jitter: a random number that spreads out the retries of a host's sidecars.
     package mutating func replied(
         _ reply: Reply, at now: MonotonicTime, rejected: UInt64 = 0, wait: MonotonicTime.Duration? = nil,
         jitter: UInt8 = 0
@@ -86,13 +88,13 @@ package struct SpanQueue: Sendable {
             failures &+= 1
             let usual = min(Limits.spanGathering * (1 << min(failures, 5)), Limits.spanRetryMaximum)
             let pause = wait.map { min(max($0, Limits.spanGathering), Limits.spanWaitMaximum) } ?? usual
-            // Up to a quarter more.
+            // Add up to 25 % of jitter to the delay.
             let more = pause.nanoseconds / 1024 * UInt64(jitter)
             retryAt = now + pause + MonotonicTime.Duration(nanoseconds: more)
         }
     }
 
-    /// By the status of its HTTP response (OTLP specification, "OTLP/HTTP Response").
+    /// Returns the outcome that an HTTP status code represents (OTLP specification, "OTLP/HTTP Response").
     package static func reply(status: Int) -> Reply {
         switch status {
         case 200..<300: .taken
@@ -103,14 +105,14 @@ package struct SpanQueue: Sendable {
 }
 
 extension Limits {
-    /// Spans that wait for the collector, those of an unanswered request included.
+    /// The maximum number of spans queued for the collector, including those of an unanswered request.
     package static let spanQueueMaximum = 2_048
     package static let spanBatchMaximum = 256
-    /// How long spans wait for others to go with them.
+    /// How long spans are collected into a batch before they are sent.
     package static let spanGathering = MonotonicTime.Duration.seconds(1)
     package static let spanRetryMaximum = MonotonicTime.Duration.seconds(30)
-    /// The longest pause that a collector may ask for.
+    /// The longest retry delay that a collector may request.
     package static let spanWaitMaximum = MonotonicTime.Duration.seconds(3600)
-    /// How long a collector may take for a connection, or an answer.
+    /// The timeout for connecting to a collector, and for its response.
     package static let spanTimeout = MonotonicTime.Duration.seconds(10)
 }

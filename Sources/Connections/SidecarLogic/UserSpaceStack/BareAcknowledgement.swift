@@ -1,19 +1,19 @@
 import Workloads
 
-/// A frame of libslirp's that does no more than acknowledge what the workload sent.
+/// A TCP frame from libslirp that only acknowledges the workload's data (a pure ACK).
 ///
-/// libslirp writes one for each segment. Where several segments are taken at once, only the last one's tells
-/// anything, and each of the others costs a pass through the workload's kernel.
+/// libslirp writes one for each segment. If several segments are processed together, only the last ACK carries information, and
+/// each earlier one costs a pass through the workload's kernel.
 package struct BareAcknowledgement: Equatable, Sendable {
-    /// Ethernet, IPv4 and TCP headers without options.
+    /// The size of such a frame in bytes: Ethernet, IPv4 and TCP headers without options.
     package static let frameCount = 54
 
-    /// Both addresses, and both ports.
+    /// The source and destination addresses packed into one value. `ports` holds the two ports in the same way.
     private let addresses: UInt64
     private let ports: UInt32
     private let number: UInt32
 
-    /// Nil for any other frame.
+    /// Parses a frame, or returns nil if it isn't a pure ACK.
     package init?(_ frame: RawSpan) {
         guard frame.byteCount == BareAcknowledgement.frameCount, frame.uint16(12) == 0x0800,
             frame.uint8(14) == 0x45, frame.uint8(23) == FlowProtocol.tcp.rawValue, frame.uint8(46) == 5 << 4,
@@ -24,7 +24,8 @@ package struct BareAcknowledgement: Equatable, Sendable {
         number = frame.uint32(42)
     }
 
-    /// Whether `later` acknowledges more. A duplicate acknowledgement doesn't: it signals a lost segment, or an opened window.
+    /// Returns whether `later` acknowledges more bytes of the same connection. A duplicate ACK doesn't, because it signals a lost
+    /// segment or a window update.
     package func isOvertaken(by later: BareAcknowledgement) -> Bool {
         addresses == later.addresses && ports == later.ports
             && Int32(bitPattern: later.number &- number) > 0

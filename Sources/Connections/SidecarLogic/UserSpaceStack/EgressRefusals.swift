@@ -2,8 +2,8 @@ import Identity
 import Primitives
 import Workloads
 
-/// Refused attempts, aggregated so that a program's endless retries don't fill the log: the first of a kind is reported
-/// at once, those that follow within a second together.
+/// Aggregates refused egress attempts, so that a program's endless retries don't fill the log. The first refusal of each kind is
+/// reported immediately, and repeats within a second are reported together.
 struct EgressRefusals: Sendable {
     private struct Kind: Hashable {
         var refusal: EgressReport.Refusal
@@ -20,7 +20,7 @@ struct EgressRefusals: Sendable {
     enum Outcome: Equatable {
         case now(EgressReport)
         case later
-        /// No room to remember this kind.
+        /// The refusal isn't reported, because the table of refusal kinds is full.
         case never
     }
 
@@ -43,7 +43,8 @@ struct EgressRefusals: Sendable {
         return .now(EgressReport(flow.flowProtocol, tuple, .refused(refusal, attempts: 1)))
     }
 
-    /// Reports of the attempts that have been counted for a second. A kind that wasn't tried again is forgotten.
+    /// Returns a report for each kind of refusal whose repeats have been counted for a second. Kinds without repeats are removed
+    /// from the table.
     mutating func due(at now: MonotonicTime) -> [EgressReport] {
         var reports: [EgressReport] = []
         for (kind, entry) in entries where now - entry.since >= Limits.stackRefusalTime {

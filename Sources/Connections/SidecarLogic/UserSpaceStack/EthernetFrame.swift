@@ -1,20 +1,20 @@
-// The headers of the TAP's frames: Ethernet II (RFC 894), ARP (RFC 826), IPv4 (RFC 791).
+// Parsers for the headers of TAP device frames: Ethernet II (RFC 894), ARP (RFC 826) and IPv4 (RFC 791).
 
 import Workloads
 
-/// A frame's headers, read. Ranges are offsets into the frame.
+/// The parsed headers of a frame. Ranges are offsets into the frame.
 package enum EthernetFrame: Equatable, Sendable {
     case arp(ARPPacket)
     case ipv4(IPv4Packet)
 
     package enum Flaw: Error, Equatable, Sendable {
-        /// Too short, a length beyond the frame, or a wrong checksum.
+        /// The frame is too short, has a length field that exceeds it, or has a wrong checksum.
         case malformed
-        /// IPv4 options: source routes among them.
+        /// The packet has IPv4 options, which are rejected because they include source routing.
         case options
-        /// A piece of a datagram; only a whole one says where it goes.
+        /// The packet is an IPv4 fragment. Only the reassembled datagram identifies the destination port.
         case fragment
-        /// IPv6, NCSI and everything else that isn't ARP or IPv4.
+        /// The frame has an EtherType other than ARP or IPv4, such as IPv6 or NCSI.
         case etherType(UInt16)
     }
 
@@ -34,7 +34,7 @@ package enum EthernetFrame: Equatable, Sendable {
 
 /// ARP for IPv4 over Ethernet.
 package struct ARPPacket: Equatable, Sendable {
-    /// From the Ethernet header.
+    /// The source MAC address in the Ethernet header.
     package var source: HardwareAddress
     package var isRequest: Bool
     package var senderHardware: HardwareAddress
@@ -57,9 +57,9 @@ package struct ARPPacket: Equatable, Sendable {
     }
 }
 
-/// An IPv4 packet without options that isn't a fragment, and whose lengths lie within its frame.
+/// An unfragmented IPv4 packet without options, whose length fields have been checked against its frame.
 package struct IPv4Packet: Equatable, Sendable {
-    /// From the Ethernet header.
+    /// The source MAC address in the Ethernet header.
     package var hardwareSource: HardwareAddress
     package var hardwareDestination: HardwareAddress
     package var source: IPv4Address
@@ -70,7 +70,7 @@ package struct IPv4Packet: Equatable, Sendable {
     package var payload: Range<Int>
 
     static let headerCount = 20
-    /// Where the IPv4 header begins in a frame.
+    /// The offset of the IPv4 header in a frame.
     static let start = EthernetFrame.headerCount
 
     init(_ frame: RawSpan) throws(EthernetFrame.Flaw) {
@@ -84,7 +84,7 @@ package struct IPv4Packet: Equatable, Sendable {
         var checksum = InternetChecksum()
         checksum.add(frame.extracting(start..<start + IPv4Packet.headerCount))
         guard checksum.value == 0 else { throw .malformed }
-        // More fragments, or an offset. "Don't fragment" is fine.
+        // Reject packets with the "more fragments" flag or a fragment offset. The "don't fragment" flag is allowed.
         guard frame.uint16(start + 6) & 0x3FFF == 0 else { throw .fragment }
         hardwareDestination = HardwareAddress(frame, at: 0)
         hardwareSource = HardwareAddress(frame, at: 6)

@@ -1,11 +1,11 @@
-// Datagrams that are longer than the TAP's transmission unit come in fragments.
+// Reassembly of UDP datagrams that exceed the TAP device's MTU and therefore arrive as IPv4 fragments.
 //
 // Theory of operation
 //
-//   The workload's kernel writes the fragments of a datagram one after the other, in order, into a device
-//   that loses none. So a fragment either begins a datagram or goes on exactly where the last one of its
-//   datagram ended; anything else is nothing that this kernel wrote, and drops the whole. There is no
-//   overlap to resolve, which is where reassembly is attacked.
+//   The workload's kernel writes a datagram's fragments consecutively and in order, to a device that loses
+//   none. A valid fragment therefore either starts a datagram or continues exactly where the previous one
+//   ended. Any other fragment wasn't written by that kernel, and the whole datagram is dropped. Overlapping
+//   fragments, the usual way to attack reassembly, never have to be resolved.
 
 import Identity
 import Primitives
@@ -19,13 +19,13 @@ package struct IPv4Fragment: Equatable, Sendable {
     package var destination: IPv4Address
     package var `protocol`: UInt8
     package var identification: UInt16
-    /// The offset in the whole packet's payload, in bytes.
+    /// The fragment's byte offset within the payload of the reassembled packet.
     package var offset: Int
     package var isLast: Bool
     /// The payload's range in the frame.
     package var payload: Range<Int>
 
-    /// Nil for everything that isn't a fragment, or is malformed.
+    /// Parses a frame, or returns nil if it isn't an IPv4 fragment or is malformed.
     package init?(_ frame: RawSpan) {
         let start = IPv4Packet.start
         guard frame.byteCount >= start + IPv4Packet.headerCount,
@@ -47,12 +47,12 @@ package struct IPv4Fragment: Equatable, Sendable {
         offset = Int(field & 0x1FFF) * 8
         isLast = field & 0x2000 == 0
         payload = start + IPv4Packet.headerCount..<start + total
-        // All but the last are a multiple of eight long.
+        // The length of every fragment except the last must be a multiple of eight bytes.
         guard isLast || payload.count % 8 == 0 else { return nil }
     }
 }
 
-/// The workload's datagrams that aren't whole yet.
+/// Reassembles the workload's fragmented UDP datagrams.
 struct FragmentAssembler: Sendable {
     private struct Key: Hashable {
         var destination: IPv4Address
@@ -64,10 +64,10 @@ struct FragmentAssembler: Sendable {
         var bytes: [UInt8]
     }
 
-    /// Oldest first.
+    /// The incomplete datagrams, oldest first.
     private var partials: [Partial] = []
 
-    /// The UDP datagram, header and data, that `fragment` makes whole.
+    /// Adds a fragment. Returns the UDP datagram, with its header, if the fragment completes it.
     mutating func add(_ fragment: IPv4Fragment, in frame: RawSpan) -> [UInt8]? {
         let key = Key(destination: fragment.destination, identification: fragment.identification)
         var bytes: [UInt8] = []
@@ -88,7 +88,7 @@ struct FragmentAssembler: Sendable {
         partials.append(partial)
     }
 
-    /// Undoes the last `add` of a whole datagram, as if `fragment` hadn't come.
+    /// Undoes the `add` that completed the datagram `whole`, as if its last fragment hadn't arrived.
     mutating func putBack(_ whole: [UInt8], without fragment: IPv4Fragment) {
         let key = Key(destination: fragment.destination, identification: fragment.identification)
         keep(Partial(key: key, bytes: Array(whole.dropLast(fragment.payload.count))))
@@ -96,7 +96,7 @@ struct FragmentAssembler: Sendable {
 }
 
 extension UDPDatagram {
-    /// Ports and data of a datagram that is whole: header and data. Nil where length or checksum is wrong.
+    /// Parses a reassembled UDP datagram into its endpoints and payload. Returns nil if the length or checksum is wrong.
     static func read(
         _ bytes: [UInt8], from source: IPv4Address, to destination: IPv4Address
     ) -> (tuple: FourTuple, data: [UInt8])? {

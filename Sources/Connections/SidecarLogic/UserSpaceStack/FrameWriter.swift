@@ -1,16 +1,16 @@
-// Frames that the user-space stack writes itself, in the name of a virtual address or of the gateway.
+// Builds the frames that the user-space stack sends itself, on behalf of a virtual address or the default gateway.
 
 import Identity
 import Primitives
 import Workloads
 
 package struct FrameWriter: Sendable {
-    /// The TAP's address inside the workload's network namespace.
+    /// The MAC address of the TAP device in the workload's network namespace.
     package let workload: HardwareAddress
     private let gateway: HardwareAddress
-    /// Bytes of an IPv4 packet.
+    /// The MTU: the maximum size of an IPv4 packet in bytes.
     package let transmissionUnit: Int
-    /// Tells the fragments of one datagram from those of the next.
+    /// The IPv4 identification field, which distinguishes the fragments of consecutive datagrams.
     private var identification: UInt16 = 0
 
     package init(
@@ -30,14 +30,15 @@ package struct FrameWriter: Sendable {
 
     // MARK: ARP
 
-    /// "The gateway has `request.target`."
+    /// Returns an ARP reply that maps `request.target` to the default gateway's MAC address.
     package func answer(to request: ARPPacket) -> [UInt8] {
         arp(
             operation: 2, from: gateway, request.target,
             to: request.senderHardware, request.sender, ethernetTo: workload)
     }
 
-    /// The ARP frame that the workload would broadcast to say that it has `address`; libslirp learns it from this.
+    /// Returns the gratuitous ARP frame that the workload would broadcast for `address`. libslirp learns the workload's MAC
+    /// address from it.
     package func announcement(of address: IPv4Address) -> [UInt8] {
         arp(
             operation: 1, from: workload, address, to: HardwareAddress(number: 0), address,
@@ -63,7 +64,7 @@ package struct FrameWriter: Sendable {
 
     // MARK: TCP
 
-    /// The reset that answers `segment` (RFC 9293 §3.10.7.1), or nil where it is one itself.
+    /// Returns the RST that answers `segment` (RFC 9293 §3.10.7.1), or nil if the segment is itself a RST.
     package func reset(answering segment: TCPSegment, of packet: IPv4Packet) -> [UInt8]? {
         guard !segment.flags.contains(.rst) else { return nil }
         let tuple = FourTuple(
@@ -79,8 +80,8 @@ package struct FrameWriter: Sendable {
             flags: [.rst, .ack], toWorkload: true)
     }
 
-    /// Ends the workload's side of a flow (the workload's end first). It acknowledges too, since a
-    /// connection that is still being opened takes no other reset.
+    /// Returns a RST for the workload's side of `flow`, whose source is the workload. The ACK flag is set too, because a
+    /// connection that is still opening accepts no other RST.
     package func resetWorkload(
         _ flow: FourTuple, sequence: UInt32, acknowledgement: UInt32
     ) -> [UInt8] {
@@ -89,17 +90,18 @@ package struct FrameWriter: Sendable {
             toWorkload: true)
     }
 
-    /// A SYN inside a connection (the workload's end first), which draws a challenge ACK (RFC 5961 §4.2).
+    /// Returns a SYN for the established connection `flow`, whose source is the workload. The SYN provokes a challenge ACK (RFC
+    /// 5961 §4.2).
     package func challenge(_ flow: FourTuple) -> [UInt8] {
         tcp(flow.reversed, sequence: 0, acknowledgement: 0, flags: .syn, toWorkload: true)
     }
 
-    /// Ends libslirp's side of a flow (the workload's end first), as if the workload had reset it.
+    /// Returns a RST for libslirp's side of `flow`, whose source is the workload, as if the workload had sent it.
     package func resetStack(_ flow: FourTuple, sequence: UInt32) -> [UInt8] {
         tcp(flow, sequence: sequence, acknowledgement: 0, flags: .rst, toWorkload: false)
     }
 
-    /// A FIN without data, from the tuple's source to its destination.
+    /// Returns a FIN segment without data, from the tuple's source to its destination.
     func finish(
         _ tuple: FourTuple, sequence: UInt32, acknowledgement: UInt32, window: UInt16, toWorkload: Bool
     ) -> [UInt8] {
@@ -108,7 +110,7 @@ package struct FrameWriter: Sendable {
             toWorkload: toWorkload)
     }
 
-    /// A copy of a TCP segment's frame without these flags. The checksum is adjusted as in RFC 1624.
+    /// Returns a copy of a TCP segment's frame with `flags` cleared. The checksum is adjusted as in RFC 1624.
     static func clearing(_ flags: TCPSegment.Flags, of packet: IPv4Packet, in frame: RawSpan) -> [UInt8] {
         let start: Int = packet.payload.lowerBound
         var copy: [UInt8] = frame.copy(0..<frame.byteCount)
@@ -144,8 +146,8 @@ package struct FrameWriter: Sendable {
 
     // MARK: UDP
 
-    /// The frames of one datagram to the workload: several where it is longer than the transmission
-    /// unit. Data of more than 65,507 bytes has no frames.
+    /// Returns the frames that carry one UDP datagram to the workload, fragmented if it exceeds the MTU. Returns no frames for a
+    /// payload of more than 65,507 bytes.
     package mutating func datagram(_ tuple: FourTuple, _ data: some Collection<UInt8>) -> [[UInt8]] {
         let count = UDPDatagram.headerCount + data.count
         guard data.count <= Limits.datagramBytesMaximum else { return [] }
@@ -156,11 +158,11 @@ package struct FrameWriter: Sendable {
         datagram.append16(UInt16(count))
         datagram.append16(0)
         datagram += data
-        // 0 says that there is no checksum; the other zero of one's complement stands for it.
+        // A UDP checksum of 0 means "no checksum", so a computed 0 is sent as 0xFFFF, its one's complement equivalent.
         let checksum = FrameWriter.checksum(datagram, tuple, .udp)
         datagram.put16(checksum == 0 ? 0xFFFF : checksum, at: 6)
         identification &+= 1
-        // Offsets count in units of eight bytes.
+        // Round the fragment size down to a multiple of eight, because fragment offsets are in units of eight bytes.
         let most = (transmissionUnit - IPv4Packet.headerCount) & ~7
         return stride(from: 0, to: count, by: most).map { offset in
             let end = min(offset + most, count)
@@ -171,7 +173,8 @@ package struct FrameWriter: Sendable {
         }
     }
 
-    /// A UDP datagram of the workload's for libslirp, header and data, longer than the transmission unit.
+    /// Returns a single frame for libslirp that holds a reassembled UDP datagram from the workload, with its header, even though
+    /// it exceeds the MTU.
     func whole(_ datagram: [UInt8], from source: IPv4Address, to destination: IPv4Address) -> [UInt8] {
         ipv4(
             source, destination, protocol: FlowProtocol.udp.rawValue, datagram[...], toWorkload: false)
@@ -179,18 +182,19 @@ package struct FrameWriter: Sendable {
 
     // MARK: ICMP
 
-    /// "Unreachable", in answer to the packet in `frame`, of which it carries the beginning.
+    /// Returns an ICMP "destination unreachable" message that answers the packet in `frame` and quotes its beginning.
     package func unreachable(
         _ code: UnreachableCode, answering packet: IPv4Packet, in frame: RawSpan, from source: IPv4Address
     ) -> [UInt8] {
-        // RFC 792 wants the header and 8 bytes; a few more tell programs of longer headers.
+        // RFC 792 requires quoting the IP header and 8 payload bytes. Quote up to 64, so that programs can see longer headers.
         let end = min(packet.payload.upperBound, packet.payload.lowerBound + 64)
         return icmp(
             type: ICMPMessage.unreachable, code: code.rawValue, rest: 0,
             frame.copy(IPv4Packet.start..<end), source, packet.source)
     }
 
-    /// "Port unreachable", for a datagram from `tuple.source` (the workload) that isn't at hand any more.
+    /// Returns an ICMP "port unreachable" message for a datagram from the workload (`tuple.source`). The quoted headers are
+    /// rebuilt, because the datagram is no longer available.
     package func portUnreachable(_ tuple: FourTuple) -> [UInt8] {
         var header: [UInt8] = []
         header.append16(tuple.source.port)
@@ -205,7 +209,7 @@ package struct FrameWriter: Sendable {
             Array(original[IPv4Packet.start...]), tuple.destination.address, tuple.source.address)
     }
 
-    /// The reply to an echo request, of the same identifier, number and data.
+    /// Returns the reply to an ICMP echo request, with the same identifier, sequence number and data.
     package func echoReply(to message: ICMPMessage, of packet: IPv4Packet, in frame: RawSpan) -> [UInt8] {
         let start = message.bytes.lowerBound
         return icmp(
@@ -231,7 +235,7 @@ package struct FrameWriter: Sendable {
         return ipv4(source, destination, protocol: IPv4Packet.icmp, message[...], toWorkload: true)
     }
 
-    // MARK: Layers below
+    // MARK: Checksums, IPv4 and Ethernet
 
     private static func checksum(
         _ bytes: [UInt8], _ tuple: FourTuple, _ flowProtocol: FlowProtocol
@@ -240,7 +244,8 @@ package struct FrameWriter: Sendable {
             of: bytes.span.bytes, flowProtocol, from: tuple.source.address, to: tuple.destination.address)
     }
 
-    /// `fragment` is the header's field: offset in eights of bytes, and 0x2000 where more follow.
+    /// Returns an Ethernet frame with an IPv4 packet. `fragment` is the raw header field: the offset in units of eight bytes,
+    /// plus 0x2000 if more fragments follow.
     private func ipv4(
         _ source: IPv4Address, _ destination: IPv4Address, protocol: UInt8, _ payload: ArraySlice<UInt8>,
         toWorkload: Bool, fragment: UInt16 = 0x4000
@@ -249,7 +254,7 @@ package struct FrameWriter: Sendable {
             from: toWorkload ? gateway : workload,
             to: toWorkload ? workload : gateway, type: EthernetFrame.ipv4Type,
             room: IPv4Packet.headerCount + payload.count)
-        // A whole packet says "don't fragment" instead, and needs no identification (RFC 6864 §4.1).
+        // An unfragmented packet has the "don't fragment" flag, and needs no identification (RFC 6864 §4.1).
         let isWhole = fragment & 0x3FFF == 0
         frame.append16(0x4500)
         frame.append16(UInt16(truncatingIfNeeded: IPv4Packet.headerCount + payload.count))

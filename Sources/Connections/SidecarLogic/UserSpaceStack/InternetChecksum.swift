@@ -6,12 +6,11 @@ package struct InternetChecksum {
 
     package init() {}
 
-    /// Adds bytes. Every part but the last must have an even count.
+    /// Adds bytes to the sum. Every chunk except the last must have an even length.
     package mutating func add(_ bytes: RawSpan) {
-        // RFC 1071 §2(B): the sum may be taken in the machine's own order, and of wider words, since
-        // one's complement addition carries around.
+        // Sum 32-bit words in native byte order. RFC 1071 §2(B) allows this, because one's complement addition wraps the carry around.
         let count = bytes.byteCount
-        // The span's own loads check their bounds, which keeps the compiler from adding many words at once.
+        // Use an unsafe buffer, because the span's bounds checks would prevent the compiler from vectorizing the loop.
         var native = bytes.withUnsafeBytes { bytes in
             var sum: UInt64 = 0
             for word in 0..<count / 4 {
@@ -25,7 +24,7 @@ package struct InternetChecksum {
             offset &+= 2
         }
         if offset < count {
-            // The missing byte counts as zero: the last one is the high half of its word.
+            // Pad an odd length with a zero byte, so that the last byte is the high half of its 16-bit word.
             native &+= UInt64(UInt16(bytes.uint8(offset)).littleEndian)
         }
         sum &+= UInt64(UInt16(bigEndian: InternetChecksum.fold(native)))
@@ -37,7 +36,7 @@ package struct InternetChecksum {
         sum &+= UInt64(words >> 16) &+ UInt64(words & 0xFFFF)
     }
 
-    /// The `value` of a TCP segment or UDP datagram over IPv4, with its pseudo-header (RFC 9293 §3.1).
+    /// Returns the checksum of a TCP segment or UDP datagram, including its IPv4 pseudo-header (RFC 9293 §3.1).
     static func value(
         of segment: RawSpan, _ flowProtocol: FlowProtocol, from source: IPv4Address,
         to destination: IPv4Address
@@ -51,7 +50,7 @@ package struct InternetChecksum {
         return checksum.value
     }
 
-    /// The checksum for the header. Over bytes that hold a right checksum it is 0.
+    /// The checksum to write into the header. The value is 0 if the summed bytes already contain a correct checksum.
     package var value: UInt16 { ~InternetChecksum.fold(sum) }
 
     private static func fold(_ sum: UInt64) -> UInt16 {

@@ -1,8 +1,10 @@
 import Workloads
 
-/// A TAP with offloads leaves the checksums of TCP and UDP to its reader, and libslirp drops what has a wrong one.
+/// Fills in TCP and UDP checksums. A TAP device with offloads leaves them to its reader, and libslirp drops packets with a wrong
+/// checksum.
 package enum OffloadedChecksum {
-    /// Writes the checksum, whatever stood in its place. Fragments have theirs from the kernel, and stay as they are, like all other frames.
+    /// Computes and overwrites the checksum of a TCP or UDP frame. Other frames are left unchanged, including fragments, whose
+    /// checksums the kernel has already computed.
     package static func complete(_ frame: UnsafeMutableRawBufferPointer) {
         let readable = UnsafeRawBufferPointer(frame)
         guard case .ipv4(let packet)? = try? EthernetFrame(readable.bytes),
@@ -14,7 +16,7 @@ package enum OffloadedChecksum {
         let checksum = InternetChecksum.value(
             of: readable.bytes.extracting(packet.payload), flowProtocol, from: packet.source,
             to: packet.destination)
-        // In UDP a zero means that there is none.
+        // A UDP checksum of 0 means "no checksum", so a computed 0 is written as 0xFFFF.
         let value = flowProtocol == .udp && checksum == 0 ? UInt16.max : checksum
         frame.storeBytes(of: value.bigEndian, toByteOffset: offset, as: UInt16.self)
     }

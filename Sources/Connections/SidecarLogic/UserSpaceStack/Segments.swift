@@ -21,12 +21,12 @@ package struct TCPSegment: Equatable, Sendable {
     package var flags: Flags
     package var window: UInt16
     package var urgentPointer: UInt16
-    /// Bytes of data.
+    /// The number of payload bytes.
     package var dataCount: Int
 
     static let headerCount = 20
 
-    /// Nil where lengths don't fit. The checksum is left to the receiver to verify.
+    /// Parses a TCP header, or returns nil if its lengths don't fit the packet. The checksum is left for the receiver to verify.
     package init?(_ packet: IPv4Packet, in frame: RawSpan) {
         let start = packet.payload.lowerBound
         guard packet.payload.count >= TCPSegment.headerCount else { return nil }
@@ -42,13 +42,13 @@ package struct TCPSegment: Equatable, Sendable {
         dataCount = packet.payload.count - headerCount
     }
 
-    /// A connection's first segment.
+    /// Whether this is a connection's initial SYN.
     package var isOpening: Bool { flags.intersection([.syn, .ack, .rst, .fin]) == .syn }
 
     /// The sequence number after the segment's data, which is that of its FIN if it has one.
     var dataEnd: UInt32 { sequence &+ UInt32(truncatingIfNeeded: dataCount) }
 
-    /// How far the segment moves the sender's sequence number: SYN and FIN take one each.
+    /// The number of sequence numbers that the segment consumes: its payload, plus one each for SYN and FIN.
     package var sequenceCount: UInt32 {
         UInt32(truncatingIfNeeded: dataCount) &+ (flags.contains(.syn) ? 1 : 0)
             &+ (flags.contains(.fin) ? 1 : 0)
@@ -58,12 +58,12 @@ package struct TCPSegment: Equatable, Sendable {
 package struct UDPDatagram: Equatable, Sendable {
     package var sourcePort: UInt16
     package var destinationPort: UInt16
-    /// The data, in the frame.
+    /// The payload's range in the frame.
     package var data: Range<Int>
 
     static let headerCount = 8
 
-    /// Nil where the length doesn't fit, or the checksum is there and wrong.
+    /// Parses a UDP header. Returns nil if the length doesn't fit the packet, or if a checksum is present and wrong.
     package init?(_ packet: IPv4Packet, in frame: RawSpan) {
         let start = packet.payload.lowerBound
         guard packet.payload.count >= UDPDatagram.headerCount else { return nil }
@@ -88,12 +88,12 @@ package struct ICMPMessage: Equatable, Sendable {
 
     package var type: UInt8
     package var code: UInt8
-    /// The whole message, in the frame.
+    /// The range of the whole message in the frame.
     package var bytes: Range<Int>
 
     static let headerCount = 8
 
-    /// Nil where it is too short, or its checksum is wrong.
+    /// Parses an ICMP header. Returns nil if the message is too short or its checksum is wrong.
     package init?(_ packet: IPv4Packet, in frame: RawSpan) {
         guard packet.payload.count >= ICMPMessage.headerCount else { return nil }
         var checksum = InternetChecksum()
@@ -104,6 +104,7 @@ package struct ICMPMessage: Equatable, Sendable {
         bytes = packet.payload
     }
 
-    /// Whether an error may be sent in answer: never to an error (RFC 1122 §3.2.2).
+    /// Whether this is an echo, timestamp or address mask request. Requests may be answered with an ICMP error, but errors never
+    /// may (RFC 1122 §3.2.2).
     var isQuestion: Bool { type == ICMPMessage.echoRequest || type == 13 || type == 17 }
 }

@@ -1,24 +1,24 @@
-// The time that libslirp is told.
+// The clock that is presented to libslirp.
 //
 // Theory of operation
 //
-//   libslirp counts milliseconds in 32 bits, and takes a UDP socket for expired whose end isn't later than
-//   now. When the count begins again, after 49.7 days, sockets would be born expired for some minutes. So its
-//   time begins with its process, and leaps over the last minutes of each count: an end is never beyond the
-//   count's. It also runs at four fifths of the real speed, by which a silent UDP socket lives for five
-//   minutes, as RFC 4787 (REQ-5) recommends, and not for four.
+//   libslirp counts milliseconds in 32 bits, and treats a UDP socket as expired if its expiry time is not later
+//   than now. Near the wraparound, after 49.7 days, new sockets would be expired from the start for some minutes.
+//   This clock therefore starts with the process and skips the last minutes before each wraparound, so that no
+//   expiry time wraps. It also runs at four fifths of real speed, so that an idle UDP socket lasts five minutes,
+//   as RFC 4787 (REQ-5) recommends, instead of four.
 
 import Primitives
 
 package enum SlirpClock {
-    /// libslirp's time at `elapsed` after the process's start, in nanoseconds.
+    /// Returns libslirp's time, in nanoseconds, at `elapsed` after the start of the process.
     package static func reading(after elapsed: MonotonicTime.Duration) -> UInt64 {
         let slow = elapsed.nanoseconds / 5 * 4
-        // libslirp takes 0 for "never".
+        // Start at a nonzero time, because libslirp treats 0 as "never".
         return first + slow + slow / (count - leap) * leap
     }
 
-    /// How long to wait where libslirp wants to be called again after so many of its milliseconds.
+    /// Converts a timeout in libslirp's slowed milliseconds to real milliseconds.
     package static func wait(_ milliseconds: UInt32) -> UInt32 {
         milliseconds < .max / 2 ? (milliseconds * 5 + 3) / 4 : milliseconds
     }

@@ -1,15 +1,16 @@
-// Keeps FINs and resets in order with a connection's bytes, which libslirp alone doesn't.
+// Delivers FINs and resets in order with a connection's data, which libslirp alone doesn't do.
 //
 // Theory of operation
 //
-//   libslirp drops its buffers when a connection closes, and turns most socket errors into a FIN. The gate corrects that:
+//   libslirp drops its buffers when a connection closes, and turns most socket errors into a FIN. The gate (the
+//   packet filter between the workload and libslirp) corrects that:
 //
-//   - The workload's FIN is withheld until libslirp has written everything before it.
-//   - The workload's reset is withheld until the far side has those bytes.
-//   - libslirp's FIN passes only if the far side has really sent one, after the bytes that the workload was given.
+//   - The workload's FIN is withheld until libslirp has written all earlier data.
+//   - The workload's reset is withheld until the remote side has received that data.
+//   - libslirp's FIN passes only if the remote side really sent one, after the data that the workload was given.
 //   - If the socket has failed, the shell hides the error from libslirp and lets it read the rest. The gate then resets both ends.
 //
-//   Each wait depends on the socket's queues, which the shell reports in `review` after every round.
+//   Each wait depends on the socket's queues, which the I/O shell reports to `review` after every event loop iteration.
 
 import Identity
 import Primitives
@@ -17,17 +18,17 @@ import Workloads
 
 /// The state of libslirp's socket for one connection.
 package struct SocketQueues: Sendable {
-    /// Whether libslirp holds bytes that the socket hasn't taken.
+    /// Whether libslirp has buffered bytes that it hasn't yet written to the socket.
     package var hasToWrite: Bool
     package var unread = 0
     package var unacknowledged = 0
-    /// All the bytes that have arrived at a TCP socket. A FIN counts as one.
+    /// The total number of bytes that the TCP socket has received. A FIN counts as one byte.
     package var received: UInt64 = 0
 
     package init(hasToWrite: Bool) { self.hasToWrite = hasToWrite }
 }
 
-/// A connection of which at least one direction is ending.
+/// The shutdown state of a connection in which at least one direction is closing.
 struct ConnectionClosing: Sendable {
     enum WorkloadEnd: Equatable {
         case open
@@ -38,23 +39,23 @@ struct ConnectionClosing: Sendable {
     enum Side { case workload, far }
 
     var workloadEnd = WorkloadEnd.open
-    /// The sidecar has announced a FIN for a connection to a virtual address.
+    /// Whether the sidecar has confirmed that the peer sent a FIN. Used for connections to virtual addresses.
     var mayEnd = false
-    /// The sequence number of a FIN of libslirp's that the workload hasn't been given.
+    /// The sequence number of a FIN from libslirp that is being withheld from the workload.
     var withheldEnd: UInt32?
-    /// When the connection is reset if the sidecar hasn't announced that FIN.
+    /// The time at which the connection is reset, unless the sidecar has confirmed the withheld FIN by then.
     var announcementDue: MonotonicTime?
-    /// The side that has reset the connection, and the wait for its last bytes.
+    /// The side that has reset the connection, and the deadline for delivering its last bytes.
     var failure: (side: Side, deadline: ProgressDeadline)?
-    /// Set if the gate has closed the connection of an exited workload.
+    /// The outcome to report if the gate has closed the connection because the workload exited; otherwise nil.
     var outcome: EgressReport.End?
 }
 
 extension StackGate {
-    /// libslirp sends urgent data in pieces of this size, and marks a byte of each.
+    /// The size of the chunks in which libslirp sends TCP urgent data. libslirp marks one byte of each chunk as urgent.
     private static let urgentBytesMaximum = 2_048
 
-    /// The numbers of a connection whose segments pass; nil for one that is unknown or was cut.
+    /// The sequence numbers of a live connection, or nil if the connection is unknown, revoked or reset.
     private subscript(numbers flow: StackFlow) -> SequenceNumbers? {
         guard meshRange.contains(flow.destination.address) else {
             return egress[flow].flatMap { $0.isRevoked ? nil : $0.numbers }
@@ -64,7 +65,7 @@ extension StackGate {
 
     // MARK: From the workload
 
-    /// Gives a segment of a known connection to libslirp, except for the parts that have to wait.
+    /// Passes a segment of a known connection to libslirp. A FIN or RST is withheld until earlier data has been written.
     mutating func input(
         _ segment: TCPSegment, _ packet: IPv4Packet, in frame: RawSpan, of flow: StackFlow,
         at now: MonotonicTime,
@@ -88,7 +89,8 @@ extension StackGate {
                 ? .input(flow) : .inject(FrameWriter.clearing(cleared, of: packet, in: frame), flow))
     }
 
-    /// A stream between sidecars has no urgent mark, and libslirp corrupts a stream with a distant one.
+    /// Returns whether the segment may keep its URG flag. Streams between sidecars have no urgent mark, and libslirp corrupts a
+    /// stream whose urgent pointer is too far ahead.
     private func keepsUrgency(_ segment: TCPSegment, _ flow: StackFlow) -> Bool {
         !meshRange.contains(flow.destination.address)
             && Int(segment.urgentPointer) <= min(segment.dataCount, StackGate.urgentBytesMaximum)
@@ -96,9 +98,9 @@ extension StackGate {
 
     // MARK: From libslirp
 
-    /// Judges a segment that libslirp sends on a known connection. Nil if it passes unchanged.
+    /// Decides whether to drop a segment from libslirp, or to withhold its FIN. Returns nil if the segment passes unchanged.
     ///
-    /// - Parameter isAtEnd: whether the socket has nothing more to read after so many bytes, modulo 2³², and hasn't been reset.
+    /// - Parameter isAtEnd: whether the socket has reached end of file, without a reset, after the given byte count (modulo 2³²).
     mutating func withhold(
         _ segment: TCPSegment, _ packet: IPv4Packet, in frame: RawSpan, of flow: StackFlow,
         at now: MonotonicTime,
@@ -109,7 +111,8 @@ extension StackGate {
         let closing: ConnectionClosing? = closings[flow]
         guard closing?.failure?.side != .workload else { return .drop }
         if let end = closing?.withheldEnd {
-            // libslirp may read on after a false FIN, and numbers those bytes wrongly.
+            // Drop data beyond the withheld FIN, because libslirp may keep reading after a false FIN and gives those bytes wrong
+            // sequence numbers.
             guard segment.dataCount == 0 || !end.precedes(segment.dataEnd) else { return .drop }
         } else {
             guard segment.flags.contains(.fin), !numbers.hasStackEnded, let first = numbers.firstStackByte
@@ -125,7 +128,8 @@ extension StackGate {
             ? .replace(FrameWriter.clearing(.fin, of: packet, in: frame)) : nil
     }
 
-    /// The name service and the state aren't flows, and close their sockets without a message.
+    /// Returns whether a FIN on this connection needs the sidecar's confirmation. The DNS server and the state store are exempt,
+    /// because they close their sockets without sending one.
     private func needsAnnouncedEnd(_ flow: StackFlow) -> Bool {
         exchangesEnds && meshRange.contains(flow.destination.address)
             && ![meshRange.nameService, meshRange.state].contains(Endpoint(flow.destination))
@@ -133,9 +137,10 @@ extension StackGate {
 
     // MARK: From the sidecar
 
-    /// The peer has ended its direction, so the end of the connection's socket is a real FIN.
+    /// Records that the peer has closed its sending direction, so that the socket's end of file is passed to the workload as a
+    /// real FIN.
     ///
-    /// - Parameter ends: the virtual address first.
+    /// - Parameter ends: the connection's endpoints, with the virtual address as the source.
     package mutating func finish(_ ends: FourTuple, effects: inout [Effect]) {
         guard let flow = connection(between: ends) else { return }
         closings[flow, default: ConnectionClosing()].mayEnd = true
@@ -146,23 +151,24 @@ extension StackGate {
         endStackDirection(of: flow, at: sequence, effects: &effects)
     }
 
-    /// The peer has reset the connection, after the bytes that are in its socket.
+    /// Records that the peer has reset the connection. The workload is reset after it has received the bytes still in the socket.
     ///
-    /// - Parameter ends: the virtual address first.
+    /// - Parameter ends: the connection's endpoints, with the virtual address as the source.
     package mutating func resetAfterData(_ ends: FourTuple, at now: MonotonicTime) {
         if let flow = connection(between: ends) { fail(flow, at: .far, now) }
     }
 
-    // MARK: From the shell
+    // MARK: Socket events from the I/O shell
 
-    /// Handles an error or a hang-up of the connection's socket. A socket that is still connecting is libslirp's to refuse.
+    /// Handles an error or hang-up on the connection's socket. Failures of a socket that is still connecting are left to libslirp.
     ///
-    /// - Parameter hasToWrite: whether libslirp holds bytes for the socket.
+    /// - Parameter hasToWrite: whether libslirp has buffered bytes for the socket.
     package mutating func socketClosed(
         _ flow: StackFlow, hasError: Bool, hasToWrite: Bool, at now: MonotonicTime
     ) {
         guard let numbers = self[numbers: flow], numbers.isOpen, !numbers.isFinished else { return }
-        // A TCP socket hangs up in order only after both FINs. The sidecar may close once libslirp has read everything.
+        // For an external TCP socket, a hang-up is orderly only after both FINs. The sidecar's socket may close as soon as
+        // libslirp has read everything.
         let isEarly: Bool =
             !meshRange.contains(flow.destination.address) && closings[flow]?.workloadEnd != .passed
         guard hasError || hasToWrite || isEarly else { return }
@@ -173,15 +179,16 @@ extension StackGate {
     /// Whether a reset is waiting for the connection's last bytes.
     package func isResetting(_ flow: StackFlow) -> Bool { closings[flow]?.failure != nil }
 
-    /// Whether the connection must be reviewed even if nothing happens. Only then does `review` need the lengths of the queues.
+    /// Returns whether the connection has a deadline, so that `review` must be called even without events. Only then does
+    /// `review` need the socket's queue lengths.
     package func hasDeadline(_ flow: StackFlow) -> Bool {
         isResetting(flow) || closings[flow]?.announcementDue != nil
     }
 
-    /// Whether libslirp must be kept from seeing the end or the error of the connection's socket.
+    /// Returns whether the remote side has failed, so that the socket's end of file or error must be hidden from libslirp.
     package func hasSocketFailed(_ flow: StackFlow) -> Bool { closings[flow]?.failure?.side == .far }
 
-    /// Passes on the FIN or the reset of a connection in `flowsUnderReview`, if nothing is left before it.
+    /// Forwards the withheld FIN or reset of a connection in `flowsUnderReview` once all data before it has been delivered.
     package mutating func review(
         _ flow: StackFlow, _ queues: SocketQueues, at now: MonotonicTime, effects: inout [Effect]
     ) {
@@ -196,7 +203,8 @@ extension StackGate {
         }
         switch closing.failure?.side {
         case .workload?:
-            // The sidecar can still read a unix socket that was closed.
+            // Don't wait for unread bytes on a mesh connection, because the sidecar can still read them after the Unix socket is
+            // closed.
             let left: Int = meshRange.contains(flow.destination.address) ? 0 : queues.unacknowledged
             let isLate: Bool = closings[flow]?.failure?.deadline.check(queues.unacknowledged, at: now) != nil
             if isLate || left == 0 && !queues.hasToWrite {
@@ -215,7 +223,8 @@ extension StackGate {
     ) {
         let expected: UInt32 = numbers.workloadExpects ?? 0
         let isLate: Bool = closings[flow]?.failure?.deadline.check(Int(expected), at: now) != nil
-        // With everything acknowledged and room for a whole segment, libslirp would have sent whatever it held.
+        // Assume that libslirp's buffer is empty if everything is acknowledged and the window fits a whole segment, because
+        // libslirp would have sent any remaining data.
         let isDelivered: Bool =
             closing.withheldEnd.map { $0 == expected }
             ?? (queues.unread == 0 && numbers.stackNext == numbers.workloadExpects
@@ -278,19 +287,21 @@ extension StackGate {
         }
     }
 
-    /// Whether libslirp has written the workload's bytes and its FIN into the socket, and neither side has reset it.
+    /// Returns whether libslirp has written all of the workload's data and its FIN to the socket, and neither side has reset the
+    /// connection.
     package func hasPassedEnd(_ flow: StackFlow) -> Bool {
         closings[flow]?.workloadEnd == .passed && !isResetting(flow)
     }
 
-    /// Has libslirp close the socket of an exited workload: in order if `outcome` is `finished`, and otherwise with a reset.
+    /// Makes libslirp close the socket of a workload that has exited: gracefully if `outcome` is `finished`, and otherwise with a
+    /// reset.
     package mutating func close(_ flow: StackFlow, as outcome: EgressReport.End, effects: inout [Effect]) {
         guard let numbers = self[numbers: flow] else { return }
         closings[flow, default: ConnectionClosing()].outcome = outcome
         resetBothEnds(of: tuple(of: flow), numbers, effects: &effects)
     }
 
-    /// How a connection ends if libslirp closes its socket now.
+    /// Returns the outcome to report for the connection if libslirp closes its socket now.
     package func outcome(of flow: StackFlow) -> EgressReport.End {
         guard let numbers = self[numbers: flow] else { return .revoked }
         return closings[flow]?.outcome ?? (numbers.isFinished || !numbers.isOpen ? .finished : .reset)

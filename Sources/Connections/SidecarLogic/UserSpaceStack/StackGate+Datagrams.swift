@@ -1,4 +1,4 @@
-// Reassembly of fragmented datagrams, and answers that come from another port than was asked.
+// Reassembly of fragmented datagrams, and UDP replies that come from a different port than the request was sent to.
 
 import Identity
 import Primitives
@@ -7,7 +7,8 @@ import Workloads
 extension StackGate {
     // MARK: Fragments
 
-    /// A fragment doesn't say where it goes: the whole datagram is judged.
+    /// Collects a fragment from the workload. The datagram is filtered only after reassembly, because a fragment doesn't identify
+    /// the destination port.
     mutating func receiveFragment(_ frame: RawSpan, at now: MonotonicTime, effects: inout [Effect]) {
         guard let fragment = IPv4Fragment(frame), fragment.hardwareSource == configuration.hardware,
             fragment.source == configuration.own,
@@ -31,7 +32,8 @@ extension StackGate {
         configuration.datapath == .slirp && meshRange.isDialled(address) && address != configuration.own
     }
 
-    /// libslirp gets a datagram that leaves the mesh in one frame, however long.
+    /// Filters a reassembled datagram that leaves the mesh. If it is allowed, libslirp receives it in a single frame, regardless
+    /// of its size.
     private mutating func receiveEgress(
         _ datagram: [UInt8], _ last: IPv4Fragment, at now: MonotonicTime, effects: inout [Effect]
     ) {
@@ -45,7 +47,8 @@ extension StackGate {
             switch effect {
             case .input(let flow): effects.append(.inject(frame, flow))
             case .hearSidecar:
-                // The last fragment comes again, and finds the others.
+                // Restore the earlier fragments, because the last fragment is processed again after the sidecar's pending
+                // messages have been read.
                 fragments.putBack(datagram, without: last)
                 effects.append(effect)
             default: effects.append(effect)
@@ -53,10 +56,11 @@ extension StackGate {
         }
     }
 
-    // MARK: Answers from another port
+    // MARK: UDP replies from a different port
 
-    /// A host that was asked may answer from another port, and the workload may go on there from the port that
-    /// it asked from, as TFTP does (RFC 1350 §4).
+    /// Opens a UDP flow for a reply from a different port of a host that the workload has contacted. The workload may then
+    /// continue with that port from its original source port, as TFTP does (RFC 1350 §4). Returns false if no request matches or
+    /// the limit is reached.
     mutating func openAnswer(_ flow: StackFlow, at now: MonotonicTime) -> Bool {
         guard let port = asked[flow.toAnyPort]?.last, associationCount < Limits.stackAssociationsMaximum
         else { return false }
@@ -85,6 +89,6 @@ extension StackFlow {
         StackFlow(flowProtocol, sourcePort: sourcePort, destination: IPv4Endpoint(destination.address, port))
     }
 
-    /// Stands for all flows from this port to this host.
+    /// The key that represents all flows from this source port to this destination host.
     var toAnyPort: StackFlow { to(0) }
 }

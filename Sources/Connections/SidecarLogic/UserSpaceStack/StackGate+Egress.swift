@@ -1,4 +1,4 @@
-// Egress: flows out of the mesh, by the allow-list that the sidecar gave.
+// Filters flows that leave the mesh, using the allow-list provided by the sidecar.
 
 import Identity
 import Primitives
@@ -8,7 +8,7 @@ struct StackAllowance: Hashable, Sendable {
     var endpoint: IPv4Endpoint
     var flowProtocol: FlowProtocol
 
-    /// Until when flows may be opened; nil: as long as the configuration lists the address.
+    /// The period in which new flows may be opened. If `until` is nil, it lasts as long as the configuration lists the address.
     struct Term: Sendable {
         var until: MonotonicTime?
 
@@ -19,20 +19,20 @@ struct StackAllowance: Hashable, Sendable {
 struct EgressFlow: Sendable {
     var openedAt: MonotonicTime
     var lastAt: MonotonicTime
-    /// Payload bytes in the workload's frames, and in libslirp's.
+    /// The number of payload bytes that the workload has sent. `received` counts those that libslirp has sent to it.
     var sent: UInt64 = 0
     var received: UInt64 = 0
     var numbers = SequenceNumbers()
-    /// The permission was taken back: nothing of the flow moves, until libslirp has closed its socket.
+    /// Whether the flow's permission was revoked. The flow then passes no data, and remains only until libslirp closes its socket.
     var isRevoked = false
-    /// The port that was asked, where its host answers from another one.
+    /// The port to which the original request was sent, if this flow carries replies from a different port.
     var askedPort: UInt16?
 }
 
 extension StackGate {
     // MARK: The allow-list
 
-    /// Returns false, and changes nothing, where the list is full or no list opens the address.
+    /// Adds an endpoint to the allow-list. Returns false, without adding it, if the list is full or the address may not be allowed.
     package mutating func allow(
         _ endpoint: IPv4Endpoint, _ flowProtocol: FlowProtocol, until: MonotonicTime?,
         at now: MonotonicTime
@@ -40,7 +40,8 @@ extension StackGate {
         let allowance = StackAllowance(endpoint: endpoint, flowProtocol: flowProtocol)
         switch AddressReach(endpoint.address) {
         case .never: return false
-        // A literal permission has no end; one that was given may be ended.
+        // An internal address needs a literal permission, which has no expiry. An expiry is accepted only to terminate an
+        // existing permission.
         case .inward where until != nil && allowances[allowance] == nil: return false
         case .inward, .outward: break
         }
@@ -52,7 +53,8 @@ extension StackGate {
         return true
     }
 
-    /// The same for more than one address or port, by TCP and UDP.
+    /// Adds a range of addresses or ports to the allow-list, for TCP and UDP. Returns false if the list is full or the address
+    /// may not be allowed.
     package mutating func allow(_ range: EgressRange, until: MonotonicTime?, at now: MonotonicTime) -> Bool {
         if let address = range.addresses.single?.v4 {
             switch AddressReach(IPv4Address(number: address)) {
@@ -69,7 +71,8 @@ extension StackGate {
         return true
     }
 
-    /// No new flows to `endpoint`; open ones end at once, both ends reset.
+    /// Removes `endpoint` from the allow-list, and immediately closes its open flows unless another entry allows them. TCP flows
+    /// are reset at both ends.
     package mutating func revoke(
         _ endpoint: IPv4Endpoint, _ flowProtocol: FlowProtocol, at now: MonotonicTime,
         effects: inout [Effect]
@@ -80,11 +83,12 @@ extension StackGate {
 
     package mutating func revoke(_ range: EgressRange, at now: MonotonicTime, effects: inout [Effect]) {
         ranges[range] = nil
-        // An address's scope may have changed since its flow was allowed.
+        // Match regardless of the address's current scope, because the scope may have changed since the flow was allowed.
         cut(at: now, effects: &effects) { range.contains(Endpoint($0.destination), at: .link) }
     }
 
-    /// Ends the flows, by where the workload asked them to go, that nothing else allows.
+    /// Closes the flows that match `wasAllowed` and that no remaining entry allows. Each flow is checked against the destination
+    /// that the workload originally addressed.
     private mutating func cut(
         at now: MonotonicTime, effects: inout [Effect], where wasAllowed: (StackFlow) -> Bool
     ) {
@@ -123,11 +127,11 @@ extension StackGate {
             destination: IPv4Endpoint(packet.destination, segment.destinationPort))
         if let state = egress[flow] {
             guard !state.isRevoked else { return refuse(segment, packet, effects: &effects) }
-            // The flow is in TIME-WAIT, and its addresses serve a new one: that needs its own permission.
+            // Detect a new connection that reuses the addresses of a flow in TIME-WAIT, because it needs its own permission check.
             let isNew =
                 segment.isOpening
                 && state.numbers.workloadNext != segment.sequence &+ segment.sequenceCount
-            // The kernel repeats the SYN if the previous connection is still being reset.
+            // Drop the SYN while the previous connection is still being reset. The kernel will retransmit it.
             if isNew, isResetting(flow) { return }
             if isNew, let refusal = refusal(of: flow, at: now) {
                 if mayBeAllowedNow(refusal) { return effects.append(.hearSidecar) }
@@ -158,7 +162,8 @@ extension StackGate {
             .udp, sourcePort: datagram.sourcePort,
             destination: IPv4Endpoint(packet.destination, datagram.destinationPort))
         if served.contains(flow.destination) {
-            // This is a name server of the host. If `egress` allows it, only questions about the mesh are kept from it.
+            // The destination is one of the host's DNS servers. The sidecar answers the query itself if `egress` doesn't allow
+            // the server, or if the name is under `.mesh`.
             let data: [UInt8] = frame.copy(datagram.data)
             let mayLeave: Bool = egress[flow] != nil || isAllowed(flow, at: now)
             if !mayLeave, !hasHeard { return effects.append(.hearSidecar) }
@@ -211,7 +216,7 @@ extension StackGate {
         }
     }
 
-    // MARK: Ends
+    // MARK: Closing flows
 
     mutating func endEgress(
         _ flow: StackFlow, _ end: EgressReport.End, at now: MonotonicTime, effects: inout [Effect]
@@ -256,17 +261,19 @@ extension StackGate {
     package enum FrameVerdict: Equatable, Sendable {
         case pass
         case drop
-        /// Drop it, and give libslirp this frame as if the workload had sent it.
+        /// Drop the frame, and pass this reply to libslirp as if the workload had sent it.
         case answer([UInt8])
-        /// The workload gets this frame in its place.
+        /// Send this frame to the workload instead of the original.
         case replace([UInt8])
     }
 
-    /// - Parameter isAtEnd: whether a connection's socket has ended with a FIN after so many bytes, modulo 2³².
+    /// Returns the verdict on a frame that libslirp sends to the workload.
+    ///
+    /// - Parameter isAtEnd: whether a connection's socket has received a FIN after the given byte count (modulo 2³²).
     package mutating func passes(
         _ frame: RawSpan, at now: MonotonicTime, isAtEnd: (StackFlow, UInt32) -> Bool
     ) -> FrameVerdict {
-        // ARP, and fragments: a later one is worth nothing without its first, which was judged.
+        // ARP frames pass. Of a fragmented datagram only the first fragment is checked, because the later ones are useless without it.
         guard case .ipv4(let packet)? = try? EthernetFrame(frame) else {
             return isFirstFragment(frame) ? passesFragment(frame, at: now) : .pass
         }
@@ -299,7 +306,8 @@ extension StackGate {
         return passesDatagram(frame, fragment.source, fragment.payload, at: now)
     }
 
-    /// libslirp's socket receives from anybody; the workload receives only from hosts that it has sent to.
+    /// Passes a datagram only if it comes from a host that the workload has sent to, because libslirp's socket accepts datagrams
+    /// from any sender.
     private mutating func passesDatagram(
         _ frame: RawSpan, _ source: IPv4Address, _ payload: Range<Int>, at now: MonotonicTime
     ) -> FrameVerdict {

@@ -1,29 +1,29 @@
-// How connections end, and what libslirp need not keep of them.
+// Tracks how TCP connections close, and frees libslirp's state for finished connections.
 //
-// The side that ends a connection first keeps it for a while after both ends are acknowledged (TIME-WAIT,
-// RFC 9293 §3.6.1), lest a late segment meet the next connection of the same addresses. libslirp does so for
-// ten seconds, with two buffers of 128 KiB, and takes ever longer to find the others. A TAP delivers in
-// order and once, so that nothing can be late: libslirp gets a reset as from the workload, and lets go.
+// The side that closes first normally keeps the connection in TIME-WAIT (RFC 9293 §3.6.1), so that a late segment can't reach the
+// next connection with the same addresses. libslirp does so for ten seconds, holding two buffers of 128 KiB, and each such
+// connection slows its lookup of the others. A TAP device delivers each frame once and in order, so no segment can be late. The
+// gate therefore sends libslirp a reset on the workload's behalf, which frees the connection.
 
 import Workloads
 
-/// How far both directions of a connection have come.
+/// The TCP sequence numbers and FIN state of both directions of a connection.
 struct SequenceNumbers: Sendable {
-    /// After the last byte that each side sent: where a reset must stand.
+    /// The next sequence number that each side will send, which is the number that a reset from that side must carry.
     private(set) var workloadNext: UInt32 = 0
     private(set) var stackNext: UInt32 = 0
-    /// The byte that the workload last said it expects.
+    /// The workload's latest acknowledgement number.
     private(set) var workloadExpects: UInt32?
-    /// The same of libslirp, and the windows that each side last offered.
+    /// libslirp's latest acknowledgement number, followed by the window that each side last advertised.
     private(set) var stackExpects: UInt32?
     private(set) var workloadWindow: UInt16 = 0
     private(set) var stackWindow: UInt16 = 0
-    /// The number of libslirp's first byte; nil until it has answered the SYN.
+    /// The sequence number of libslirp's first data byte, or nil until libslirp has answered the SYN.
     private(set) var firstStackByte: UInt32?
     private var workloadEnd = DirectionEnd.open
     private var stackEnd = DirectionEnd.open
 
-    /// Whether one side's FIN was seen, and the other's acknowledgement of it.
+    /// The shutdown state of one direction: open, FIN sent, or FIN acknowledged.
     private enum DirectionEnd: Equatable {
         case open
         case sent(next: UInt32)
@@ -44,7 +44,8 @@ struct SequenceNumbers: Sendable {
     var isOpen: Bool { firstStackByte != nil }
     var hasStackEnded: Bool { stackEnd != .open }
 
-    /// Returns true for the segment that finishes the connection: both sides have ended, and heard of it.
+    /// Records a segment from the workload. Returns true if the segment finishes the connection, so that both FINs are now
+    /// acknowledged.
     mutating func workloadSent(_ segment: TCPSegment) -> Bool {
         workloadNext = segment.sequence &+ segment.sequenceCount
         if segment.flags.contains(.ack) {
@@ -57,7 +58,7 @@ struct SequenceNumbers: Sendable {
         return isFinished
     }
 
-    /// The same for libslirp's segments.
+    /// Records a segment from libslirp. Returns true if the segment finishes the connection, so that both FINs are now acknowledged.
     mutating func stackSent(_ segment: TCPSegment) -> Bool {
         stackNext = segment.sequence &+ segment.sequenceCount
         if segment.flags.contains(.syn) { firstStackByte = segment.sequence &+ 1 }
@@ -71,7 +72,7 @@ struct SequenceNumbers: Sendable {
         return isFinished
     }
 
-    /// The gate has sent a FIN in libslirp's place.
+    /// Records that the gate has sent a FIN to the workload on libslirp's behalf.
     mutating func stackEnded(at sequence: UInt32) {
         stackNext = sequence &+ 1
         stackEnd = .sent(next: stackNext)
@@ -84,8 +85,11 @@ extension UInt32 {
 }
 
 extension StackGate {
-    /// The kernel takes a reset only at the byte that it expects (RFC 5961 §3.2). With a full buffer it drops what libslirp sent last,
-    /// and then a reset behind that without an answer; so a second one stands where the workload has acknowledged.
+    /// Resets a connection in both the workload's kernel and libslirp.
+    ///
+    /// The kernel accepts a RST only at the sequence number that it expects (RFC 5961 §3.2). If its buffer is full, it drops
+    /// libslirp's last data and silently ignores a RST that follows it. A second RST is therefore sent at the workload's last
+    /// acknowledgement number.
     func resetBothEnds(of tuple: FourTuple, _ numbers: SequenceNumbers, effects: inout [Effect]) {
         var sequences: [UInt32] = [numbers.stackNext]
         if let expected = numbers.workloadExpects, expected != numbers.stackNext {
@@ -99,25 +103,26 @@ extension StackGate {
         resetStack(tuple, numbers, effects: &effects)
     }
 
-    /// With a closed window libslirp too takes a reset only at the byte that it expects.
+    /// Resets libslirp's side of a connection. A second RST is sent at libslirp's last acknowledgement number, because with a
+    /// zero window libslirp accepts no other.
     func resetStack(_ tuple: FourTuple, _ numbers: SequenceNumbers, effects: inout [Effect]) {
         effects.append(.inject(writer.resetStack(tuple, sequence: numbers.workloadNext), nil))
         guard let expected = numbers.stackExpects, expected != numbers.workloadNext else { return }
         effects.append(.inject(writer.resetStack(tuple, sequence: expected), nil))
     }
 
-    /// Connections that were finished since the last call. `release` frees each.
+    /// Returns the connections that have finished since the last call. Call `release` to free each of them.
     package mutating func takeFinished() -> [StackFlow] {
         defer { finished.removeAll(keepingCapacity: true) }
         return finished
     }
 
-    /// The frame that makes libslirp let go of a finished connection; nil if it has already.
+    /// Returns the RST frame that makes libslirp free a finished connection, or nil if it has already been freed.
     package func release(_ flow: StackFlow) -> [UInt8]? {
         let numbers =
             meshRange.contains(flow.destination.address)
             ? connections[flow]?.numbers : egress[flow]?.numbers
-        // The socket may be that of a new connection of the same addresses by now.
+        // Check again that the connection is finished, because a new connection may have reused the same addresses by now.
         guard let numbers, numbers.isFinished else { return nil }
         return writer.resetStack(tuple(of: flow), sequence: numbers.workloadNext)
     }

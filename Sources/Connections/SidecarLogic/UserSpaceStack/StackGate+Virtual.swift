@@ -1,10 +1,11 @@
-// Virtual addresses: connections are held until the sidecar has answered, datagrams become messages.
+// Traffic to virtual addresses. A connection's SYN is held until the sidecar accepts or refuses it, and datagrams are passed to
+// the sidecar as messages.
 
 import Identity
 import Primitives
 import Workloads
 
-/// A connection's first segment, kept until the sidecar says what becomes of it.
+/// A connection's SYN, which is held until the sidecar accepts or refuses the connection.
 struct HeldSegment: Sendable {
     var id: StackQuestionID
     var frame: [UInt8]
@@ -14,7 +15,7 @@ struct HeldSegment: Sendable {
     var since: MonotonicTime
 }
 
-/// A connection that was let in.
+/// A connection to a virtual address that was admitted and is still in its TCP handshake.
 struct Opening: Sendable {
     var id: StackQuestionID
     var deadline: MonotonicTime
@@ -24,12 +25,12 @@ struct Opening: Sendable {
 struct Connection: Sendable {
     let id: StackQuestionID
     var numbers: SequenceNumbers
-    /// The sidecar has reset it: nothing of it moves, until libslirp has closed its socket.
+    /// Whether the sidecar has reset the connection. It then passes no data, and remains only until libslirp closes its socket.
     var isReset = false
 }
 
 extension StackGate {
-    /// libslirp gives up a connection whose handshake doesn't end within 75 s; a little later we do.
+    /// The timeout for an admitted connection's handshake. Slightly longer than libslirp's own timeout of 75 seconds.
     private static let openingTime = MonotonicTime.Duration.seconds(80)
 
     mutating func receiveVirtual(
@@ -45,7 +46,7 @@ extension StackGate {
         guard segment.isOpening else {
             return receiveVirtual(segment, packet, in: frame, of: flow, at: now, effects: &effects)
         }
-        // The kernel repeats the SYN if the previous connection of these addresses is still being reset.
+        // Drop a duplicate of a held SYN, or a SYN while the previous connection is still being reset. The kernel will retransmit it.
         if held[flow] != nil || isResetting(flow) { return }
         if openings[flow] != nil { return effects.append(.input(flow)) }
         guard held.count < Limits.stackHeldMaximum, hasRoom,
@@ -75,9 +76,9 @@ extension StackGate {
             if connections.values[index].numbers.workloadSent(segment) { finished.append(flow) }
             return input(segment, packet, in: frame, of: flow, at: now, effects: &effects)
         }
-        // libslirp resets what it doesn't know; but while a segment is held it must not see the rest.
+        // Drop other segments while the SYN is held, because libslirp would reset a connection that it doesn't know.
         guard held[flow] == nil else { return }
-        // A FIN can't be withheld before the handshake is complete, and the kernel sends it again.
+        // Clear the FIN flag during the handshake, when a FIN can't be withheld for later. The kernel will retransmit it.
         guard openings[flow] == nil || !segment.flags.contains(.fin) else {
             return effects.append(.inject(FrameWriter.clearing(.fin, of: packet, in: frame), flow))
         }
@@ -85,24 +86,27 @@ extension StackGate {
         effects.append(.input(flow))
     }
 
-    /// The sidecar cuts a connection: both ends are reset at once. A connection that libslirp has closed already is ignored.
+    /// Resets both ends of a connection immediately, at the sidecar's request. Does nothing if libslirp has already closed the
+    /// connection.
     ///
-    /// - Parameter ends: the virtual address first.
+    /// - Parameter ends: the connection's endpoints, with the virtual address as the source.
     package mutating func reset(_ ends: FourTuple, effects: inout [Effect]) {
         guard let flow = connection(between: ends), let numbers = connections[flow]?.numbers else { return }
         connections[flow]?.isReset = true
         resetBothEnds(of: ends.reversed, numbers, effects: &effects)
     }
 
-    /// The connection that the sidecar names, with the virtual address first; nil if it is closed or was cut.
+    /// Returns the connection between `ends`, whose source is the virtual address. Returns nil if the connection is closed or was
+    /// reset.
     func connection(between ends: FourTuple) -> StackFlow? {
         let flow = StackFlow(.tcp, sourcePort: ends.destination.port, destination: ends.source)
         return ends.destination.address == configuration.own && connections[flow]?.isReset == false
             ? flow : nil
     }
 
-    /// A connection that an earlier stack carried: its program may wait for an answer, and would never send anything by which
-    /// it could hear of a reset. What the workload's kernel says to this is of no connection here, and is reset.
+    /// Resets a connection left over from a previous stack process. Its program may be waiting for a reply and never send
+    /// anything that would trigger a reset. A SYN is therefore sent to provoke a challenge ACK, which matches no connection here
+    /// and is answered with a RST.
     package mutating func disown(_ ends: FourTuple, effects: inout [Effect]) {
         let flow = StackFlow(.tcp, sourcePort: ends.source.port, destination: ends.destination)
         guard ends.source.address == configuration.own, connections[flow] == nil, openings[flow] == nil,
@@ -111,7 +115,7 @@ extension StackGate {
         effects.append(.transmit(writer.challenge(ends)))
     }
 
-    /// Handles the sidecar's answer, unless its question is no longer open.
+    /// Applies the sidecar's decision about a held connection, unless the connection is no longer waiting for it.
     package mutating func answer(
         _ id: StackQuestionID, _ answer: StackAnswer, at now: MonotonicTime, effects: inout [Effect]
     ) {
@@ -129,7 +133,7 @@ extension StackGate {
         }
     }
 
-    /// Prepares libslirp for the connection's first segment. False where it has no room for the address.
+    /// Prepares libslirp for the connection's SYN. Returns false if the limit on forwarded addresses is reached.
     private mutating func letIn(
         _ flow: StackFlow, _ id: StackQuestionID, at now: MonotonicTime, effects: inout [Effect]
     ) -> Bool {
@@ -142,7 +146,8 @@ extension StackGate {
         return true
     }
 
-    /// Connections to `endpoint` are let in unasked from now on. Beyond so many addresses they are asked for.
+    /// Admits future connections to `endpoint` without asking the sidecar. Once the limit on such endpoints is reached, further
+    /// ones still require the sidecar's decision.
     package mutating func serve(_ endpoint: IPv4Endpoint) {
         guard served.count < Limits.stackForwardsMaximum else { return }
         served.insert(endpoint)
@@ -172,7 +177,8 @@ extension StackGate {
         effects.append(.report(.datagram(tuple, frame.copy(datagram.data))))
     }
 
-    /// A datagram for the workload. Only virtual addresses and the host's name servers speak to it, and only to itself.
+    /// Sends a datagram to the workload. The source must be a virtual address or one of the host's DNS servers, and the
+    /// destination must be the workload's own address.
     package mutating func deliver(_ tuple: FourTuple, _ data: [UInt8], effects: inout [Effect]) {
         guard meshRange.contains(tuple.source.address) || served.contains(tuple.source),
             tuple.destination.address == configuration.own
@@ -180,7 +186,7 @@ extension StackGate {
         for frame in writer.datagram(tuple, data) { effects.append(.transmit(frame)) }
     }
 
-    /// The datagram of `tuple` (the workload's end first) found nobody.
+    /// Sends the workload an ICMP "port unreachable" error for a datagram that had no receiver. The source of `tuple` is the workload.
     package mutating func unreachable(_ tuple: FourTuple, effects: inout [Effect]) {
         guard meshRange.contains(tuple.destination.address), tuple.source.address == configuration.own
         else { return }
@@ -189,7 +195,7 @@ extension StackGate {
 
     // MARK: From libslirp
 
-    /// The verdict on a segment that libslirp sends from a virtual address.
+    /// Returns the verdict on a segment that libslirp sends from a virtual address.
     mutating func passesVirtual(_ segment: TCPSegment, of flow: StackFlow) -> FrameVerdict {
         guard let index = connections.index(forKey: flow) else {
             _ = openings[flow]?.numbers.stackSent(segment)
@@ -200,7 +206,8 @@ extension StackGate {
         return .pass
     }
 
-    /// libslirp still speaks for a flow that is over.
+    /// Returns the verdict on a segment that libslirp sends on a flow that is already closed: answer it with a RST, unless it is
+    /// a RST itself.
     func resetInstead(of segment: TCPSegment, _ flow: StackFlow) -> FrameVerdict {
         guard !segment.flags.contains(.rst) else { return .drop }
         return .answer(writer.resetStack(tuple(of: flow), sequence: segment.acknowledgement))
