@@ -1,10 +1,11 @@
-// A host's part in serving sites. The volume agent keeps it running while any order has a site.
+// The per-host process that serves HTTPS sites. The volume agent keeps it running while any deployment order has a site.
 //
 // Theory of operation
 //
-//   From the standing orders it derives a `SitePlan`. `SiteController` decides what of it is served. From that and the `SiteStore` comes the config of Caddy, which runs as the
-//   workload `mesh/sites`. It exchanges keys and certificates with the other hosts (`SitePeers`), and takes its turn at
-//   obtaining them (`SiteRenewal`). Caddy serves on while the agent is down.
+//   The agent derives a `SitePlan` from the current orders, and `SiteController` decides which of its sites to serve.
+//   These and the `SiteStore` determine the config of Caddy, which runs as the workload `mesh/sites`. The agent
+//   exchanges keys and certificates with the other hosts (`SitePeers`), and takes turns with them at obtaining
+//   certificates (`SiteRenewal`). Caddy continues to serve while the agent is down.
 
 import AgentLogic
 import Glibc
@@ -32,7 +33,7 @@ package final class SiteAgent {
     private var written: SiteStatus?
     private var changes: SiteChanges
 
-    /// Whether there are sites, or a server remains from former ones.
+    /// Returns whether any sites are deployed, or the Caddy workload of former sites still exists.
     package static func isNeeded(_ paths: MeshPaths) -> Bool {
         if StoredOrders.order(PlacementOrder.key(of: .sites), .host, in: paths) != nil { return true }
         guard let runner = try? RunnerClient(paths) else { return false }
@@ -58,13 +59,13 @@ package final class SiteAgent {
                 guard let runner = try RunnerClient(paths) else {
                     throw CommandError("mesh-runner isn't running", fix: "see mesh ps")
                 }
-                // A full disk keeps orders from being written.
+                // Also reread the orders every 30 seconds, because on a full disk their files don't change.
                 if stamps.first != seen.first || now >= plansAt {
                     try readOrders(runner)
                     plansAt = now + 30_000
                 }
                 try reconcile(runner, at: now)
-                // Without sites the agent's queries would keep an idle runner alive.
+                // Check only hourly if there are no sites, because the agent's queries would keep an idle runner alive.
                 let pause = server.isStarting ? 100 : plan.routes.isEmpty ? 3_600_000 : pause(at: now)
                 seen = stamps
                 nextCheckAt = now + pause
@@ -84,7 +85,7 @@ package final class SiteAgent {
             ? changes.pace.pause(atLeast: SiteAgent.lookMilliseconds, at: now) : SiteAgent.lookMilliseconds
     }
 
-    /// The directories of orders, and the files of those with sites, which a stop changes in place.
+    /// The paths to check for changes: the order directories, and the order files with sites, which a stop modifies in place.
     private var orderPaths: [String] {
         OrderScope.allCases.map(paths.ordersDirectory) + orderFiles
     }
@@ -112,7 +113,7 @@ package final class SiteAgent {
         }
         store.reload()
         host.status.hasLego = SiteTool.lego.path != nil
-        // Nil while the other hosts aren't heard yet.
+        // The other reachable hosts, or nil if their statuses haven't been received yet.
         var others: [HostStatus]? = []
         if !self.plan.digest(.domain).isEmpty {
             let all = try DomainHosts(runner)?.all() ?? []
@@ -124,7 +125,8 @@ package final class SiteAgent {
         let plan: SitePlan = server.admitted(self.plan)
         try server.keep(plan, store, runner, at: now)
         if others != nil {
-            // A challenge that no host answers would count against the authority's limit.
+            // Order certificates only if some host is serving, because an unanswered challenge counts against the authority's
+            // rate limit.
             let isServed = server.problem == nil || peers.answers.values.contains { $0.problem.isEmpty }
             renewal.act(plan, store, &peers, host: host, isServing: !server.isStarting && isServed, at: now)
         }

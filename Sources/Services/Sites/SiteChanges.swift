@@ -1,4 +1,4 @@
-// Wakes the sites' agent when the runner's state changes, or a file in the directories of orders and certificates.
+// Wakes the site agent when the runner's state changes, or when a file changes in the order or certificate directories.
 
 import AgentLogic
 import Glibc
@@ -9,7 +9,7 @@ import SystemIO
 import Workloads
 
 struct SiteChanges {
-    /// The time between two looks where the kernel or the runner can't report changes.
+    /// The polling interval if the kernel or the runner can't report changes.
     private static let blindMilliseconds = 250
 
     private(set) var pace = LookPace(at: MonotonicTime.awakeMilliseconds())
@@ -23,20 +23,20 @@ struct SiteChanges {
         revisions = RevisionWatch(paths)
     }
 
-    /// Call it before the directories are read.
+    /// Starts watching `directories`. Call this before reading them, so that no change is missed.
     mutating func watch(_ directories: [String]) {
         if !revisions.isOpen { revisions = RevisionWatch(paths) }
         seesAll = files?.watch(directories) == true
     }
 
-    /// - Returns: whether something has changed.
+    /// Waits up to `milliseconds` for a change, and returns whether one occurred.
     mutating func wait(milliseconds: Int) -> Bool {
         var polled = [revisions.descriptor, files?.descriptor ?? -1].map(Poll.Source.input)
         let longest: Int = seesAll && revisions.isOpen ? .max : SiteChanges.blindMilliseconds
         guard Poll.wait(for: &polled, milliseconds: max(0, min(milliseconds, longest))) == .ready else {
             return false
         }
-        // Changes come in bursts.
+        // Wait briefly to coalesce a burst of changes.
         usleep(50_000)
         revisions.waitForChange(milliseconds: 0)
         files?.clear()

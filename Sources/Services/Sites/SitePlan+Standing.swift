@@ -1,4 +1,4 @@
-// The sites of the standing orders, as the runner has them.
+// Builds a `SitePlan` from the runner's current deployment orders.
 
 import AgentLogic
 import HostClient
@@ -38,6 +38,6 @@ extension MeshPaths {
 }
 
 extension HostPeer {
-    /// Whether it may have the keys that are valid for every name.
+    /// Whether the host may run all workloads, and may therefore hold the keys that are valid for every site name.
     package var mayRunEverything: Bool { runs.contains(.everything) }
 }

@@ -40,9 +40,9 @@ package struct SiteReport {
         package let name: String
         package let route: SitePlan.Route
         package var state = State.served
-        /// When its certificate ends, in seconds since 1970; nil for plain HTTP and for the domain's own authority.
+        /// The certificate's expiry, in seconds since 1970. Nil for plain HTTP and for the domain's private authority.
         package var end: Int?
-        /// The host that obtained it.
+        /// The host that obtained the certificate.
         package var host: String?
 
         package var address: String { route.address(of: name) }
@@ -62,7 +62,7 @@ package struct SiteReport {
         status = SiteStatus(runner.paths)
     }
 
-    /// Nil where no runner runs.
+    /// Returns nil if no runner is running.
     init?(_ paths: MeshPaths) {
         guard let runner = try? RunnerClient(paths) else { return nil }
         try? self.init(runner)
@@ -82,7 +82,7 @@ package struct SiteReport {
         }
     }
 
-    /// Nil where Caddy serves the route.
+    /// Returns why Caddy isn't serving `route`, as a waiting or failed state, or nil if it is served.
     private func serverState(_ route: SitePlan.Route) -> State? {
         guard let status, status.ownPlan == plan.digest(.host), status.domainPlan == plan.digest(.domain),
             !status.store.isEmpty
@@ -137,9 +137,9 @@ package struct SiteReport {
             })
     }
 
-    /// Waits until none of the chosen rows waits and the other hosts have its certificate, or the time is over.
+    /// Waits until no chosen row is `waiting` and the other hosts have the certificates, or until `timeout`.
     ///
-    /// - Parameter grace: a problem is believed only after this time.
+    /// - Parameter grace: the milliseconds for which a problem is treated as transient.
     package mutating func wait(grace: Int, timeout: Int, for isChosen: (Row) -> Bool) throws -> [Row] {
         let begin = MonotonicTime.awakeMilliseconds()
         var stamps: [[Int]] = []
@@ -166,7 +166,7 @@ package struct SiteReport {
         }
     }
 
-    // MARK: Wording
+    // MARK: Formatting
 
     package static func grouped(_ rows: [Row]) -> [(state: State, rows: [Row])] {
         var groups: [(state: State, rows: [Row])] = []
@@ -185,7 +185,7 @@ package struct SiteReport {
             + (rows.count > 3 ? " and \(rows.count - 3) more" : "")
     }
 
-    /// For `mesh check`.
+    /// Returns the findings about sites that `mesh check` prints.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         guard let report = SiteReport(paths) else { return [] }
         var findings: [Finding] = grouped(report.rows).compactMap { state, rows in

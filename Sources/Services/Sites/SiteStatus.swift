@@ -5,34 +5,36 @@ import HostSupport
 import Workloads
 
 package struct SiteStatus: Equatable {
-    /// Another host, as of the last exchange with it.
+    /// Another host's capabilities and problem, as of the last record exchange with it.
     struct Peer: Equatable {
         var hasKeys = false
         var hasLego = false
         var problem = ""
     }
 
-    /// The digests of the sites and of the records that Caddy has loaded, or has failed to load.
+    /// The digest of the host-local sites that Caddy last loaded or failed to load. `domainPlan` and `store` are the
+    /// corresponding digests of the domain's sites and of the records.
     var ownPlan = ""
     var domainPlan = ""
     var store = ""
-    /// Whether no other host is waited for.
+    /// Whether the record exchange with the other hosts is complete, apart from hosts that are failing or too slow.
     var isShared = false
-    /// Why no site is served.
+    /// The error that prevents all sites from being served.
     var problem: CommandError?
-    /// Why no host orders certificates, and why this one signs none by the domain's own authority.
+    /// The reason why no host can order certificates. `signingProblem` is why this host can't sign any with the domain's private
+    /// authority.
     var orderProblem: CommandError?
     var signingProblem: CommandError?
-    /// The errors of ports that can't be opened, as `80/tcp`.
+    /// The errors of ports that can't be opened, keyed by port, such as `80/tcp`.
     var blocked: [String: CommandError] = [:]
-    /// The errors of sites that Caddy refuses, by their routes' ids.
+    /// The errors of sites that Caddy rejects, keyed by route id.
     var refused: [String: CommandError] = [:]
     /// The problems of other hosts, by their names.
     package var others: [String: CommandError] = [:]
 
     init() {}
 
-    /// A one-line summary for other hosts; empty where all is well.
+    /// A one-line description of this host's problem, to send to other hosts. Empty if there is no problem.
     var summary: String {
         (problem ?? signingProblem ?? blocked.min { $0.key < $1.key }?.value)?.description ?? ""
     }

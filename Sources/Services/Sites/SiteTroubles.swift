@@ -1,4 +1,4 @@
-// Sites that aren't served, and certificates that end soon, in a file from which the runner takes them for alerts.
+// Writes unserved sites and expiring certificates to a file, from which the runner raises alerts.
 
 import AgentLogic
 import HostClient
@@ -43,7 +43,8 @@ enum SiteTroubles {
                         .site, name, on: "", "run mesh site list for the certificate authority's response")
                 }
             }
-            // Half of the time for its renewal has passed by then, also for a certificate that lasts a few days.
+            // Warn no earlier than the last sixth of the lifetime, halfway through the renewal window, to suit short-lived
+            // certificates too.
             end = held.end
             warning = min(warning, (held.end - held.begin) / 6)
             advice = "it wasn't renewed in time"

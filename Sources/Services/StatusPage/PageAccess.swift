@@ -1,9 +1,11 @@
-// Which browsers may see the page. Loopback is no login: every user of the host and every open web site can reach it.
+// Authenticates browsers for the status page. Binding to loopback isn't enough, because every local user and every open website
+// can reach it.
 //
 // Theory of operation
 //
-//   The printed word holds once. It is exchanged for a secret path and a cookie, and data needs both. A cookie alone would be
-//   sent to other users' ports on loopback, too; a path alone stands in the browser's history and on screenshots.
+//   The printed login token is single-use. It is exchanged for a secret path and a cookie, and reading data requires both.
+//   A cookie alone would also be sent to other users' loopback ports, and a path alone appears in the browser's
+//   history and in screenshots.
 
 import Glibc
 import HostClient
@@ -12,7 +14,7 @@ import Identity
 import Primitives
 
 package struct PageAccess {
-    /// The first part of all paths but the word's.
+    /// The secret first component of every URL path except the login link's.
     let directory: String
     private let cookie: String
     private let word = SharedBytes()
@@ -20,7 +22,7 @@ package struct PageAccess {
 
     private static let secretBytes = 16
 
-    /// - Parameter announce: tells the user each word.
+    /// - Parameter announce: shows each new login token to the user.
     package init(announce: @escaping (_ word: String, _ isFirst: Bool) -> Void) throws(CommandError) {
         directory = try PageAccess.secret()
         cookie = "mesh=" + (try PageAccess.secret())
@@ -37,7 +39,7 @@ package struct PageAccess {
         try KeyFiles.random().withUnsafeBytes { Array($0.prefix(secretBytes)) }.hex
     }
 
-    /// Grants access if `text` is the current one-time word, which is then used up.
+    /// Grants access if `text` is the current one-time login token, and replaces the token. Returns nil otherwise.
     func redeem(_ text: String) -> HTTPResponse? {
         guard let next = try? PageAccess.secret() else { return nil }
         let isRight = word.update { word in
@@ -58,14 +60,15 @@ package struct PageAccess {
         isEqualInConstantTime(Array(directory.utf8), Array(text.utf8))
     }
 
-    /// Whether the request comes from a browser that had a word, and not on behalf of another site.
+    /// Returns whether the request has the session cookie and wasn't made on behalf of another site.
     func mayReadData(_ request: HTTPRequest) -> Bool {
         let cookies = (request.headers["cookie"] ?? "").split { $0 == ";" || $0 == " " }
         return ["same-origin", "none", nil].contains(request.headers["sec-fetch-site"])
             && cookies.contains { isEqualInConstantTime(Array($0.utf8), Array(cookie.utf8)) }
     }
 
-    /// False for a site that has made its own name lead to loopback. The port is any, since ssh may forward another one.
+    /// Returns whether the `Host` header names loopback, to prevent DNS rebinding. Accepts any port, because ssh may forward a
+    /// different port.
     static func namesLoopback(_ request: HTTPRequest) -> Bool {
         let host = request.headers["host"]?.lowercased() ?? ""
         return ["127.0.0.1", "localhost", "[::1]"].contains { name in

@@ -1,4 +1,4 @@
-// The page's script, first part: it fetches the commands' JSON, and joins it into hosts, services and calls.
+// The first part of the status page's script, which fetches the commands' JSON and merges it into hosts, services and calls.
 
 extension PageFiles {
     static let dataScript = #"""

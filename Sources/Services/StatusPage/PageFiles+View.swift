@@ -1,5 +1,5 @@
-// The page's script, second part: it draws. Names and logs enter the page as text nodes alone, and the page's content security
-// policy forbids all other ways.
+// The second part of the status page's script, which renders the view. Names and logs are inserted only as text nodes, and the
+// content security policy forbids every other way.
 
 extension PageFiles {
     static let viewScript = #"""

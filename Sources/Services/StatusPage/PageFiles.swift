@@ -1,4 +1,4 @@
-// The page's frame and its style. It loads nothing from elsewhere.
+// The status page's HTML and CSS. The page loads no external resources.
 
 enum PageFiles {
     static let markup = #"""

@@ -1,4 +1,4 @@
-// The only reports that the page can ask for. Each is the JSON of the command of that name; `requests` is part of `mesh top`.
+// The reports that the status page can request. Each is the JSON of the command of that name; `requests` is part of `mesh top`.
 
 import HostClient
 import HostSupport
@@ -12,7 +12,7 @@ enum PageReport {
     case history(WorkloadName?)
     case logs(WorkloadName)
 
-    /// Nil for any other route, and for a name that is no workload's.
+    /// Returns nil for an unknown route or an invalid workload name.
     init?(_ route: String, about name: String?) {
         var workload: WorkloadName?
         if let name {
@@ -37,7 +37,7 @@ enum PageReport {
         }
     }
 
-    /// A failure becomes the last line of the answer's warning.
+    /// Generates the report. An error is appended to the output's warning instead of being thrown.
     func answer(_ directories: MeshDirectories) -> CommandOutput {
         var answer = CommandOutput(text: "")
         do { try fill(&answer, directories) } catch { answer.warning += "mesh: \(CommandError(error))\n" }

@@ -1,4 +1,4 @@
-// The page's routes. Its data is the JSON of mesh's own commands, so it shows what they would, and no more.
+// The status page's HTTP routes. They serve the JSON of mesh's own commands, and so reveal no more than those commands.
 
 import HostSupport
 import Identity
@@ -36,7 +36,8 @@ package struct PageSite {
             return PageSite.refusal
         }
         guard access.isDirectory(first) else {
-            // A browser fetches ahead while the address is typed, and may throw that away.
+            // Don't let a prefetch use up the login token, because a browser prefetches while the URL is typed and may discard
+            // the response.
             let isVisit = request.method == "GET" && request.headers["sec-purpose"] == nil
             return (isVisit && request.path.count == 1 ? access.redeem(first) : nil) ?? PageSite.refusal
         }
@@ -69,7 +70,7 @@ package struct PageSite {
             body: body ?? PageSite.body(CommandOutput(text: "", warning: late)))
     }
 
-    /// A line of JSON with the warnings, and then the report as it is.
+    /// Returns the response body: a JSON line with the host, the time and any warnings, followed by the unchanged report.
     private static func body(_ answer: CommandOutput) -> [UInt8] {
         let facts: JSON = .object([
             "host": .text(WorkloadName.hostLabel(ownHostName())), "now": .number(WallTime.currentSeconds()),

@@ -1,7 +1,7 @@
-// Decides from a firewall's rules whether a new IPv4 connection from another host is dropped. Pure.
+// Decides from a firewall's rules whether a new IPv4 connection from another host is dropped. Performs no I/O.
 //
-// The client's address isn't known, and not every kind of condition is understood. Such a condition may go either way, and a port
-// counts as closed only if it is closed both ways.
+// The client's address is unknown, and some kinds of condition aren't supported. A condition that can't be evaluated may be true
+// or false, and a port counts as closed only if it is closed in both cases.
 
 import Identity
 import Workloads
@@ -9,7 +9,7 @@ import Workloads
 /// The first packet of a connection from another host.
 package struct IncomingPacket {
     package let port: ServicePort
-    /// The device by which it arrives, if that is known. It is never the loopback.
+    /// The network interface on which the packet arrives, or nil if unknown. Never the loopback interface.
     package let device: String?
 
     package init(port: ServicePort, device: String?) {
@@ -17,13 +17,16 @@ package struct IncomingPacket {
         self.device = device
     }
 
-    /// - Parameter wildcard: the character that ends a prefix of names.
+    /// Returns whether the packet's interface matches `pattern`, or nil if that is unknown.
+    ///
+    /// - Parameter wildcard: the trailing character that makes `pattern` match by prefix.
     func arrives(by pattern: String, wildcard: Character) -> Bool? {
         guard let device else { return pattern == "lo" ? false : nil }
         return pattern.last == wildcard ? device.hasPrefix(pattern.dropLast()) : device == pattern
     }
 
-    /// Only loopback, multicast and broadcast addresses are known not to be the packet's.
+    /// Returns true for `0.0.0.0/0`, false for loopback, multicast and broadcast networks, and otherwise nil, because the
+    /// packet's addresses are unknown.
     static func hasAddress(in network: String) -> Bool? {
         guard let first = UInt8(network.prefix { $0 != "." }) else { return nil }
         return network == "0.0.0.0/0" ? true : first == 127 || first >= 224 ? false : nil
@@ -39,7 +42,7 @@ package struct FirewallRules {
     }
 
     struct Rule {
-        /// Nil if the rule may or may not apply.
+        /// Whether the rule matches the packet, or nil if that can't be determined.
         let applies: Bool?
         let action: Action
     }
@@ -47,10 +50,10 @@ package struct FirewallRules {
     private enum Outcome { case accepted, dropped, returned }
 
     var chains: [String: [Rule]] = [:]
-    /// The chains that every incoming packet passes, and whether each drops what no rule decides.
+    /// The chains that every incoming packet traverses, each with whether its default policy is to drop.
     var entries: [(chain: String, dropsByDefault: Bool)] = []
 
-    /// The kernel refuses rules that nest deeper.
+    /// The maximum nesting depth of chains. The kernel rejects deeper rule sets.
     private static let depthMaximum: Int = 16
 
     /// The chains that drop the packet for certain.

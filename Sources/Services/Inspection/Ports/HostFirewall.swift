@@ -8,9 +8,9 @@ import SystemIO
 import Workloads
 
 struct HostFirewall {
-    /// A port that the rules close, or that they may close if this user can't read them.
+    /// A firewall that blocks a port, or that may block it if this user can't read the rules.
     struct Obstacle {
-        /// The firewall's name, as its users know it.
+        /// The firewall's common name, such as `ufw`.
         let name: String
         let command: String
         let isCertain: Bool
@@ -22,7 +22,7 @@ struct HostFirewall {
 
     init() {
         let isRoot: Bool = geteuid() == 0
-        // The legacy program would load its kernel modules, so it runs only if they have tables.
+        // Run `iptables-legacy-save` only if legacy tables already exist, because it would otherwise load its kernel modules.
         let hasLegacy: Bool = FileBytes.text("/proc/net/ip_tables_names")?.isEmpty == false
         let programs: [String] = !isRoot ? [] : ["iptables"] + (hasLegacy ? ["iptables-legacy"] : [])
         iptables = programs.compactMap { program in
@@ -79,7 +79,7 @@ struct HostFirewall {
         return Obstacle(name: "nftables", command: commands.joined(separator: " && "), isCertain: isCertain)
     }
 
-    // MARK: The host
+    // MARK: Host inspection
 
     private static var hasUFW: Bool {
         FileBytes.text("/etc/ufw/ufw.conf")?.split(separator: "\n").contains("ENABLED=yes") == true

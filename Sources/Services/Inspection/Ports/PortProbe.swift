@@ -1,4 +1,4 @@
-// Asks whether TCP ports of other hosts answer. No handshake is completed, so the programs behind them see no connection.
+// Probes whether TCP ports of other hosts respond. No handshake is completed, so the listening programs see no connection.
 
 import CLinuxShims
 import Glibc
@@ -8,14 +8,14 @@ import Primitives
 import SystemIO
 
 enum PortProbe {
-    /// The kernel repeats a lost SYN after a second.
+    /// The probe's timeout. Allows for one lost SYN, which the kernel retransmits after a second.
     private static let timeoutMilliseconds: Int = 1_500
-    /// Stays well below the usual limit of descriptors.
+    /// The maximum number of groups probed at a time, chosen to stay well below the usual file descriptor limit.
     private static let groupsMaximum: Int = 100
 
-    /// The endpoints of those groups in which every endpoint refuses the connection or stays silent.
+    /// Returns the endpoints of each group in which every endpoint refuses the connection or doesn't respond.
     ///
-    /// - Parameter groups: the addresses of one port each. A group that can't be probed counts as answered.
+    /// - Parameter groups: one group per port, listing that port's addresses. A group that can't be probed counts as having responded.
     static func unanswered(among groups: [[Endpoint]]) -> Set<Endpoint> {
         var unanswered: Set<Endpoint> = []
         for start in stride(from: 0, to: groups.count, by: groupsMaximum) {
@@ -41,7 +41,7 @@ enum PortProbe {
         }
         let deadline: Int = MonotonicTime.awakeMilliseconds() + timeoutMilliseconds
         while !waiting.isEmpty {
-            // A dropped answer wakes no process, so the sockets are polled.
+            // Poll the sockets, because the reply to the SYN is dropped and so doesn't wake the process.
             usleep(2_000)
             let isLate: Bool = MonotonicTime.awakeMilliseconds() > deadline
             for (group, socket) in waiting where mesh_handshake_was_answered(socket) != 0 {

@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 struct Entrances {
-    /// As docker shows them: `8080->80/tcp`.
+    /// The published ports in Docker's notation, such as `8080->80/tcp`.
     let ports: [String]
     let sites: [String]
 

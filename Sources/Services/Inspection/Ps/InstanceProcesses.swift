@@ -9,7 +9,9 @@ import SystemIO
 import Workloads
 
 package enum InstanceProcesses {
-    /// - Parameter signal: is sent to the program of each running instance.
+    /// Builds the query for the processes of `workloads`.
+    ///
+    /// - Parameter signal: a signal to send to the program of each running instance.
     package static func query(about workloads: [WorkloadName], signal: Int32? = nil) -> HostQuery {
         let details: JSON = .object([
             "workloads": .list(workloads.map { .text($0.description) }),
@@ -49,7 +51,7 @@ package enum InstanceProcesses {
         while let process = pending.popLast() {
             guard process.name != "mesh-sidecar" else { continue }
             pending += children[process.id] ?? []
-            // The launcher's own children are its init and its helpers.
+            // Skip the launcher's direct children, which are its init process and its helpers, and any nested init of the launcher.
             if process.parent != instance.process, process.name != "init" || process.hasOwnExecutable {
                 found.append(process)
             }
@@ -83,7 +85,7 @@ private struct ListedProcess {
         }
     }
 
-    /// False for a further init of the launcher, which is named like an image's own.
+    /// Whether the process runs an executable other than `mesh-launch`. Distinguishes an image's `init` from the launcher's.
     var hasOwnExecutable: Bool { !FilePath.resolved("/proc/\(id)/exe").hasSuffix("/mesh-launch") }
 
     var command: String {

@@ -1,4 +1,4 @@
-// The managed workloads of all hosts, for `mesh ps` and the page.
+// Lists the managed workloads of all hosts, for `mesh ps` and the status page.
 
 import AgentLogic
 import HostClient
@@ -11,9 +11,11 @@ import SystemIO
 import Workloads
 
 package enum PsReport {
+    /// Returns the output of `mesh ps`, as a table or as JSON.
+    ///
     /// - Parameters:
-    ///   - runner: nil where no workload is managed.
-    ///   - showsPorts: whether the table has a column for ports and sites, which scripts don't expect.
+    ///   - runner: nil if no workload is managed.
+    ///   - showsPorts: whether to add a column for ports and sites, which scripts that parse the table don't expect.
     package static func answer(
         _ runner: RunnerClient?, _ paths: MeshPaths, hosts: HostSelection, isJSON: Bool,
         showsPorts: Bool = false

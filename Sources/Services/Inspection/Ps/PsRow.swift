@@ -14,7 +14,7 @@ package struct PsRow {
     package var kept: ManagedWorkload
     /// Nil for the local host.
     package var host: String?
-    /// Why it isn't started or changed yet.
+    /// The reason why the instance hasn't been started or updated yet.
     var waits: String?
     /// The instance's host doesn't answer, and no other host has taken it over.
     package var isLost = false
@@ -46,7 +46,7 @@ package struct PsRow {
         return rows.sorted { ($0.kept.slot, $0.host ?? "") < ($1.kept.slot, $1.host ?? "") }
     }
 
-    /// Whether the work of a lost host is still wanted.
+    /// Returns whether this row's workload, whose host is unreachable, is still deployed in the domain or locally on that host.
     private func isOwed(_ files: [WorkloadName: String], _ hosts: [DomainHosts.Host]) -> Bool {
         files[kept.workload] != nil
             || hosts.contains {
@@ -54,7 +54,7 @@ package struct PsRow {
             }
     }
 
-    /// Hosts of earlier releases report only their assignments.
+    /// Returns the instances in a host's status. Falls back on its assignments, because hosts of earlier releases report only those.
     private static func instances(of status: HostStatus, _ intruders: Set<WorkloadName>, at now: WallTime)
         -> [ManagedWorkload]
     {
@@ -75,10 +75,10 @@ package struct PsRow {
             }
     }
 
-    /// A stopped workload of which this host has no instance.
+    /// Whether the row represents a stopped workload that has no instance on this host.
     package var isPlaceless: Bool { host == nil && kept.state == .stopped && kept.duration.nanoseconds == 0 }
 
-    /// `PendingWorkload` judges the work of lost hosts.
+    /// Whether the instance is waiting or unhealthy. False on unreachable hosts, whose instances `PendingWorkload` evaluates.
     var isTroubled: Bool { !isLost && (kept.state == .waiting || kept.health?.state == .unhealthy) }
 
     var stateAndDuration: [String] {
@@ -96,7 +96,7 @@ package struct PsRow {
         ]
     }
 
-    /// For a line below the table; nil where nothing is the matter.
+    /// A description of the instance's problem, printed below the table, or nil if there is none.
     var trouble: String? {
         if let waits { return "\(kept.slot) waits \(waits)" }
         guard let health = kept.health, !health.reason.isEmpty else { return nil }

@@ -1,4 +1,4 @@
-// The rows of `mesh ps`: this host's instances, and the workloads that have none since they are stopped or wait.
+// The rows of `mesh ps`: this host's instances, and the stopped or waiting workloads that have no instance.
 
 import AgentLogic
 import HostClient
@@ -10,12 +10,12 @@ import Workloads
 
 struct WorkloadList {
     private(set) var rows: [ManagedWorkload] = []
-    /// The text after `waits`, for instances that aren't started or changed yet.
+    /// The reason why each pending instance hasn't been started or updated yet. Printed after the word `waits`.
     private(set) var waits: [Slot: String] = [:]
-    /// Changes that didn't hold, a line each.
+    /// Descriptions of the deployment changes that failed, one line each.
     private(set) var setbacks: [String] = []
 
-    /// - Parameter scopes: this host's own first.
+    /// - Parameter scopes: the deployment scopes to list, starting with this host's local scope.
     init(_ scopes: [DomainHosts]) throws(CommandError) {
         rows = try scopes[0].runner.list()
         var works: [PlacedList.Work] = []
@@ -24,7 +24,7 @@ struct WorkloadList {
             try add(list, of: hosts)
             works += list.works
         }
-        // mesh's own workloads are shown where something is the matter with them.
+        // Hide mesh's internal workloads unless they are in the `waiting` state, which indicates a problem.
         let intruders = ReservedNamespace.intruders(among: works)
         rows = rows.filter { !$0.workload.isHidden(besides: intruders) || $0.state == .waiting }
             .sorted { $0.slot < $1.slot }
@@ -58,7 +58,7 @@ struct WorkloadList {
         }
     }
 
-    /// Whether its start is due, or it runs by a former version.
+    /// Returns whether the instance is due to start, or still runs a previous version of its spec.
     private func isHeldUp(_ row: ManagedWorkload, _ view: HostPlacer) -> Bool {
         if row.state == .waiting { return row.duration.nanoseconds == 0 }
         return view.hostStatus.assignments[row.slot].map { $0.version != view.specs[row.workload]?.version }

@@ -1,29 +1,29 @@
-// Lines of a file of any size, through one buffer.
+// Reads the lines of a file of any size through a single fixed-size buffer.
 
 import Glibc
 
 package enum LineScan {
     package enum End {
         case newline
-        /// The file ends without a newline: the line is torn, or is being written.
+        /// The file ends without a newline, because the line is truncated or is still being written.
         case endOfFile
-        /// Longer than the buffer; only its beginning is given, and the rest is passed over.
+        /// The line is longer than the buffer. Only its beginning is delivered, and the rest is skipped.
         case tooLong
     }
 
-    /// A record has about a kilobyte; a line longer than this isn't a record.
+    /// The maximum line length. A record is about a kilobyte, so a line longer than this isn't a record.
     static let lineBytesMaximum = 256 << 10
 
-    /// Calls `body` with each line, without its newline, from the descriptor's position to the end.
+    /// Calls `body` with each line, without its newline, from the descriptor's position to the end of the file.
     ///
-    /// - Returns: 0, or the errno with which reading ended.
+    /// - Returns: 0, or the errno of the failed read.
     static func forEach(
         in descriptor: Int32, _ body: (UnsafeRawBufferPointer, End) -> Void
     ) -> Int32 {
         let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: lineBytesMaximum, alignment: 16)
         defer { buffer.deallocate() }
         var filled = 0
-        // Inside the rest of a line that was too long.
+        // Whether the remainder of an overlong line is being discarded.
         var isSkipping = false
         while true {
             let count = read(descriptor, buffer.baseAddress! + filled, buffer.count - filled)
@@ -65,14 +65,14 @@ package enum LineScan {
 }
 
 extension UnsafeRawBufferPointer {
-    /// Where `text` begins in the bytes from `start` on.
+    /// Returns the offset of the first occurrence of `text` at or after `start`.
     package func index(of text: StaticString, from start: Int = 0) -> Int? {
         text.withUTF8Buffer { index(of: UnsafeRawBufferPointer($0), from: start) }
     }
 
     package func index(of wanted: UnsafeRawBufferPointer, from start: Int = 0) -> Int? {
         guard let base = baseAddress, let first = wanted.baseAddress, start >= 0 else { return nil }
-        // A colon is rarer in JSON than a quotation mark.
+        // Scan for the pattern's colon, because colons are rarer in JSON than quotation marks.
         let anchor = wanted.firstIndex(of: UInt8(ascii: ":")) ?? 0
         let last = count - wanted.count + anchor
         var position = start + anchor

@@ -1,18 +1,17 @@
-// Whether the lines of a records file are those that its sidecar wrote.
+// Verifies the hash chain of a flow records file, to detect lines that its sidecar didn't write.
 //
 // Theory of operation
 //
-//   Each line ends in `"chain":"…"`: the BLAKE2b-256 of the line up to that member, keyed with the chain
-//   of the line before; with 32 zero bytes for an instance's first line. The chain goes on over rotated
-//   files. So a line is proved by the line before it, and a line that was changed, taken out, put in or
-//   moved leaves a place where the hash doesn't follow. After such a place the check goes on from the
-//   chain that the line states, so that every place is found, not only the first.
+//   Each line ends in `"chain":"…"`: the BLAKE2b-256 of the line up to that member, keyed with the previous
+//   line's hash, or with 32 zero bytes for an instance's first line. The chain continues across rotated files.
+//   Changing, removing, inserting or moving a line therefore causes a hash mismatch. After a mismatch, the
+//   check resumes from the hash that the line states, so that it finds every break, not only the first.
 //
-//   Where a sidecar drops its oldest file, a line says which hash that ended in, and the first line that is kept is
-//   proved by it: one that was taken out there is found, too. Sidecars of earlier releases didn't write that line.
+//   When a sidecar deletes its oldest file, it writes a line with that file's last hash. This hash verifies the
+//   first remaining line, so that a line removed there is detected too. Earlier releases didn't write that line.
 //
-//   Two things can't be seen by the chain alone: lines cut off at the very end, and a file that was rewritten as a
-//   whole. The signatures show these, see `RecordSignatures`.
+//   The chain alone can't detect lines cut off at the very end, or a completely rewritten file. The
+//   signatures detect these; see `RecordSignatures`.
 
 import Glibc
 import Identity
@@ -24,23 +23,23 @@ package struct RecordChain {
         case changed
         /// The line is chained to a line other than the one before it.
         case moved
-        /// Not a record with a hash at its end.
+        /// The line isn't a record that ends in a hash.
         case unreadable
-        /// A part of a line.
+        /// The line was only partly written.
         case torn
         /// The line starts a new chain where the old one should continue.
         case begunAgain = "begun-anew"
     }
 
     package struct Break {
-        /// The file's place in the series, the oldest first.
+        /// The index of the file in its series of rotated files, oldest first.
         package let file: Int
-        /// From 1 on.
+        /// The line number, starting at 1.
         package let line: Int
         package var kind: Kind
-        /// The line that it does follow, where that is known.
+        /// The position of the line that this line is actually chained to, if known.
         package var follows: (file: Int, line: Int)?
-        /// The bytes needed to search for that line; nil if a search is pointless.
+        /// The line's hashed bytes, used to search for its real predecessor, or nil if a search is pointless.
         fileprivate let body: [UInt8]?
         fileprivate let chain: [UInt8]
     }
@@ -49,7 +48,7 @@ package struct RecordChain {
     package private(set) var breaks: [Break] = []
     /// Counts all breaks, including those that aren't stored.
     package private(set) var breakCount = 0
-    /// False if verifying the first line needs older lines that are gone.
+    /// False if the first line can't be verified because the lines before it were deleted.
     package private(set) var isFirstLineProved = true
     /// The unverified first line, kept until a later line states which hash it follows.
     private var first: (body: [UInt8], chain: [UInt8])?
@@ -57,9 +56,9 @@ package struct RecordChain {
 
     static let breaksMaximum = 64
 
-    /// The chain of the line before; nil before the first.
+    /// The previous line's hash, or nil before the first line.
     package private(set) var previous: [UInt8]?
-    /// The line before had no chain to go on from.
+    /// Whether the previous line had no readable hash, so that the next line can't be verified against it.
     private var isUncertain = false
     private let mayLackBeginning: Bool
 
@@ -91,7 +90,7 @@ package struct RecordChain {
             if previous == nil, !isUncertain { return }
             return found(.begunAgain, file, number)
         }
-        // A line that was torn, and the next one written right after it.
+        // Detect a partly written line that is directly followed by the next record, without a newline.
         if let rest = RecordChain.lastRecord(in: body),
             [previous ?? RecordChain.beginning, RecordChain.beginning].contains(where: {
                 RecordChain.hash(rest, $0) == chain
@@ -99,7 +98,7 @@ package struct RecordChain {
         {
             return found(.torn, file, number)
         }
-        // The previous line's fault explains this mismatch.
+        // Don't report a mismatch if the previous line was unreadable, because that break is already reported.
         if isUncertain { return }
         if previous == nil, mayLackBeginning {
             isFirstLineProved = false
@@ -109,7 +108,7 @@ package struct RecordChain {
         found(.changed, file, number, body: body, chain: chain)
     }
 
-    /// When a sidecar drops its oldest file, it writes down where that ended.
+    /// Verifies the first line if `line` is the notice in which the sidecar recorded the last hash of a deleted file.
     private mutating func prove(by line: UnsafeRawBufferPointer) {
         guard let first, let end = RecordLine.end(ofCut: line) else { return }
         hasCut = true
@@ -118,7 +117,7 @@ package struct RecordChain {
         self.first = nil
     }
 
-    /// To be called after the last line.
+    /// Reports the first line as changed if no deletion notice verified it although there was one. Call after the last line.
     package mutating func finish() {
         guard hasCut, first != nil else { return }
         found(.changed, 0, 1)
@@ -133,12 +132,12 @@ package struct RecordChain {
             Break(file: file, line: line, kind: kind, body: body.map { Array($0) }, chain: chain))
     }
 
-    // MARK: The second reading
+    // MARK: Second pass to find moved lines
 
-    /// Breaks whose line may follow another than the one before it.
+    /// Whether any break could be a moved line, so that a second pass should search for its real predecessor.
     package var wantsPlaces: Bool { breaks.contains { $0.body != nil } }
 
-    /// Offers a line to those breaks, as the one that they follow.
+    /// Tests whether `line` is the real predecessor of a line reported as changed, and if so reclassifies that line as moved.
     package mutating func offer(_ line: UnsafeRawBufferPointer, file: Int, number: Int) {
         guard let (_, chain) = RecordChain.split(line) else { return }
         for index in breaks.indices where breaks[index].kind == .changed {
@@ -150,14 +149,13 @@ package struct RecordChain {
         }
     }
 
-    // MARK: One line
+    // MARK: Line parsing
 
     private static let marker: StaticString = #","chain":""#
     private static let markerBytes = 10
     private static let suffixBytes = 10 + 64 + 2
 
-    /// The hash that the line states, where it follows from `previous`: as nearly every line does, so this
-    /// has to be quick.
+    /// Returns the line's hash if it chains correctly from `previous`, or nil. Must be fast, because nearly every line does.
     private static func chain(of line: UnsafeRawBufferPointer, after previous: [UInt8]) -> [UInt8]? {
         let start = line.count - suffixBytes
         guard start > 0, line.first == UInt8(ascii: "{"), isMarker(line, at: start),
@@ -194,7 +192,7 @@ package struct RecordChain {
         return (UnsafeRawBufferPointer(rebasing: line[..<start]), chain)
     }
 
-    /// Whether it begins as a record and has no end of one: a sidecar closes such a line before it goes on.
+    /// Returns whether the line begins like a record but has no closing brace. A sidecar terminates such a line before it continues.
     private static func isTorn(_ line: UnsafeRawBufferPointer) -> Bool {
         line.index(of: #"{"time":""#) == 0 && line.last != UInt8(ascii: "}")
     }
@@ -203,7 +201,7 @@ package struct RecordChain {
         BLAKE2b.hash(body, key: key)
     }
 
-    /// The last whole record of a line that begins with a part of one.
+    /// Returns the last complete record in a line that begins with a partly written record.
     private static func lastRecord(in body: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
         var last: Int?
         var position = 1

@@ -1,30 +1,30 @@
-// A record's members, read where they stand: reading tens of megabytes as trees of JSON takes seconds.
+// Parses a record's members in place, because parsing tens of megabytes into JSON trees takes seconds.
 
 import Glibc
 import HostSupport
 import Primitives
 
-/// The bytes of one line of a records file, with the places of what joins need.
+/// The bytes of one line of a records file, with the byte ranges of the members needed to join records.
 ///
-/// Members are looked for in the order in which sidecars write them; others may stand between. A member's
-/// name can't be found inside a text by mistake, since a text's quotation marks are escaped.
+/// Members are searched for in the order in which sidecars write them, and other members may lie between them. A member's name
+/// can't match inside a string value by mistake, because quotation marks are escaped there.
 package struct RecordLine {
     package let bytes: UnsafeRawBufferPointer
     package let time: Range<Int>
     package let event: Range<Int>
-    /// Empty where the flow has no id: it never opened, or it leaves the mesh.
+    /// The range of the flow id. Empty if the flow has none, because it never opened or it leaves the mesh.
     let flow: Range<Int>
     package let direction: Range<Int>
     let flowProtocol: Range<Int>
     let port: Range<Int>
     let source: Range<Int>
-    /// Empty outside the mesh.
+    /// The range of the destination's identity. Empty if the destination is outside the mesh.
     package let destination: Range<Int>
     let destinationAddress: Range<Int>
     let sent: Range<Int>
     let received: Range<Int>
 
-    /// Nil where this isn't a record.
+    /// Returns nil if the line isn't a flow record.
     package init?(_ line: UnsafeRawBufferPointer) {
         guard line.first == UInt8(ascii: "{"), line.last == UInt8(ascii: "}") else { return nil }
         var position = 0
@@ -34,7 +34,7 @@ package struct RecordLine {
             guard let end = RecordLine.end(of: line, from: first) else { return nil }
             position = end
             if line[first] == UInt8(ascii: "\"") { return (first + 1)..<end }
-            // `null` says as much as an empty text.
+            // Treat `null` as an empty string.
             return line[first] == UInt8(ascii: "n") ? first..<first : first..<end
         }
         guard let time = value(#""time":"#), let event = value(#""event":"#),
@@ -58,19 +58,19 @@ package struct RecordLine {
         self.received = received
     }
 
-    /// Whether a line isn't about a flow: a signature, a gap, or a notice of removal.
+    /// Returns whether the line is metadata instead of a flow record: a signature, a gap, or a deletion notice.
     static func isAside(_ line: UnsafeRawBufferPointer) -> Bool {
         isSignature(line) || hasEvent(line, #"","event":"gap","#) || hasEvent(line, cut) || isRemoval(line)
     }
 
-    /// Records of ended instances were removed.
+    /// Returns whether the line is a notice that the records of exited instances were removed.
     package static func isRemoval(_ line: UnsafeRawBufferPointer) -> Bool {
         hasEvent(line, #"","event":"removed","#)
     }
 
     private static let cut: StaticString = #"","event":"cut","after":""#
 
-    /// The hash that the first line after a removed file follows; nil for another line.
+    /// Returns the last hash of a deleted file if `line` is the notice of that deletion, or nil for any other line.
     static func end(ofCut line: UnsafeRawBufferPointer) -> [UInt8]? {
         let start = 33 + cut.utf8CodeUnitCount
         guard hasEvent(line, cut), line.count > start + 64 else { return nil }
@@ -81,7 +81,7 @@ package struct RecordLine {
         hasEvent(line, #"","event":"signature","#)
     }
 
-    /// `{"time":"2026-01-01T00:00:00.000Z","event":"…",`: its place is fixed.
+    /// Returns whether `event` appears at its fixed offset in `{"time":"2026-01-01T00:00:00.000Z","event":"…",`.
     private static func hasEvent(_ line: UnsafeRawBufferPointer, _ event: StaticString) -> Bool {
         let position = 33
         let count = event.utf8CodeUnitCount
@@ -95,13 +95,13 @@ package struct RecordLine {
         return JSON(parsing: [UInt8(ascii: "\"")] + Array(slice) + [UInt8(ascii: "\"")])?.text ?? "?"
     }
 
-    /// Appends a value's bytes as they stand, and a zero behind them.
+    /// Appends the raw bytes in `range` to `key`, followed by a zero byte.
     func append(_ range: Range<Int>, to key: inout [UInt8]) {
         key.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[range]))
         key.append(0)
     }
 
-    /// 0 where it isn't a number, and the largest where it doesn't fit.
+    /// Parses `range` as a decimal number. Returns 0 if it isn't a number, and `Int.max` on overflow.
     func number(_ range: Range<Int>) -> Int {
         var value = 0
         for byte in bytes[range] {
@@ -119,7 +119,7 @@ package struct RecordLine {
             && memcmp(bytes.baseAddress! + range.lowerBound, text.utf8Start, range.count) == 0
     }
 
-    /// Where the value that begins at `first` ends: before a text's last quotation mark, or after a number.
+    /// Returns the end offset of the value that starts at `first`: a string's closing quotation mark, or the byte after a number.
     private static func end(of line: UnsafeRawBufferPointer, from first: Int) -> Int? {
         guard first < line.count, let base = line.baseAddress else { return nil }
         var position = first

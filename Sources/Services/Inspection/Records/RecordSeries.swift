@@ -1,4 +1,4 @@
-// The records files of one instance: the one that its sidecar writes, and the older ones beside it.
+// The flow records files of one instance: the file that its sidecar currently writes, and the older rotated files.
 
 import Glibc
 import HostSupport
@@ -6,15 +6,15 @@ import Identity
 import Primitives
 
 package struct RecordSeries {
-    /// The path of the file that is written: `…/INSTANCE.jsonl`. It may be missing.
+    /// The path of the current file, `…/INSTANCE.jsonl`, which may not exist.
     package let base: String
-    /// `namespace/name`, as the directories say it.
+    /// The workload as `namespace/name`, taken from the directory names.
     package let workload: String
     package let instance: String
     /// The files that exist, the oldest first.
     package let paths: [String]
 
-    /// The series of all files, each once.
+    /// Groups `files` into series, and returns each series once.
     package static func all(of files: [StoredRecords]) -> [RecordSeries] {
         var seen: Set<String> = []
         return files.compactMap { file in
@@ -24,7 +24,7 @@ package struct RecordSeries {
         }.sorted { ($0.workload, $0.base) < ($1.workload, $1.base) }
     }
 
-    /// - Parameter path: of any file of the series.
+    /// - Parameter path: the path of any file in the series.
     package init(holding path: String) {
         let base = RecordSeries.base(of: path)
         let parts = base.split(separator: "/").map(String.init)
@@ -41,10 +41,10 @@ package struct RecordSeries {
         paths = (numbers.map { "\(base).\($0)" } + [base]).filter { FileStatus($0) != nil }
     }
 
-    /// More than a sidecar leaves, for files that were kept by hand.
+    /// The highest rotation number searched for. Exceeds what a sidecar retains, to include files that were saved manually.
     private static let numbersMaximum = 64
 
-    /// `x.jsonl` of `x.jsonl.3`.
+    /// Removes the rotation number from a path, so that `x.jsonl.3` becomes `x.jsonl`.
     private static func base(of path: String) -> String {
         guard let dot = path.lastIndex(of: "."), Int(path[path.index(after: dot)...]) != nil else {
             return path
@@ -52,28 +52,28 @@ package struct RecordSeries {
         return String(path[..<dot])
     }
 
-    /// Whether its oldest file is one after which a sidecar drops files.
+    /// Whether the series has reached the rotation limit, so that the sidecar may have deleted older files.
     package var mayLackBeginning: Bool {
         paths.contains { $0 == "\(base).\(Limits.recordFilesMaximum - 1)" }
     }
 
-    /// Eight digits, as people read them.
+    /// The first eight digits of the instance id, for display.
     package var label: String { String(instance.prefix(8)) }
 }
 
-/// All files of a series, opened at one moment.
+/// A consistent set of open descriptors for all rotated records files of one instance.
 package final class OpenSeries {
     package let series: RecordSeries
     private let descriptors: [Int32]
 
-    /// Fails where a file can't be read. A series that is rotated meanwhile is opened again.
+    /// Opens all files of the series, and retries if they are rotated meanwhile. Throws if a file can't be read.
     package init(_ base: String) throws(CommandError) {
         for _ in 0..<8 {
             let series = RecordSeries(holding: base)
             let opened = series.paths.map { open($0, O_RDONLY | O_CLOEXEC) }
             let code = errno
             let identities = opened.map(FileIdentity.init(descriptor:))
-            // A rotation in between shows as a name that is another file by now.
+            // Detect a concurrent rotation by checking that each path still refers to the file that was opened.
             let isStill = zip(series.paths, identities).allSatisfy { FileIdentity(path: $0) == $1 }
             if isStill, !opened.contains(-1), RecordSeries(holding: base).paths == series.paths {
                 self.series = series
@@ -92,7 +92,7 @@ package final class OpenSeries {
 
     deinit { for descriptor in descriptors { close(descriptor) } }
 
-    /// Calls `body` with each line, with its file's place and its number from 1 on, the oldest first.
+    /// Calls `body` with each line, oldest first, along with its file's index and its 1-based line number.
     package func readLines(_ body: (UnsafeRawBufferPointer, LineScan.End, Int, Int) -> Void)
         throws(CommandError)
     {
@@ -112,7 +112,7 @@ package final class OpenSeries {
         }
     }
 
-    /// A line that is just being written is whole a moment later.
+    /// Waits up to 50 ms for the file to end in a newline, in case its last line is still being written.
     private static func awaitWholeLine(_ descriptor: Int32) {
         for _ in 0..<5 {
             let size = lseek(descriptor, 0, SEEK_END)
@@ -147,15 +147,15 @@ struct FileIdentity: Hashable {
 }
 
 extension [StoredRecords] {
-    /// Calls `body` with each whole line of each file, and returns the paths of those that can't be read.
-    /// A file that is rotated meanwhile, and so met under two names, is read once.
+    /// Calls `body` with each complete line of each file, and returns the paths of the unreadable files. A file that appears
+    /// under two names because of a concurrent rotation is read only once.
     package func forEachLine(_ body: (StoredRecords, UnsafeRawBufferPointer) -> Void) -> [String] {
         var unread: [String] = []
         var read: Set<FileIdentity> = []
         for file in self {
             let descriptor = open(file.path, O_RDONLY | O_CLOEXEC)
             guard let identity = FileIdentity(descriptor: descriptor) else {
-                // A missing file was dropped in normal operation.
+                // A missing file isn't an error, because old files are deleted in normal operation.
                 if errno != ENOENT { unread.append(file.path) }
                 continue
             }

@@ -2,11 +2,11 @@
 //
 // Theory of operation
 //
-//   A signature line signs the chain of the line before it, and so every line before it, by the key of
-//   the certificate that it carries. It is good where the signature fits, the certificate names the
-//   instance whose file this is, and the trust domain stood by it when the line was written. The records
-//   before it must be its own: the side that tells a flow must be the identity that signs. More than
-//   `Limits.recordSignatureLines` lines without a signature are never left by a sidecar.
+//   A signature line signs the previous line's chain hash, and so all earlier lines, with the key of the
+//   certificate that it carries. It is valid if the signature verifies, the certificate names the instance that
+//   owns the file, and the trust domain trusted the certificate when the line was written. The identity that
+//   reported the preceding flows must be the identity that signs. A sidecar never writes more than
+//   `Limits.recordSignatureLines` lines without a signature.
 
 import HostSupport
 import Identity
@@ -15,11 +15,11 @@ import SidecarProtocol
 
 package struct RecordSignatures {
     package enum Kind: String {
-        /// The signature isn't its certificate's, or isn't over the lines before it.
+        /// The signature doesn't match its certificate's key, or doesn't cover the preceding lines.
         case badSignature = "bad-signature"
-        /// Lines that ought to be signed aren't.
+        /// A required signature is missing.
         case unsigned
-        /// Signed for another instance, or by another identity than the records tell of.
+        /// The signature is for another instance, or the signer isn't the identity that reported the records.
         case otherSigner = "other-signer"
         /// The trust domain doesn't trust the certificate.
         case untrusted
@@ -36,15 +36,15 @@ package struct RecordSignatures {
     package private(set) var findingCount = 0
     /// The number of valid signatures.
     package private(set) var count = 0
-    /// The identities that signed, and the certificates' serial numbers, in their order.
+    /// The identities that signed, in order of appearance. `serials` lists the certificates' serial numbers likewise.
     package private(set) var signers: [String] = []
     package private(set) var serials: [UInt64] = []
-    /// Lines behind the last signature.
+    /// The number of lines after the last signature.
     package private(set) var unsignedTail = 0
-    /// The last line says that the sidecar ended cleanly.
+    /// Whether the last line is the signature that marks a clean exit of the sidecar.
     package private(set) var isEnded = false
 
-    /// The trust domain's, and those that the caller names; empty where there is none.
+    /// The trust bundles that verify signers: the trust domain's, and those that the caller specifies. May be empty.
     private let bundles: [TrustBundle]
     private let instance: String
     private let mayLackBeginning: Bool
@@ -54,7 +54,7 @@ package struct RecordSignatures {
     private var lastTeller: [UInt8] = []
     private var certificates: [[String]: Result<CertificateChain, CertificateError>] = [:]
 
-    /// - Parameter instance: as the file's name says it; it isn't compared where that is no instance's id.
+    /// - Parameter instance: the instance id in the file's name. Not compared with the signatures unless it has the length of an id.
     package init(bundles: [TrustBundle], instance: String, mayLackBeginning: Bool) {
         self.bundles = bundles
         self.instance = instance
@@ -63,7 +63,9 @@ package struct RecordSignatures {
 
     package var isAnybodyKnown: Bool { !bundles.isEmpty }
 
-    /// - Parameter chain: that of the line before, or zeros.
+    /// Checks the next line of the file.
+    ///
+    /// - Parameter chain: the previous line's hash, or zeros if there is none.
     package mutating func add(
         _ line: UnsafeRawBufferPointer, _ end: LineScan.End, after chain: [UInt8], file: Int, number: Int
     ) {
@@ -97,7 +99,8 @@ package struct RecordSignatures {
 
     // MARK: Records
 
-    /// Nearly every record is told by the same identity, whose bytes are compared first.
+    /// Collects the identity that reported a record. Compares its raw bytes with the previous record's first, because they nearly
+    /// always match.
     private mutating func noteTeller(_ line: UnsafeRawBufferPointer) {
         guard let record = RecordLine(line) else { return }
         let range =
@@ -152,12 +155,12 @@ package struct RecordSignatures {
         return instance.utf8.count != 32 || statement.instance.description == instance
     }
 
-    /// The signer's identity, if the domain trusted it at that time; else nil.
+    /// Returns the signer's identity. If the domain didn't trust the signer at `time`, records a finding and returns nil.
     private mutating func judge(
         _ chain: CertificateChain, at time: WallTime, _ file: Int, _ number: Int
     ) -> String? {
         guard isAnybodyKnown else { return chain.leaf.identity?.description ?? "nobody" }
-        // Flows closed by a certificate's expiry are recorded after it, and signed within the signature interval.
+        // Allow extra skew, because flows closed by a certificate's expiry are recorded and signed up to one signature interval later.
         let skew = Limits.peerClockSkew + Limits.recordSignatureInterval
         var failure: TrustError?
         for bundle in bundles {
@@ -184,7 +187,7 @@ package struct RecordSignatures {
                 CertificateChain(
                     leaf: try Certificate(canonical: leaf), issuer: try Certificate(canonical: issuer)))
         } catch { made = .failure(error) }
-        // A sidecar renews twice an hour; no real one has more certificates than this.
+        // Bound the cache. A sidecar renews its certificate twice an hour, so real records don't reach this limit.
         if certificates.count < 4096 { certificates[texts] = made }
         return made
     }

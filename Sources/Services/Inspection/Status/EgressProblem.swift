@@ -10,7 +10,7 @@ package struct EgressProblem {
     package let workloads: [String]
     package let error: ConfigurationError
 
-    /// The problems of these configurations on this host.
+    /// Returns the egress problems that `configurations` have on this host.
     package static func all(in configurations: [WorkloadConfiguration]) -> [EgressProblem] {
         let routes = HostRoutes(
             routes: FileBytes.text("/proc/net/route") ?? "",

@@ -4,7 +4,8 @@ import Primitives
 import SystemIO
 
 extension Instance {
-    /// `ready`, `waits` where its state does, `starting`, or why its sidecar says nothing.
+    /// The state to display: `ready`, `starting`, `draining`, `waits` if the state store is unavailable, or `silent` or `broken`
+    /// if the sidecar gave no report.
     var state: String {
         switch status {
         case .success(let report):
@@ -14,7 +15,7 @@ extension Instance {
         }
     }
 
-    /// Any unusual state of the instance's policy, or else its mode; nil before the first policy.
+    /// A summary of the instance's policy: its mode, its rule count and any abnormal conditions. Nil before the first policy.
     var policyState: String? {
         let policy = report["policy"]
         guard let mode = policy["mode"].text else {
@@ -36,7 +37,7 @@ extension Instance {
         return parts.joined(separator: ", ")
     }
 
-    /// Seconds until the certificate ends; negative once it has.
+    /// The seconds until the certificate expires, which are negative after expiry.
     package var certificateSecondsLeft: Int? {
         report["certificate"]["not_after"].text.flatMap(WallTime.seconds(rfc3339:))
             .map { $0 - WallTime.currentSeconds() }

@@ -66,7 +66,7 @@ extension WorkloadConfiguration {
 }
 
 extension WorkloadConfiguration.Egress {
-    /// As a file has it; sidecars of 0.1.0 leave out the brackets of an IPv6 address.
+    /// Parses an egress rule in the config file's syntax, or as sidecars of 0.1.0 report it, without brackets around an IPv6 address.
     fileprivate init?(told text: String) {
         if let line = try? Self(parsing: text) {
             self = line
@@ -80,11 +80,13 @@ extension WorkloadConfiguration.Egress {
 }
 
 extension DecisionPreview.End {
+    /// Describes one end of a connection from a running sidecar's responses.
+    ///
     /// - Parameters:
-    ///   - configuration: the answer to `GET /config`.
-    ///   - status: the answer to `GET /status`.
-    ///   - subject: what its certificate says, where that is known.
-    ///   - policy: the one that this host holds; left out where the sidecar states another head.
+    ///   - configuration: the response to `GET /config`.
+    ///   - status: the response to `GET /status`.
+    ///   - subject: the subject in the sidecar's certificate, if known.
+    ///   - policy: this host's policy. Ignored if the sidecar reports a different policy head.
     package init?(
         configuration: JSON, status: JSON, subject: PolicySubject? = nil, policy: CompiledPolicy? = nil
     ) {

@@ -4,7 +4,7 @@ import HostClient
 import HostSupport
 
 package struct StateTrouble {
-    /// No command is answered meanwhile.
+    /// Whether the problem stops the state store from answering commands.
     package let stops: Bool
     package let text: String
     package let fix: String
@@ -17,10 +17,10 @@ extension Instance {
         return StateTrouble(stops: told["stops"].bool == true, text: text, fix: told["fix"].text ?? "")
     }
 
-    /// The instance's sidecar is ready, and so is the state that its program would find.
+    /// Whether both the instance's sidecar and its state store are ready.
     package var isReady: Bool { report["ready"].bool == true && stateTrouble?.stops != true }
 
-    /// Two lines, like a refusal; empty where nothing is wrong.
+    /// The state store's problem and its fix, formatted as two lines like an error message. Empty if there is no problem.
     var toldTrouble: String {
         guard let stateTrouble else { return "" }
         let lines = ["\(workload) (\(label)): \(stateTrouble.text)", "    \(stateTrouble.fix)"]

@@ -19,7 +19,7 @@ package enum StatusReport {
             + (isDetailed ? zip(instances, programs).map(StatusReport.details).joined() : "")
     }
 
-    /// The limits of `mesh-launch --beside`; empty for other launches.
+    /// Returns the protections that an instance lacks because it runs with `mesh-launch --beside`. Empty for other instances.
     private static func unprotected(_ instance: Instance) -> String {
         let exposed: [String] = instance.report["exposed_ports"].list.compactMap(\.text).map {
             "port \($0) is open to the network now; make the program listen on 127.0.0.1"

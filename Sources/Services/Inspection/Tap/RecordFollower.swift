@@ -2,19 +2,19 @@
 
 import Glibc
 
-/// Follows one records file: reads what is appended, and goes on in the file that takes its name.
+/// Follows one records file like `tail -F`: reads appended lines, and switches to the new file after a rotation.
 ///
-/// The sidecar closes a full file and renames it before it opens the next one. So once the name means
-/// another file, the old one is whole: it is read to its end, and then the new one from its beginning.
+/// The sidecar closes and renames a full file before it opens the next one. So once the path refers to another file, the old file
+/// is complete. The follower reads it to its end, and then reads the new file from its beginning.
 package final class RecordFollower {
     private let path: String
     private var descriptor: Int32
-    /// A line whose end hasn't come yet.
+    /// The start of a line whose newline hasn't been read yet.
     private var partial: [UInt8] = []
-    /// In a line that is too long to be a record.
+    /// Whether the follower is discarding a line that is too long to be a record.
     private var isSkipping = false
 
-    /// - Parameter fromEnd: whether what is there already is passed over.
+    /// - Parameter fromEnd: whether to skip the file's existing contents.
     package init(path: String, fromEnd: Bool) {
         self.path = path
         descriptor = open(path, O_RDONLY | O_CLOEXEC)
@@ -23,11 +23,11 @@ package final class RecordFollower {
 
     deinit { if descriptor >= 0 { close(descriptor) } }
 
-    /// The whole lines that came since the last call.
+    /// Returns the complete lines appended since the last call.
     package func lines() -> [[UInt8]] {
         var lines: [[UInt8]] = []
         read(&lines)
-        // No more than a few files can have been filled since.
+        // Bound the loop, because only a few rotations can have happened since the last call.
         for _ in 0..<8 where isReplaced {
             // Read lines appended between the last read and the rename.
             read(&lines)

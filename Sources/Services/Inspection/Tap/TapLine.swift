@@ -1,12 +1,12 @@
-// A flow's beginning or end, on one line.
+// A flow event, such as an open or a close, formatted as one line of output.
 
 import HostSupport
 
 package struct TapLine {
-    /// As the sidecar wrote it.
+    /// The record as the sidecar wrote it.
     let record: JSON
 
-    /// Nil for what isn't a beginning, an end or a refusal.
+    /// Returns nil unless the line is an `open`, `close`, `denied`, `refused` or `gap` record.
     package init?(_ line: [UInt8]) {
         guard let json = JSON(parsing: line),
             ["open", "close", "denied", "refused", "gap"].contains(json["event"].text)
@@ -14,7 +14,7 @@ package struct TapLine {
         record = json
     }
 
-    /// - Parameter workload: whose sidecar tells it.
+    /// - Parameter workload: the workload whose sidecar reported the record.
     package func text(toldBy workload: String) -> String {
         let flow = Flow(json: record)
         if flow.event == "gap" { return FlowTable.gapLine(flow, seenBy: workload) }

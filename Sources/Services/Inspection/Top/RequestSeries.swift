@@ -13,7 +13,7 @@ struct RequestSeries: Equatable {
     private(set) var errors: Double = 0
     /// Requests that mesh has answered with a 4xx itself.
     private(set) var refused: Double = 0
-    /// The number of responses that took at most so many seconds.
+    /// The cumulative latency histogram: maps a bound in seconds to the number of responses that took at most that long.
     private var buckets: [Double: Double] = [:]
 
     static func all(in metrics: String) -> [Key: RequestSeries] {

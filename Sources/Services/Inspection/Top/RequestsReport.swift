@@ -5,7 +5,7 @@ import HostSupport
 import Workloads
 
 package enum RequestsReport {
-    /// The rows of an instance since an earlier sample; without one, since its sidecar started.
+    /// Returns an instance's request statistics since the sample `before`, or since its sidecar started if that is nil.
     static func rows(of sample: TopSample, since before: TopSample?) -> [JSON] {
         let (old, seconds): (TopSample?, Double) = sample.interval(since: before)
         func number(_ value: Double?) -> JSON {
@@ -27,12 +27,12 @@ package enum RequestsReport {
         }
     }
 
-    /// - Parameter reports: of `TopWatch`; the host is nil for this one.
+    /// - Parameter reports: each host's `TopWatch` report. The host name is nil for the local host.
     package static func rows(in reports: [(host: String?, report: JSON)]) -> [JSON] {
         reports.flatMap { host, report in report["requests"].list.map { $0.from(host) } }
     }
 
-    /// Empty if no HTTP port has had a request. Without `ownHost` there is no HOST column.
+    /// Formats `rows` as a table, or returns an empty string if there are none. Omits the HOST column if `ownHost` is nil.
     package static func text(_ rows: [JSON], ownHost: String?) -> String {
         guard !rows.isEmpty else { return "" }
         var table = Table(

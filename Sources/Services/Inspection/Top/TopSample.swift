@@ -15,22 +15,22 @@ struct TopSample {
     let received: Double
     let denied: Int
     let cut: Int
-    /// Seconds.
+    /// The sidecar's CPU time, in seconds.
     let processor: Double
     let memory: Int
-    /// The two above are the sidecar's.
+    /// The program's own resource usage, whereas `processor` and `memory` measure the sidecar.
     var program = ProgramFigures(.null)
     let recordsLost: Int
     let isPressed: Bool
     let requests: [RequestSeries.Key: RequestSeries]
-    /// Milliseconds of a clock that never steps.
+    /// The time of the sample, in milliseconds of a monotonic clock.
     let takenAt: Int
 
     struct Rates {
         var opened: Double
         var sent: Double
         var received: Double
-        /// 1 is one processor.
+        /// The CPU usage, where 1 means one fully used core.
         var processor: Double
         var programProcessor: Double?
     }
@@ -68,7 +68,7 @@ struct TopSample {
 
     private static func count(_ value: Double?) -> Int { Int(exactly: (value ?? 0).rounded()) ?? 0 }
 
-    /// The sum of each metric's samples. Queue drops count only for records.
+    /// Returns the sum of each metric's samples. Queue drops are included only for the `records` and `disk` queues.
     private static func sums(of metrics: String) -> [String: Double] {
         var sums: [String: Double] = [:]
         for line in metrics.split(separator: "\n") where !line.hasPrefix("#") {
@@ -84,7 +84,8 @@ struct TopSample {
         return sums
     }
 
-    /// The time since an earlier sample of the same sidecar process; without one, since that process started.
+    /// Returns the baseline sample and the seconds since it. If `before` is nil or from another sidecar process, returns no
+    /// baseline and the uptime.
     func interval(since before: TopSample?) -> (old: TopSample?, seconds: Double) {
         let isSame =
             before?.instance.report["sidecar_pid"] == instance.report["sidecar_pid"]

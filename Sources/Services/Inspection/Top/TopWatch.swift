@@ -38,7 +38,7 @@ package struct TopWatch {
         ])
     }
 
-    /// Collects a report from each host of the view; the host is nil for this one.
+    /// Collects a report from each selected host. The host name is nil for the local host.
     package static func reports(of workload: String?, in view: inout DomainView) throws -> [(
         host: String?, report: JSON
     )] {

@@ -1,4 +1,4 @@
-// Joins both sidecars' records of a flow. Pure: from records to a timeline and differences.
+// Merges both sidecars' records of a flow into a timeline, and finds where they disagree. Performs no I/O.
 
 import HostSupport
 
@@ -11,11 +11,11 @@ package struct FlowTrace {
 
     struct Entry {
         let side: Side
-        /// `namespace/name` of the workload whose sidecar tells.
+        /// The workload whose sidecar reported the record, as `namespace/name`.
         let workload: String
         let instance: String
         let record: JSON
-        /// Told by an admin socket now, not read from a file.
+        /// Whether the record was queried from a running sidecar's admin socket instead of read from a file.
         let isLive: Bool
         let time: String
 
@@ -43,15 +43,15 @@ package struct FlowTrace {
 
     package let id: String
     private(set) var entries: [Entry] = []
-    /// Minutely records beyond those that are kept.
+    /// The number of per-minute records dropped because of `entriesMaximum`.
     private(set) var omitted = 0
 
-    /// Enough for a flow's beginning, its end and a day of its minutes at both ends.
+    /// The entry limit, which is enough for a flow's start, its end and a day of per-minute records from both sides.
     static let entriesMaximum = 4_096
 
     init(id: String) { self.id = id }
 
-    /// Takes a record of this flow; false where it doesn't say which end tells it.
+    /// Adds a record of this flow. Returns false if the record doesn't state whether the caller or the callee reported it.
     @discardableResult
     mutating func add(_ record: JSON, workload: String, instance: String, isLive: Bool = false) -> Bool {
         guard let side = FlowTrace.side(of: record) else { return false }
@@ -86,10 +86,10 @@ package struct FlowTrace {
         return own.last(where: \.isEnd) ?? own.last(where: \.isLive) ?? own.last
     }
 
-    /// The sides that say nothing.
+    /// The sides for which no record was found.
     var silent: [Side] { Side.allCases.filter { last($0) == nil } }
 
-    // MARK: What differs
+    // MARK: Differences between the two sides
 
     var differences: [Difference] {
         guard let caller = last(.caller), let callee = last(.callee) else { return [] }
@@ -111,7 +111,7 @@ package struct FlowTrace {
         compare("verdict", caller.record["verdict"].text, callee.record["verdict"].text)
         compare("policy head", FlowTrace.head(caller.record), FlowTrace.head(callee.record))
         compare("state", FlowTrace.state(caller), FlowTrace.state(callee))
-        // While it is open, bytes are under way and each end counts its own.
+        // Compare byte counts only after both sides have closed, because an open flow may have bytes in transit.
         guard caller.isEnd, callee.isEnd else { return found }
         compare("reason", caller.record["reason"].text, callee.record["reason"].text)
         if caller.sent != callee.received {
@@ -134,11 +134,11 @@ package struct FlowTrace {
     }
 }
 
-/// The flows whose ids begin with a prefix; ideally exactly one.
+/// A search for the flows whose ids begin with a prefix. Ideally, exactly one flow matches.
 package struct FlowSearch {
     let prefix: String
     package private(set) var traces: [String: FlowTrace] = [:]
-    /// More ids than are named.
+    /// Whether more than `flowsMaximum` flows matched, so that some are omitted.
     package private(set) var isCrowded = false
 
     static let flowsMaximum = 32

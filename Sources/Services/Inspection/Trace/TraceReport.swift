@@ -1,4 +1,4 @@
-// A trace for people, and for programs.
+// Formats a flow's trace as text or as JSON.
 
 import HostSupport
 import Identity
@@ -12,7 +12,7 @@ package struct TraceReport {
         differences = trace.differences
     }
 
-    /// 0: both ends told the same. 3: they differ, or one says nothing.
+    /// The exit code: 0 if both ends' records agree, or 3 if they differ or either end has no records.
     package var exitCode: Int32 { differences.isEmpty && trace.silent.isEmpty ? 0 : 3 }
 
     // MARK: Text
@@ -26,8 +26,8 @@ package struct TraceReport {
         return "flow \(trace.id): \(flow.name("src")) -> \(flow.name("dst")) \(port)"
     }
 
-    /// Lists the identities once, with the details that each end adds. Where the ends name different identities, the differences
-    /// say so.
+    /// The summary of both ends: the identities, listed once, and the addresses and verdict that each end recorded. Mismatched
+    /// identities are reported among the differences.
     private var ends: String {
         guard let any = trace.last(.caller) ?? trace.last(.callee) else { return "" }
         var facts = Table(["", ""])
@@ -103,7 +103,7 @@ package struct TraceReport {
 }
 
 extension Flow {
-    /// An end's workload, or its address where it isn't of the mesh.
+    /// Returns the workload name of the flow's `src` or `dst` end, or its address if that end is outside the mesh.
     func name(_ key: String) -> String {
         let end = json[key]
         guard let identity = end["identity"].text, !identity.isEmpty else { return end["addr"].text ?? "?" }

@@ -1,4 +1,4 @@
-// The other hosts that a command asks, and what it says of those that it couldn't ask.
+// Selects the hosts that a command queries, and collects warnings about the hosts that it couldn't query.
 
 import AgentLogic
 import Glibc
@@ -9,7 +9,7 @@ import Orders
 import Placement
 import Workloads
 
-/// The hosts that a question is for; all of the domain by default.
+/// The hosts that a query targets. Defaults to the whole domain.
 package struct HostSelection {
     let local: Bool
     let host: String?
@@ -24,21 +24,21 @@ package struct HostSelection {
 
 package struct DomainView {
     package let paths: MeshPaths
-    /// Nil where this host alone is meant.
+    /// The interface to the domain's hosts, or nil if only the local host is queried.
     package private(set) var domain: DomainHosts?
-    /// The statuses of all hosts that are meant, this one's too.
+    /// The statuses of all selected hosts, including the local host.
     package private(set) var known: [DomainHosts.Host] = []
     package private(set) var own = ""
     package private(set) var includesOwn = true
-    /// The other hosts that are asked.
+    /// The names of the remote hosts to query.
     package private(set) var hosts: [String] = []
-    /// For standard error.
+    /// The accumulated warnings, to be printed on standard error.
     package private(set) var warning = ""
     package private(set) var exitCode: Int32 = 0
-    /// The workloads of the domain, and those that other hosts keep for themselves.
+    /// The workloads deployed across the domain, and those deployed locally on other hosts.
     package private(set) var shared: Set<WorkloadName> = []
 
-    /// - Parameter isHere: whether a name that no other host is known to have is one of this host's.
+    /// - Parameter isHere: returns whether the named workload is on this host. Called only if no other host is known to have it.
     package init(
         _ options: HostSelection, _ paths: MeshPaths, about name: String? = nil,
         isHere: () -> Bool = { false }
@@ -49,9 +49,9 @@ package struct DomainView {
         choose(for: meant ?? [])
     }
 
-    /// Knows the domain, and has chosen no host yet.
+    /// Loads the domain's hosts and workloads, without choosing which hosts to query.
     ///
-    /// - Parameter hosts: the caller's connection to the runner, where it has one.
+    /// - Parameter hosts: the caller's existing connection to the runner, if any.
     package init(knowing options: HostSelection, _ paths: MeshPaths, by hosts: DomainHosts? = nil) throws {
         self.paths = paths
         guard !options.local else { return }
@@ -73,13 +73,15 @@ package struct DomainView {
         known.removeAll { $0.hostStatus.host != host }
     }
 
-    /// The shared workloads that match NAME or NAMESPACE/NAME, also with an instance's number.
+    /// Returns the shared workloads that match `NAME` or `NAMESPACE/NAME`, ignoring an instance number in `text`.
     package func workloads(called text: String) -> [WorkloadName] {
         let name = MeshNames.dashed(InstanceName(text).workload)
         return shared.filter { $0.description == name || $0.name == name }.sorted()
     }
 
-    /// - Parameter workloads: empty where the question is about all, or about a name that no host is known to have.
+    /// Chooses the remote hosts to query, and records warnings about those that can't be queried.
+    ///
+    /// - Parameter workloads: empty if the query is about all workloads, or about a name that no host is known to have.
     package mutating func choose(for workloads: [WorkloadName]) {
         guard let domain else { return }
         let others = known.filter { $0.hostStatus.host != own }
@@ -127,13 +129,13 @@ package struct DomainView {
 
     private mutating func note(_ text: String) { warning += Table.visible("mesh: \(text)") + "\n" }
 
-    /// The warnings since the last call.
+    /// Returns and clears the accumulated warnings.
     package mutating func takeWarning() -> String {
         defer { warning = "" }
         return warning
     }
 
-    /// Each host's answer; this host's comes first, and has no name.
+    /// Sends `query` to the selected hosts and returns their reports. The local report comes first, with a nil host name.
     package mutating func gather(_ query: HostQuery) throws -> [(host: String?, report: JSON)] {
         let first = includesOwn ? [(String?.none, try HostReports(paths: paths).answer(query))] : []
         return try first + gatherOthers(query).map { ($0.host, $0.report) }
@@ -151,9 +153,9 @@ package struct DomainView {
         return reports.sorted { $0.host < $1.host }
     }
 
-    /// Nil where no other host is asked.
+    /// Starts `query` on the selected remote hosts. Returns nil if there are none.
     ///
-    /// - Parameter lasts: hosts that are silent now are called, too, once they are back.
+    /// - Parameter lasts: whether the query is long-running, so that unreachable hosts are also called once they return.
     package func call(_ query: HostQuery, lasts: Bool = false) throws -> HostCalls? {
         if lasts { domain?.runner.hangUp() }
         let silent = known.filter {
@@ -165,7 +167,7 @@ package struct DomainView {
         return calls
     }
 
-    /// The answer, with the hosts that are missing from it.
+    /// Returns `answer` with the warnings and the exit code for the hosts that couldn't be queried.
     package func completing(_ answer: CommandOutput) -> CommandOutput {
         CommandOutput(
             text: answer.text, exitCode: answer.exitCode == 0 ? exitCode : answer.exitCode,

@@ -1,4 +1,4 @@
-// A host's part of an answer, in the same form for a local command and for other hosts.
+// Produces this host's response to an inspection query, in the same format for local and remote callers.
 
 import HostClient
 import HostSupport
@@ -8,7 +8,7 @@ import Workloads
 
 package struct HostReports {
     package let paths: MeshPaths
-    /// Whether the caller may know of a workload, `NAMESPACE/NAME`.
+    /// Returns whether the caller is authorized to see a workload, given as `NAMESPACE/NAME`.
     package var covers: (String) -> Bool
 
     package init(paths: MeshPaths, covers: @escaping (String) -> Bool = { _ in true }) {
@@ -43,7 +43,7 @@ package struct HostReports {
         }
     }
 
-    /// The workloads that carry the question itself are left out, unless they are asked for.
+    /// Returns whether to report `workload`. The internal workloads that transport queries are hidden unless requested by name.
     package func isShown(_ workload: String, named: Bool) -> Bool {
         covers(workload) && (named || !HostSocket.isCarrier(workload))
     }
@@ -63,7 +63,7 @@ package struct HostReports {
         }
     }
 
-    /// Whether a workload of this name runs here, or has left records.
+    /// Returns whether a workload of this name runs on this host or has flow records here.
     package func knows(_ name: String) -> Bool {
         !records(name).isEmpty || (try? instances(name).isEmpty) == false
     }
@@ -79,7 +79,7 @@ package struct HostReports {
         ])
     }
 
-    /// The last record of each flow that has ended.
+    /// Returns the final records of the newest `last` flows that were closed or refused.
     private func endedFlows(in files: [StoredRecords], last: Int) -> JSON {
         var found: [JSON] = []
         for file in files where found.count < last {
@@ -91,7 +91,7 @@ package struct HostReports {
         return .object(["flows": .list(Flow.newest(last, of: found))])
     }
 
-    /// - Parameter files: of records.
+    /// Returns the caller-to-callee edges seen in the records `files` and in the currently open flows.
     package func edges(in files: [StoredRecords]) throws(CommandError) -> JSON {
         var table = EdgeTable()
         let unread = files.forEachLine { _, line in table.add(line) }
@@ -121,7 +121,8 @@ package struct HostReports {
         }
         for instance in try self.instances(nil, among: running) { refusals.count(instance) }
         var configurations: [WorkloadConfiguration] = instances.compactMap(\.configuration)
-        // A program without a way out has often ended before its user asks why.
+        // If no instance is running, use its last saved configuration, because a program whose egress fails often exits before
+        // the user investigates.
         if let name, instances.isEmpty {
             configurations = lastRights(of: name).compactMap { try? WorkloadConfiguration(canonical: $0) }
         }
@@ -143,12 +144,12 @@ package struct HostReports {
         }
     }
 
-    /// The bytes read from each file's end: some hundred records.
+    /// The number of bytes read from the end of each records file, which covers a few hundred records.
     private static let tailBytes = 1 << 18
-    /// Files of other workloads that are searched for calls to the named one, the last written first.
+    /// The maximum number of other workloads' records files searched for calls to the named workload, newest first.
     private static let callersMaximum = 64
 
-    /// A report for each instance, as `ExplainedEnd` reads it.
+    /// Returns each instance's status, configuration and leaf certificate, in the format that `ExplainedEnd` reads.
     package static func told(by instances: [Instance]) -> [JSON] {
         let configurations = AdminClient.ask(instances.map { ($0.socket, .get("/config")) })
         let certificates = AdminClient.ask(instances.map { ($0.socket, .get("/certificates")) })

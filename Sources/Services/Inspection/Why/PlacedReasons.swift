@@ -1,4 +1,4 @@
-// Why a placed workload is where it is, for `mesh why`: what each host says to it.
+// Explains a workload's placement for `mesh why`, with each host's reason for running or not running it.
 
 import AgentLogic
 import HostClient
@@ -12,10 +12,10 @@ struct PlacedReasons {
     private let opinions: [DomainHosts.Opinion]
     private let waiting: [PendingWorkload]
     private var takeover: TakeoverReport?
-    /// How the last takeover went.
+    /// A description of the last takeover (automatic failover).
     private var lastTakeover: String?
 
-    /// Nil where the hosts of the domain have no such workload.
+    /// Returns nil if the domain has no workload of this name.
     init?(_ text: String, _ paths: MeshPaths) throws(CommandError) {
         guard let hosts = DomainHosts.running(paths), let name = try hosts.workload(called: text) else {
             return nil

@@ -1,4 +1,4 @@
-// Refusals, with repeats merged.
+// A list of refused connections, with repeated refusals merged.
 
 import HostClient
 import HostSupport
@@ -14,7 +14,7 @@ package struct RefusalList {
         var rule: String
     }
 
-    /// An instance's counts of a refusal: from its records, and from its sidecar's counter.
+    /// How often an instance saw a refusal, according to its records and according to its sidecar's counter.
     private struct Tally {
         var records = 0
         var counted = 0
@@ -43,7 +43,7 @@ package struct RefusalList {
         tallies[key, default: [:]][file.instance] = tally
     }
 
-    /// Adds the refusals that callers have on record of one callee.
+    /// Adds the refused calls to `callee` from the last `bytes` bytes of a caller's records file.
     mutating func add(callsTo callee: String, from file: StoredRecords, bytes: Int) {
         let name = MeshNames.dashed(callee)
         for flow in file.tail(bytes: bytes) {
@@ -54,7 +54,7 @@ package struct RefusalList {
         }
     }
 
-    /// Adds what the sidecar of an instance that runs has counted since.
+    /// Updates the counts and times of known refusals from the live counters of a running instance's sidecar.
     package mutating func count(_ instance: Instance) {
         for entry in instance.report["refusals"].list {
             for key in found.keys
@@ -68,7 +68,7 @@ package struct RefusalList {
         }
     }
 
-    /// The newest first.
+    /// All refusals with their total counts, newest first.
     package var all: [ReportedRefusal] {
         found.map { key, refusal in
             var refusal = refusal
@@ -77,7 +77,7 @@ package struct RefusalList {
         }.sorted { ($0.time, $0.tried) > ($1.time, $1.tried) }
     }
 
-    /// The newest first. Where both ends have a refusal on record, the caller's stands for it.
+    /// Returns `refusals` newest first. If both ends recorded the same refusal, only the caller's record is retained.
     package static func toldOnce(_ refusals: [ReportedRefusal]) -> [ReportedRefusal] {
         let callers = Set(refusals.lazy.filter(\.isOutbound).map(\.ends))
         return refusals.filter { $0.isOutbound || !callers.contains($0.ends) }.sorted {

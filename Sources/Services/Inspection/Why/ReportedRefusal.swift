@@ -1,4 +1,4 @@
-// A refusal as text: what was tried, why it was refused, and what to do.
+// Describes a refused connection: what was attempted, why it was refused, and how to fix it.
 
 import HostClient
 import HostSupport
@@ -14,13 +14,13 @@ package struct ReportedRefusal {
     /// The time of the newest occurrence.
     var time: String
     package var count = 1
-    /// The callee's configuration, where it runs on this host or the domain keeps it.
+    /// The callee's configuration, if the callee runs on this host or is managed by the domain.
     @Boxed package var callee: WorkloadConfiguration?
-    /// Whether an order names the callee, so that nobody starts it by hand.
+    /// Whether the callee is managed through a deployment order, and so isn't started manually.
     var isCalleeManaged = false
-    /// No program has tried it: the sidecars have settled it beforehand, by a line of `calls`.
+    /// Whether the sidecars determined the refusal in advance from a `calls` entry, without any program attempting the connection.
     var isForeseen = false
-    /// Nil for the local host.
+    /// The host that reported the refusal, or nil for the local host.
     var host: String?
 
     var isOutbound: Bool { record.json["direction"].text == "outbound" }
@@ -35,7 +35,7 @@ package struct ReportedRefusal {
         record.json[end]["identity"].text.flatMap { (try? SPIFFEIdentity(parsing: $0))?.workload }
     }
 
-    /// `web.mesh:81`, `example.com` or an address.
+    /// The destination that the caller tried to reach, such as `web.mesh:81`, `example.com` or an address.
     package var tried: String {
         if let tried = record.json["tried"].text { return tried }
         guard let callee = name("dst") else { return record.json["dst"]["addr"].text ?? "?" }
@@ -45,7 +45,7 @@ package struct ReportedRefusal {
 
     package var rule: String {
         let rule = record.json["rule"].text ?? ""
-        // A rule that allows says nothing of why the flow failed afterwards.
+        // If the rule allowed the flow, report the failure reason instead, because the rule doesn't explain the failure.
         guard record.verdict == "allow" || rule.isEmpty else { return rule }
         return switch record.json["reason"].text ?? "" {
         case "workload-refused": Remedy.down
@@ -55,7 +55,8 @@ package struct ReportedRefusal {
         }
     }
 
-    /// The remedy: from the callee's configuration if known, else from the record. An older record gets today's remedy.
+    /// The suggested fix. Computed from the callee's configuration if that is known, and otherwise taken from the record. Each is
+    /// the fallback for the other, so that older records get a fix too.
     var fix: String? {
         if isCalleeManaged, let callee = name("dst"), rule == Remedy.notRunning {
             return "see where \(callee) runs, or why it doesn't: mesh why \(callee)"
@@ -96,7 +97,7 @@ package struct ReportedRefusal {
 }
 
 extension ReportedRefusal {
-    /// For `HostReports`.
+    /// The refusal as `HostReports` transmits it.
     var report: JSON {
         .object([
             "workload": .text(workload), "record": record.json, "foreseen": .bool(isForeseen),

@@ -1,4 +1,4 @@
-// Recent refusals on all hosts, for `mesh why` and the page.
+// The recently refused connections of all hosts, for `mesh why` and the status page.
 
 import HostClient
 import HostSupport
@@ -14,7 +14,7 @@ package struct WhyReport {
     private let guests: [GuestInstance]
     private let reports: [(host: String?, report: JSON)]
 
-    /// Asks the hosts.
+    /// Queries the selected hosts for their refused connections.
     package init(about workload: String?, hosts: HostSelection, _ paths: MeshPaths) throws {
         self.workload = workload
         placed = try workload.flatMap { try PlacedReasons($0, paths) }

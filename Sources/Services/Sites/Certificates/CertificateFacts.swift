@@ -4,7 +4,7 @@ import HostSupport
 import Primitives
 
 package struct CertificateFacts: Equatable {
-    /// In seconds since 1970.
+    /// The start of the validity period, in seconds since 1970.
     let begin: Int
     let end: Int
     package let names: [String]
@@ -21,7 +21,7 @@ package struct CertificateFacts: Equatable {
     init?(der: [UInt8]) {
         let inside = CertificateFacts.elements
         guard let whole = inside(der[...]).first, let signed = inside(whole.content).first else { return nil }
-        // Behind the version: serial number, algorithm, issuer, validity.
+        // Drop the version field, so that the fields start with serial number, algorithm, issuer and validity.
         let fields = inside(signed.content).filter { $0.tag != 0xA0 }
         guard fields.count > 3, case let times = inside(fields[3].content).compactMap(CertificateFacts.time),
             times.count == 2
@@ -43,13 +43,13 @@ package struct CertificateFacts: Equatable {
         names.contains(name) || names.contains("*" + name.drop { $0 != "." })
     }
 
-    /// The bytes between the first lines that begin and end this label.
+    /// Returns the decoded contents of the first PEM block with the given label.
     static func block(_ label: String, in pem: String) -> [UInt8]? {
         guard let begin = pem.firstRange(of: "-----BEGIN \(label)-----") else { return nil }
         return Base64.decode(String(pem[begin.upperBound...].prefix { $0 != "-" }))
     }
 
-    /// The elements that follow each other, up to the first damaged one.
+    /// Parses consecutive DER elements, and stops at the first malformed element.
     static func elements(_ bytes: ArraySlice<UInt8>) -> [Element] {
         var rest = bytes
         var found = [Element]()

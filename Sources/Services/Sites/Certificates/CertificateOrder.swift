@@ -1,7 +1,7 @@
-// A run of lego, which obtains the certificate of one name from an ACME authority (RFC 8555).
+// Runs the ACME client lego to obtain a certificate for one name (RFC 8555).
 //
-// The answer to an HTTP challenge is `TOKEN.THUMBPRINT`, and the thumbprint belongs to the domain's account. So every host's
-// Caddy answers every challenge by one fixed rule, and it doesn't matter which host the authority reaches.
+// The response to an HTTP challenge is `TOKEN.THUMBPRINT`, with the thumbprint of the domain's shared account. Every host's Caddy
+// can therefore answer every challenge with one fixed rule, and it doesn't matter which host the authority reaches.
 
 import AgentLogic
 import CLinuxShims
@@ -17,8 +17,8 @@ package struct CertificateOrder {
     let site: Site
     let directory: String
 
-    /// The pause after each failure in a row, in seconds. Let's Encrypt permits five failures of a name in an hour, and pauses
-    /// the name after 1,152 in a row.
+    /// The retry delay after each consecutive failure, in seconds. Let's Encrypt permits five failures per name per hour, and
+    /// pauses the name after 1,152 consecutive failures.
     private static let pauses = [10, 60, 300, 1_200, 3_600, 3_600, 7_200, 14_400, 28_800, 86_400]
     private static let timeoutMilliseconds = 900_000
 
@@ -30,7 +30,7 @@ package struct CertificateOrder {
         self.directory = directory
     }
 
-    /// A hash of all that the outcome depends on. Failures with other settings don't count.
+    /// A hash of the settings that affect the order's outcome. Failures recorded under other settings are ignored.
     var settings: String {
         let texts =
             [
@@ -45,10 +45,10 @@ package struct CertificateOrder {
         store.attempt(for: name).flatMap { $0.failures > 0 && $0.source == settings ? $0 : nil }
     }
 
-    /// Whether the name lacks a certificate of its authority, or a new one is due.
+    /// Returns whether the name has no certificate from its configured authority, or the certificate is due for renewal.
     func isNeeded(in store: SiteStore, at now: Int) -> Bool {
         guard let held = store[.certificate, name], held.source == directory else { return true }
-        // A host whose clock was months ahead has dated it near its end, or beyond.
+        // Ignore a creation time in the future. A host whose clock was months ahead may have set it near or after the expiry.
         var dated: SiteRecord = held
         if held.time > now { dated.time = held.begin }
         return now >= dated.renewsAt || store.attempt(for: name)?.isForced == true
@@ -58,15 +58,15 @@ package struct CertificateOrder {
         guard isNeeded(in: store, at: now) else { return false }
         guard let failure = failure(in: store) else { return true }
         var pause: Int = CertificateOrder.pauses[min(failure.failures, CertificateOrder.pauses.count) - 1]
-        // A certificate that lasts a few days needs its tries before its end.
+        // Shorten the delay so that a short-lived certificate gets several renewal attempts before it expires.
         if let held = store[.certificate, name], held.end > now {
             pause = min(pause, max(3_600, (held.end - now) / 4))
         }
-        // Also where that host's clock is ahead.
+        // Use the absolute difference, because the clock of the host that recorded the failure may be ahead.
         return abs(now - failure.time) >= max(pause, failure.end - failure.time)
     }
 
-    /// The time before which the authority wants no further try, in seconds since 1970, and a week ahead at most.
+    /// Parses the "retry after" time in the authority's error message, as seconds since 1970, capped at a week from `now`.
     static func retryTime(in said: String, at now: Int) -> Int? {
         let text: String = said.lowercased()
         guard let mark = text.firstRange(of: "retry after ") else { return nil }
@@ -76,7 +76,7 @@ package struct CertificateOrder {
         }
     }
 
-    /// Puts the certificate into the store, or else the failure.
+    /// Orders the certificate and adds it to `store`. If the order fails, stores the failure instead.
     func carryOut(_ store: SiteStore) throws {
         do { try store.add([try obtain(account: store[.account]?.key ?? "", store.paths)]) } catch {
             var attempt = SiteRecord(.attempt, name)
@@ -91,7 +91,7 @@ package struct CertificateOrder {
     private func obtain(account: String, _ paths: MeshPaths) throws -> SiteRecord {
         guard let lego = SiteTool.lego.path else { throw SiteTool.lego.missing }
         let scratch = try ScratchDirectory(paths)
-        // lego insists on an address; this one is every domain's by RFC 2142.
+        // lego requires an email address, so default to `hostmaster`, which RFC 2142 defines for every domain.
         let email = site.email.isEmpty ? "hostmaster@" + name.drop { "*.".contains($0) } : site.email
         let server = String(
             directory.dropFirst("https://".count).prefix { $0 != "/" }.map { $0 == ":" ? "_" : $0 })
@@ -123,7 +123,7 @@ package struct CertificateOrder {
                 isFifth ? "--dns.propagation.disable-ans" : "--dns.disable-cp",
             ]
         }
-        // This process is the order's alone, and others can't read its variables as they can read arguments.
+        // Pass the variables in the environment, which other users can't read, unlike arguments. This process runs only this order.
         for (key, value) in site.variables { setenv(key, value, 1) }
         setenv("HOME", scratch.path, 1)
         if let roots { setenv("LEGO_CA_CERTIFICATES", roots, 1) }
@@ -143,13 +143,13 @@ package struct CertificateOrder {
         return record
     }
 
-    /// Whether `lego --version` names 5 or a later one. Debian's lego 4 calls itself `dev`.
+    /// Returns whether the output of `lego --version` shows version 5 or later. Debian's lego 4 reports its version as `dev`.
     static func isFifth(_ said: String) -> Bool {
         Int(said.split(separator: " ").dropFirst(2).first?.drop { $0 == "v" }.prefix(while: \.isNumber) ?? "")
             ?? 0 >= 5
     }
 
-    /// By the problem type that the authority has sent (RFC 8555, 6.7).
+    /// Converts an error message into an error with a fix, according to its ACME problem type (RFC 8555, 6.7).
     func failure(_ said: String) -> CommandError {
         var line = String(said.split(separator: "\n").last ?? "lego exited without a message")
         // Drop the line's timestamp.

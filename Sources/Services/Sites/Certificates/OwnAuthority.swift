@@ -1,4 +1,5 @@
-// The domain's own authority, for names that no public one certifies. Hosts share its root, and each signs its own certificates.
+// The domain's private certificate authority, for names that no public authority certifies. Hosts share its root, and each host
+// signs its own certificates.
 
 import Glibc
 import HostClient
@@ -9,14 +10,14 @@ import SystemIO
 import Workloads
 
 package enum OwnAuthority {
-    /// The names in one certificate. Names are batched, since each certificate takes a run of openssl.
+    /// The maximum number of names per certificate. Names are batched because each certificate requires running openssl.
     private static let namesMaximum = 100
     private static let request = ["req", "-x509", "-new", "-config", "/dev/null"]
     private static let generationShift: UInt64 = 52
 
-    /// A new root. Of two in one generation the older holds, since people may trust it already.
+    /// Creates a root certificate. Of two roots in the same generation, the older wins, because clients may already trust it.
     ///
-    /// - Parameter former: the root that this one replaces.
+    /// - Parameter former: the root that the new root replaces.
     package static func root(replacing former: SiteRecord? = nil, _ paths: MeshPaths) throws -> SiteRecord {
         let scratch = try ScratchDirectory(paths)
         var record = SiteRecord(.authority)
@@ -37,7 +38,7 @@ package enum OwnAuthority {
         return record
     }
 
-    /// Certificates for all these names. They are kept on this host until they are due, or their names change.
+    /// Returns certificates that cover `names`. They are cached on this host until they are due for renewal or their names change.
     static func certificates(for names: [String], by root: SiteRecord, _ paths: MeshPaths) throws
         -> [SiteRecord]
     {

@@ -1,7 +1,7 @@
-// Two hosts give each other the `SiteRecord`s that the other one lacks, over a `HostLink`.
+// Synchronizes `SiteRecord`s between two hosts over a `HostLink`: each sends the records that the other lacks.
 //
-// A host gets the keys of the names whose workloads it may run. Only a host that may run everything gets the keys of the
-// account and of the authority, and only such a host is believed.
+// A host receives the keys for the names whose workloads it may run. Only a host that may run all workloads receives the keys of
+// the ACME account and of the private authority, and records are accepted only from such hosts.
 
 import AgentLogic
 import Glibc
@@ -14,14 +14,14 @@ import SystemIO
 import Workloads
 
 package struct SiteExchange {
-    /// Requests and answers have one form.
+    /// The message format of both requests and responses.
     struct Message {
-        /// The rank of each record that the sender has.
+        /// The rank (version number) of each record that the sender has, by record id.
         var ranks: [String: UInt64] = [:]
         var records: [SiteRecord] = []
-        /// In a request: the answer waits until Caddy serves the domain's sites of this digest, and all records.
+        /// In a request, a digest of the domain's sites. The responder waits until its Caddy serves these sites and all stored records.
         var awaited = ""
-        /// In an answer: whether the sender can order certificates, and why it doesn't serve.
+        /// In a response, whether the sender has lego installed. `problem` is the reason why the sender isn't serving its sites.
         var hasLego = false
         var problem = ""
     }
@@ -31,7 +31,7 @@ package struct SiteExchange {
     private let store: SiteStore
     private let plan: SitePlan
     private let peer: HostPeer
-    /// The digest of the sites that both hosts may serve. Either may be unable to read the others.
+    /// The digest of the sites that both hosts may serve. Other sites are excluded because either host may be unable to read them.
     private let commonDigest: String
 
     private init(with peer: HostPeer, _ paths: MeshPaths) throws {
@@ -100,13 +100,13 @@ package struct SiteExchange {
         return message
     }
 
-    /// The part of a record that a host may have.
+    /// Returns `record` as `peer` may receive it: complete, without its private key, or nil if `peer` may not have it.
     static func share(of record: SiteRecord, for peer: HostPeer, in plan: SitePlan) -> SiteRecord? {
         guard !peer.mayRunEverything else { return record }
         switch record.kind {
         case .account, .authority:
             var open = record
-            // The whole record replaces it, should that host get more rights.
+            // Lower the rank of the keyless copy, so that the full record replaces it if the host later gains more rights.
             (open.key, open.rank) = ("", record.key.isEmpty ? record.rank : record.rank - 1)
             return open
         case .certificate, .attempt:

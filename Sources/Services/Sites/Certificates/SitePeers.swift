@@ -1,5 +1,5 @@
-// Schedules a `SiteAgent`'s exchanges of records with each other host: once that host has come up, after each change that was
-// made here, before an order, and each hour.
+// Schedules a `SiteAgent`'s record exchanges with each other host: when that host starts, after each local change, before
+// ordering a certificate, and hourly.
 
 import CLinuxShims
 import Glibc
@@ -10,14 +10,14 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// A part of the agent's work, in a process of its own, so that a slow host or authority holds up nothing else.
+/// A task of the site agent that runs in a child process, so that a slow host or certificate authority blocks nothing else.
 final class SiteJob {
-    /// By `MonotonicTime.awakeMilliseconds`.
+    /// The job's start time, from `MonotonicTime.awakeMilliseconds`.
     let begin = MonotonicTime.awakeMilliseconds()
     private var process: pid_t?
     private var pipe: [Int32] = [-1, -1]
 
-    /// - Parameter body: returns a few bytes for the agent.
+    /// - Parameter body: runs in the child process, and returns a short result for the agent.
     init(_ body: () throws -> String) {
         guard mesh_pipe(&pipe) == 0 else { return }
         process = ChildProcess.fork(parentDeathSignal: SIGKILL) {
@@ -34,7 +34,7 @@ final class SiteJob {
 
     deinit { close(pipe[0]) }
 
-    /// Nil while it runs.
+    /// Returns the job's result, or nil if the job is still running.
     func result() -> Result<String, CommandError>? {
         if let process, ChildProcess.reapIfEnded(process) == nil { return nil }
         process = nil
@@ -52,10 +52,10 @@ final class SiteJob {
 
 struct SitePeers {
     private struct Peer {
-        /// Tells one run of that host's runner from the next; nil while it is lost.
+        /// Identifies the current run of the host's runner, so that restarts are detected. Nil while the host is unreachable.
         var begun: UInt64?
         var job: SiteJob?
-        /// When the last exchange that succeeded began; nil before the first.
+        /// The start time of the last successful exchange, or nil if there was none.
         var exchangedAt: Int?
         var failures = 0
         var retriesAt = 0
@@ -63,16 +63,16 @@ struct SitePeers {
     }
 
     private static let callsMaximum = 4
-    /// A host that takes longer isn't waited for.
+    /// The time after which the agent stops waiting for an exchange with a slow host.
     private static let timeoutMilliseconds = 12_000
 
     private var peers: [String: Peer] = [:]
-    /// Every host is due for an exchange that begins at this time or later.
+    /// The time of the last request for a new round. Hosts whose last exchange began before it are due for another.
     private var dueSince = 0
 
     var isBusy: Bool { peers.values.contains { $0.job != nil } }
 
-    /// The living hosts that have answered.
+    /// The statuses of the reachable hosts whose last exchange succeeded.
     var answers: [String: SiteStatus.Peer] {
         peers.filter { $1.begun != nil && $1.failures == 0 && $1.exchangedAt != nil }.mapValues(\.status)
     }
@@ -83,7 +83,7 @@ struct SitePeers {
         }
     }
 
-    /// Whether all hosts have exchanged since then, but for those that fail or are too slow.
+    /// Returns whether every host has exchanged records since `time`, ignoring hosts that are unreachable, failing or too slow.
     func haveExchanged(since time: Int? = nil, at now: Int) -> Bool {
         peers.values.allSatisfy { peer in
             peer.begun == nil || peer.failures > 0 || peer.exchangedAt.map { $0 >= time ?? dueSince } == true
@@ -93,7 +93,9 @@ struct SitePeers {
 
     mutating func exchangeAgain(at now: Int) { dueSince = now }
 
-    /// - Parameter living: the other hosts.
+    /// Updates the peer list, and resets the state of hosts that restarted or became unreachable.
+    ///
+    /// - Parameter living: the statuses of the other reachable hosts.
     mutating func follow(_ living: [HostStatus]) {
         for host in Set(peers.keys).union(living.map(\.host)) {
             let begun = living.first { $0.host == host }?.begun
@@ -101,7 +103,7 @@ struct SitePeers {
         }
     }
 
-    /// - Returns: whether an exchange has ended.
+    /// Collects the results of finished exchanges, and returns whether there were any.
     mutating func reap(at now: Int) -> Bool {
         var hasEnded = false
         for (host, var peer) in peers {
@@ -131,7 +133,7 @@ struct SitePeers {
 
     mutating func call(_ paths: MeshPaths, at now: Int) {
         for (host, peer) in peers where peer.begun != nil && peer.job == nil && now >= peer.retriesAt {
-            // A problem is looked at more often, so that it isn't reported long after it was mended.
+            // Poll a host with a problem every minute instead of hourly, so that a fixed problem isn't reported for long.
             let duration = peer.status.problem.isEmpty ? 3_600_000 : 60_000
             let running = peers.values.count {
                 $0.job.map { now - $0.begin < SitePeers.timeoutMilliseconds } == true

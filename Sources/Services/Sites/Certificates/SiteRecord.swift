@@ -6,10 +6,10 @@ package struct SiteRecord: Equatable {
     package enum Kind: String {
         /// The key of the ACME account.
         case account
-        /// The root of the domain's own authority.
+        /// The root certificate of the domain's private certificate authority.
         case authority
         case certificate
-        /// The last failure to obtain a certificate, or a person's request for a new one.
+        /// The last failure to obtain a certificate, or a user's request for a new certificate.
         case attempt
     }
 
@@ -17,22 +17,22 @@ package struct SiteRecord: Equatable {
     /// The site's name; empty for the account and the authority.
     let name: String
     var rank: UInt64 = 0
-    /// The host that made it, and when, in seconds since 1970.
+    /// The host that created the record. `time` is the creation time, in seconds since 1970.
     var host = ""
     var time = 0
-    /// As PEM.
+    /// The private key, in PEM format like `certificate`.
     package var key = ""
     package var certificate = ""
     /// The account's thumbprint, a certificate's ACME directory, or the hash of the settings that an attempt used.
     var source = ""
-    /// The certificate's validity. An attempt ends when the authority permits the next one.
+    /// The start of the certificate's validity, which lasts until `end`. For an attempt, `end` is when the authority permits a retry.
     var begin = 0
     var end = 0
-    /// The failures in a row, and the last one.
+    /// The number of consecutive failures. `what` and `fix` describe the last failure.
     var failures = 0
     var what = ""
     var fix = ""
-    /// Whether a person wants a new certificate, though the present one is good.
+    /// Whether a user requested a new certificate although the current certificate is still valid.
     var isForced = false
 
     init(_ kind: Kind, _ name: String = "") {
@@ -44,7 +44,8 @@ package struct SiteRecord: Equatable {
 
     static func id(_ kind: Kind, _ name: String = "") -> String { "\(kind.rawValue) \(name)" }
 
-    /// A third of its lifetime before its end: 30 days for Let's Encrypt's 90.
+    /// The renewal time: a third of the lifetime before expiry (30 of Let's Encrypt's 90 days), but no sooner than a tenth of the
+    /// lifetime after the record was created.
     var renewsAt: Int { max(end - (end - begin) / 3, min(time, end) + (end - begin) / 10) }
 
     var item: CBOR {
@@ -53,7 +54,7 @@ package struct SiteRecord: Equatable {
         return .array([.texts(texts), .array(numbers.map { .unsigned($0) })])
     }
 
-    /// Later versions may add to both lists.
+    /// Decodes a record. Ignores extra entries in both lists, because later versions may append to them.
     init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item) else { return nil }
         let texts = fields.understood(0, as: \.asText)

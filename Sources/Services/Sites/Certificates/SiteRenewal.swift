@@ -1,8 +1,9 @@
-// Decides which host makes the keys and orders the certificates that are due.
+// Decides which host generates the keys and orders the certificates that are due.
 //
-// The living hosts that can do it take turns in the order of their names. The turn passes on with each failure, and after five
-// minutes without progress. Before it acts, a host exchanges records with all others: they may have the certificate already, and
-// must know the account to answer the challenge. If two hosts act at once, only a certificate is wasted.
+// The reachable hosts that are able to do so take turns in name order. The turn advances after each failure, and after five
+// minutes without progress. Before it acts, a host exchanges records with all others, because they may already have the
+// certificate, and they need the account to answer the challenge. If two hosts act concurrently, the only cost is a redundant
+// certificate.
 
 import AgentLogic
 import HostSupport
@@ -26,27 +27,27 @@ package struct SiteRenewal {
     private static let jobsMaximum = 2
 
     private var jobs: [String: SiteJob] = [:]
-    /// The digests of sites and records, and since when something is due with these.
+    /// The combined digest of the sites and records, and the time since which a task has been due for that digest.
     private var waiting: (digest: String, since: Int)?
-    /// The last round of exchanges before a task, and the sites and account that it spread.
+    /// The start time of the last round of record exchanges before a task, and the sites and account that the round distributed.
     private var round: (subject: String, time: Int)?
     private var pausesUntil = 0
-    /// Why a task that is due can't be done.
+    /// The reason why a due task can't be performed.
     private(set) var problem: CommandError?
-    /// When a host was last removed from the domain. It knows the account's key, which is replaced.
+    /// The last time a host was removed from the domain. An older account key is replaced, because the removed host knows it.
     var lastRemoval = 0
 
     var isBusy: Bool { !jobs.isEmpty }
-    /// Whether something is due, on this host or another.
+    /// Whether a key or certificate is due to be created, by this host or another.
     var isWaiting: Bool { waiting != nil }
 
-    /// - Returns: whether a job has ended.
+    /// Collects the results of finished jobs, and returns whether there were any.
     mutating func reap(at now: Int) -> Bool {
         let count = jobs.count
         for (id, job) in jobs {
             guard let result = job.result() else { continue }
             jobs[id] = nil
-            // Not even the failure could be kept, as on a full disk. The authority counts each try.
+            // Pause if the job couldn't even record its failure, as on a full disk, because the authority rate-limits attempts.
             if case .failure(let error) = result {
                 problem = error
                 pausesUntil = now + SiteRenewal.turnMilliseconds
@@ -66,9 +67,11 @@ package struct SiteRenewal {
         return tasks
     }
 
+    /// Starts the due tasks for which it is this host's turn.
+    ///
     /// - Parameters:
-    ///   - host: this one's name, and what it can do.
-    ///   - isServing: whether challenges are answered by the present config.
+    ///   - host: this host's name and capabilities.
+    ///   - isServing: whether Caddy is answering challenges with the current config.
     mutating func act(
         _ plan: SitePlan, _ store: SiteStore, _ peers: inout SitePeers,
         host: (name: String, status: SiteStatus.Peer),
@@ -91,7 +94,7 @@ package struct SiteRenewal {
             var able = hosts
             var turn = waited / SiteRenewal.turnMilliseconds
             if case .order(let order) = task {
-                // Other hosts don't know a site of this host's own orders.
+                // Only this host can order for a locally deployed site, because other hosts don't know the site.
                 let isShared = plan.byName[order.name]?.first?.scope == .domain
                 able = hosts.filter { $1.hasLego && (isShared || $0 == host.name) }
                 turn += order.failure(in: store)?.failures ?? 0
@@ -102,7 +105,7 @@ package struct SiteRenewal {
             return !able.isEmpty && able.keys.sorted()[turn % able.count] == host.name
         }
         if peers.haveExchanged(at: now) { problem = lack }
-        // Others wait for the host whose turn it is, and then look whether they have missed its result.
+        // If it's another host's turn, wait 15 seconds, and then exchange records in case this host missed the result.
         guard !own.isEmpty || waited > 15_000 && lack == nil else { return }
         let subject = "\(sites) \(store[.account]?.rank ?? 0)"
         if round.map({ $0.subject != subject || now - $0.time > 60_000 && jobs.isEmpty }) ?? true {

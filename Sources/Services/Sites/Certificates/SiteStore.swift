@@ -1,4 +1,4 @@
-// This host's copy of the domain's `SiteRecord`s, a file each. Several processes read and write it.
+// This host's copy of the domain's `SiteRecord`s, one file per record. Several processes read and write the store.
 
 import Glibc
 import HostClient
@@ -10,7 +10,7 @@ import Workloads
 
 package final class SiteStore {
     let paths: MeshPaths
-    /// The path includes the domain's id, so that a host that joins another domain brings no keys along.
+    /// The store's directory. Its path includes the domain's id, so that a host that joins another domain doesn't reuse the keys.
     let directory: String
     private(set) var records: [String: SiteRecord] = [:]
     private var files: [String: (stamp: [Int], record: SiteRecord?)] = [:]
@@ -25,7 +25,7 @@ package final class SiteStore {
         paths.sitesDirectory + "/keys-" + (try TrustFiles(paths)?.bundle.id.bytes.prefix(8).hex ?? "none")
     }
 
-    /// Changes with each write or rename; empty where the path is missing.
+    /// Returns the inode, modification time and size of `path`, for change detection. Empty if the path doesn't exist.
     static func stamp(_ path: String) -> [Int] {
         var status = stat()
         guard stat(path, &status) == 0 else { return [] }
@@ -39,17 +39,17 @@ package final class SiteStore {
         records[SiteRecord.id(kind, name)]
     }
 
-    /// The last attempt for a name, unless a certificate has come since.
+    /// Returns the last attempt to obtain a certificate for `name`, or nil if a certificate has been obtained since.
     func attempt(for name: String) -> SiteRecord? {
         self[.attempt, name].flatMap { $0.rank > self[.certificate, name]?.rank ?? 0 ? $0 : nil }
     }
 
-    /// Changes with each record that Caddy's config depends on.
+    /// A digest of the records that Caddy's config depends on.
     var digest: String {
         String(records.values.reduce(UInt64(0)) { $1.kind == .attempt ? $0 : $0 &+ $1.rank }, radix: 16)
     }
 
-    /// Changes whenever this host has made a record, which the others have yet to get.
+    /// A stamp that changes whenever this host creates a record, which must then be sent to the other hosts.
     var ownChange: [Int] { SiteStore.stamp(directory + "/changed") }
 
     func reload() {
@@ -70,7 +70,7 @@ package final class SiteStore {
         }
     }
 
-    /// Stores the offered records that outrank this host's.
+    /// Stores each offered record whose rank is higher than that of the local record.
     func merge(_ offered: [SiteRecord], areOwn: Bool = false) throws {
         guard !offered.isEmpty else { return }
         try PrivateDirectory.make(directory, in: paths)
@@ -86,7 +86,8 @@ package final class SiteStore {
         if areOwn { try KeyFiles.replace(directory + "/changed", []) }
     }
 
-    /// Keeps records that were made here. Each outranks all that this host knows about its name, whatever the clocks say.
+    /// Stores locally created records. A record without a rank is ranked above all known records for its name, regardless of
+    /// clock skew.
     package func add(_ made: [SiteRecord]) throws {
         reload()
         let now = WallTime.current().milliseconds
@@ -95,7 +96,7 @@ package final class SiteStore {
             record.host = ImageHost.ownName(paths) ?? ""
             record.time = Int(now / 1_000)
             let rivals = [record.kind, .certificate, .attempt].compactMap { self[$0, record.name]?.rank }
-            // The last digits keep two hosts from making one rank.
+            // Randomize the last digits, so that two hosts are unlikely to generate the same rank.
             let rank = max(UInt64(clamping: now) * 1_000, rivals.max() ?? 0) + .random(in: 2..<1_000)
             if record.rank == 0 { record.rank = rank }
             return record

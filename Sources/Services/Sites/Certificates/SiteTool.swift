@@ -1,4 +1,4 @@
-// The distribution's programs that sites use, and a directory for the files of one run.
+// The external programs that HTTPS sites depend on, and a scratch directory for their files.
 
 import Glibc
 import HostClient
@@ -10,7 +10,7 @@ import Workloads
 package enum SiteTool: String {
     case caddy, lego, openssl
 
-    /// `MESH_CADDY` and `MESH_LEGO` name other builds.
+    /// The program's path, or nil if it isn't installed. `MESH_CADDY` and `MESH_LEGO` select other builds.
     var path: String? {
         let named = getenv("MESH_" + rawValue.uppercased()).map { String(cString: $0) }
         return ProgramSearch.find(named ?? rawValue, directory: "/", searchPath: "")
@@ -20,7 +20,7 @@ package enum SiteTool: String {
         CommandError("\(rawValue) isn't installed", fix: "as root: apt install \(rawValue)")
     }
 
-    /// - Returns: its standard output.
+    /// Runs openssl with the given arguments, and returns its standard output.
     @discardableResult
     package static func openSSL(_ words: [String]) throws -> String {
         guard let path = openssl.path else { throw openssl.missing }
@@ -38,7 +38,7 @@ package enum SiteTool: String {
     }
 }
 
-/// A private directory that is removed with this value.
+/// A private temporary directory that is removed when this object is deinitialized.
 package final class ScratchDirectory {
     let path: String
     private let paths: MeshPaths
@@ -61,7 +61,7 @@ package final class ScratchDirectory {
         }
     }
 
-    /// - Returns: the file's path.
+    /// Writes `text` to the file `name` in this directory, and returns the file's path.
     @discardableResult
     package func write(_ text: String, to name: String) throws -> String {
         let file = "\(path)/\(name)"

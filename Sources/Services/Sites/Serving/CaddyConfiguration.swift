@@ -1,4 +1,4 @@
-// Caddy's JSON config for the sites of a plan. It never asks an authority: all certificates stand in the config.
+// Generates Caddy's JSON config for a `SitePlan`. All certificates are embedded, so Caddy never contacts a certificate authority.
 
 import AgentLogic
 import HostSupport
@@ -6,9 +6,9 @@ import Primitives
 import Workloads
 
 struct CaddyConfiguration {
-    /// The admin socket, in the directory in which Caddy begins.
+    /// The name of Caddy's admin socket, relative to its working directory.
     static let socket = "admin.sock"
-    /// While this file is there, each answer tells its client to close the connection.
+    /// The name of a marker file. While it exists, Caddy adds `Connection: close` to its responses.
     static let closingFile = "closing"
 
     let plan: SitePlan
@@ -18,8 +18,8 @@ struct CaddyConfiguration {
     private let keepsStreams: Bool
 
     /// - Parameters:
-    ///   - certificates: those of the sites' own files are added.
-    ///   - thumbprint: of the domain's ACME account.
+    ///   - certificates: the certificates to load, in addition to those that the sites supply in their own files.
+    ///   - thumbprint: the thumbprint of the domain's ACME account key.
     init(plan: SitePlan, certificates: [SiteRecord], thumbprint: String?, keepsStreams: Bool = false) {
         self.keepsStreams = keepsStreams
         self.plan = plan
@@ -35,11 +35,11 @@ struct CaddyConfiguration {
         digest = CBOR.texts(all.map(\.0)).shortHash
     }
 
-    /// The port inside the workload to which a host's UDP port leads.
+    /// Returns the UDP port inside the workload to which the host's `port` is forwarded.
     ///
-    /// HTTP/3 has servers of its own for the sake of Caddy 2.6. That answers a datagram from the right address only if it
-    /// listens at this address alone. It keeps the certificates with which a listener began, and a listener that is closed and
-    /// opened again sometimes stays deaf. So the port changes with the certificates.
+    /// HTTP/3 uses separate servers to work around Caddy 2.6, which replies to a datagram from the right address only if it
+    /// listens on that address alone. That version also retains the certificates that a listener started with, and a reopened
+    /// listener sometimes receives nothing. The port therefore changes whenever the certificates do.
     func datagramPort(for port: UInt16) -> UInt16 {
         61_000 + UInt16((digest &+ UInt64(plan.securePorts.firstIndex(of: port) ?? 0)) % 4_500)
     }
@@ -67,7 +67,7 @@ struct CaddyConfiguration {
                     "disable_ocsp_stapling": .bool(true),
                 ]),
                 "http": .object([
-                    // Caddy serves no TLS at this port, which is 80 unless another one is named.
+                    // Name the plain HTTP port, because Caddy serves no TLS on it and assumes port 80 by default.
                     "http_port": .number(Int(plan.routes.first?.site.httpPort ?? 80)),
                     "servers": .object(servers.map { JSON.Member(key: $0, value: $1) }),
                 ]),
@@ -120,7 +120,7 @@ struct CaddyConfiguration {
             ])
         }
         guard !datagrams.isEmpty else { return [("https-\(port)", secure(first: [], ["h1", "h2"]))] }
-        // QUIC's first flight can carry a request from a forged address.
+        // Don't serve address-restricted sites over HTTP/3, because QUIC's first flight can carry a request from a forged address.
         let limited = JSON.object([
             "host": .texts(Set(own.filter { !$0.site.from.isEmpty }.flatMap(\.site.names)).sorted())
         ])
@@ -129,12 +129,12 @@ struct CaddyConfiguration {
             .object(["not": .list([limited])]), [.handler("headers", ["response": header])])
         let inner = datagramPort(for: port)
         let quic = secure(first: [.route(limited, [.response(421)])], ["h1", "h3"])
-        // Of several addresses of one server, Caddy 2.6 closes only the last at a reload.
+        // Create one server per address, because on reload Caddy 2.6 closes only the last of a server's addresses.
         return [("https-\(port)", secure(first: [CaddyConfiguration.closing, offer], ["h1", "h2"]))]
             + datagrams.map { ("quic-\(port)-\($0)", quic.adding(["listen": .texts(["\($0):\(inner)"])])) }
     }
 
-    /// - Parameter served: of these, requests with a password or a login are logged.
+    /// - Parameter served: the routes that the server serves. Requests for sites that require a password or a login are logged.
     private func server(at port: UInt16, _ routes: [JSON], _ served: [SitePlan.Route]) -> JSON {
         let server = JSON.object([
             "listen": .texts([":\(port)"]), "automatic_https": .object(["disable": .bool(true)]),
@@ -144,15 +144,14 @@ struct CaddyConfiguration {
         let guarded = Set(
             served.filter { !$0.site.passwords.isEmpty || !$0.site.login.isEmpty }.flatMap(\.site.names))
         guard !guarded.isEmpty else { return server }
-        // Caddy knows no wildcards here.
+        // Log all hosts if a protected name is a wildcard, because `skip_hosts` doesn't support wildcards.
         let open =
             guarded.contains { $0.hasPrefix("*") }
             ? [] : Set(served.flatMap(\.site.names)).subtracting(guarded)
         return server.adding(["logs": .object(["skip_hosts": .texts(open.sorted())])])
     }
 
-    /// The first match holds: whole names come before wildcards, and longer paths before shorter ones. Equal routes keep
-    /// their order.
+    /// Sorts routes for first-match routing: exact names before wildcards, and longer paths before shorter ones. The sort is stable.
     static func ordered(_ routes: [SitePlan.Route]) -> [(SitePlan.Route, [String])] {
         let sorted = routes.sorted {
             ($0.site.path.count, $0.site.isExact ? 1 : 0) > ($1.site.path.count, $1.site.isExact ? 1 : 0)

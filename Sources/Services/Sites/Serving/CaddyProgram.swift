@@ -1,4 +1,4 @@
-// The installed Caddy, as a program that is asked about itself and about configs.
+// The installed Caddy executable, used to query its version and to validate configs.
 
 import AgentLogic
 import HostSupport
@@ -8,12 +8,12 @@ import Workloads
 
 struct CaddyProgram {
     let path: String
-    /// Changes with each upgrade of its package.
+    /// The executable's path, size and modification time, which change with each package upgrade.
     let build: String
-    /// Whether it can keep websockets open through a reload, as from 2.7 on.
+    /// Whether this Caddy can keep WebSockets open across a reload, which requires version 2.7 or later.
     let keepsStreams: Bool
 
-    /// - Parameter former: spares the question for the version, where the build is the same.
+    /// - Parameter former: the previously detected program. If the executable is unchanged, its version isn't queried again.
     init?(after former: CaddyProgram?) {
         guard let path = SiteTool.caddy.path else { return nil }
         self.path = path
@@ -27,7 +27,7 @@ struct CaddyProgram {
         keepsStreams = !numbers.lexicographicallyPrecedes([2, 7])
     }
 
-    /// Caddy's reason against the config of a plan; nil where it takes that.
+    /// Runs `caddy validate` on the config for `plan`. Returns the error message, or nil if the config is valid.
     func refusal(of plan: SitePlan, _ paths: MeshPaths) -> String? {
         do {
             let scratch = try ScratchDirectory(paths)
@@ -43,7 +43,7 @@ struct CaddyProgram {
         } catch { return CommandError(error).what }
     }
 
-    /// Caddy names each module on the way, and the cause last.
+    /// Extracts the root cause from a Caddy error message, which lists each enclosing module first and the cause last.
     static func cause(in message: String) -> String {
         let line: Substring = message.split(separator: "\n").last ?? "it exited without a message"
         return String(line.split(separator: ": ").suffix(3).joined(separator: ": ").suffix(300))

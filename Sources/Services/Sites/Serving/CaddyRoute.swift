@@ -7,7 +7,7 @@ import Primitives
 import Workloads
 
 struct CaddyRoute {
-    /// Tells the program which person has passed the password or the login. A client's own is removed.
+    /// The header that tells the program which user passed the password check or login. Removed from clients' requests.
     private static let userHeader = "X-Forwarded-User"
 
     private let route: SitePlan.Route
@@ -39,7 +39,8 @@ struct CaddyRoute {
         return JSON.route(nil, [handler]).adding(["match": .list(matches)])
     }
 
-    /// The paths that a servlet container reads as this site's: it drops `;a=b` from each part, and so takes `..;` for `..`.
+    /// A regular expression for the paths that a servlet container would treat as this site's. Such a container drops `;a=b` from
+    /// each path segment, and so reads `..;` as `..`.
     private var servletPattern: String {
         let between = "(/+\\.?;[^/]*)*/+"
         let parts: [String] = site.path.split(separator: "/").map {
@@ -49,7 +50,7 @@ struct CaddyRoute {
             + (site.isExact ? "$" : "(/|$)")
     }
 
-    /// gRPC needs HTTP/2 up to the program. gRPC-Web has another type, and works by HTTP/1.1.
+    /// The routes that proxy to the program. gRPC uses HTTP/2 end to end, whereas gRPC-Web has another content type and uses HTTP/1.1.
     private var calls: [JSON] {
         let types = JSON.object([
             "Content-Type": .texts(["application/grpc", "application/grpc+*", "application/grpc;*"])
@@ -61,7 +62,8 @@ struct CaddyRoute {
         ]
     }
 
-    /// Each request has a connection of its own. So a change of version, which loses no new connection, loses no request.
+    /// Returns a reverse proxy handler. Without keep-alive, each request uses a new connection, so that a version rollout, which
+    /// loses no new connections, loses no requests.
     private func proxy(to call: WorkloadConfiguration.Call, keepsAlive: Bool? = nil, versions: [String] = [])
         -> JSON
     {
@@ -80,12 +82,12 @@ struct CaddyRoute {
                     ])
                 ]),
                 "transport": versions.isEmpty ? transport : transport.adding(["versions": .texts(versions)]),
-                // Caddy repeats a request that has reached the program only if it is a GET.
+                // Caddy retries a request that has already reached the program only if it is a GET.
                 "load_balancing": .object([
                     "retries": .number(2), "try_duration": .text("10s"), "try_interval": .text("250ms"),
                 ]),
             ])
-        // `SiteController` ends the streams of clients that have lost their permission.
+        // Keeping streams across reloads is safe, because `SiteController` closes those of clients that have lost their permission.
         return keepsStreams ? proxy.adding(["stream_close_delay": .text("720h")]) : proxy
     }
 
@@ -106,7 +108,8 @@ struct CaddyRoute {
         ]
     }
 
-    /// Removes all that a client may claim about itself. Many servers read `_` as `-`.
+    /// A handler that removes the identity headers that a client could forge, including spellings with `_`, which many servers
+    /// read as `-`.
     private static var anonymity: JSON {
         let claims: [String] = ["User", "Email", "Groups", "Preferred-Username"].flatMap { claim in
             ["X-Forwarded-", "X-Forwarded_", "X_Forwarded-", "X_Forwarded_"].flatMap { prefix in
@@ -139,12 +142,12 @@ struct CaddyRoute {
         return [.route(nil, [check, removal, CaddyRoute.naming("{http.auth.user.id}")])]
     }
 
-    /// oauth2-proxy is asked about each request, and has the paths below `/oauth2/` for itself.
+    /// The login routes: oauth2-proxy authorizes each request, and serves the paths below `/oauth2/` itself.
     private var login: [JSON] {
         guard let call = route.login else { return [] }
         let addresses = site.allowed.joined(separator: ",").replacing("+", with: "%2B")
         let person = "{http.reverse_proxy.header.X-Auth-Request-Email}"
-        // Caddy's log takes the person from this placeholder.
+        // Copy the user to the placeholder from which Caddy's access log reads it.
         let record = JSON.handler(
             "map",
             [

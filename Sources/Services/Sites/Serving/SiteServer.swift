@@ -1,7 +1,8 @@
 // Keeps Caddy running as the workload `mesh/sites`, with the config that the sites need.
 //
-// It opens its ports itself and not by the gateway, which would spread a host's clients over all hosts. It has no egress, and
-// sees one directory of mesh's, with its config and its admin socket. Under root it runs as the user `caddy`.
+// Caddy opens its ports itself instead of through the gateway, which would spread a host's clients over all hosts. It has no
+// egress, and sees only one of mesh's directories, which holds its config and admin socket. If mesh runs as root, Caddy runs as
+// the user `caddy`.
 
 import AgentLogic
 import Glibc
@@ -15,25 +16,26 @@ import Workloads
 
 struct SiteServer {
     let paths: MeshPaths
-    /// Whether Caddy is on its way to the present config.
+    /// Whether Caddy is still starting or hasn't loaded the current config yet.
     private(set) var isStarting = false
     private(set) var problem: CommandError?
     private(set) var signingProblem: CommandError?
     private(set) var blocked: [String: CommandError] = [:]
-    /// The config, the digest of all that it was made from, and the time in which none of its certificates is due or from the future.
+    /// The cached config, the digest of its inputs, and the period in which none of its certificates is future-dated or due for
+    /// renewal.
     private var made: (configuration: CaddyConfiguration, source: String, from: Int, until: Int)?
-    /// The launch that has loaded or refused that config, with these ports.
+    /// The launcher process whose Caddy loaded or rejected the cached config, its ports, and the error if it was rejected.
     private var loaded: (process: Int32, ports: [ServicePort], refusal: CommandError?)?
     private var startingSince: Int?
     private(set) var controller = SiteController()
     private var caddy: CaddyProgram?
 
     private static let timeoutMilliseconds = 20_000
-    /// A Caddy that has just begun gets its first certificates without a pause.
+    /// The uptime below which a reload skips the one-second connection drain, so that a new Caddy gets its first certificates promptly.
     private static let youth = MonotonicTime.Duration.seconds(15)
 
-    /// In the spec of a Caddy whose launcher opens and closes ports while it runs. An agent of 0.2.0 restarts such a Caddy, as
-    /// its sidecar needs.
+    /// The environment entry that marks a Caddy whose launcher can open and close ports while it runs. A 0.2.0 agent restarts
+    /// such a Caddy, as its sidecar requires.
     private static let livePortsMark = "CADDY_PORTS=live"
 
     init(paths: MeshPaths) { self.paths = paths }
@@ -41,7 +43,7 @@ struct SiteServer {
     private var directory: String { paths.sitesDirectory + "/server" }
     private var file: String { directory + "/caddy.json" }
 
-    /// The plan without the sites that Caddy refuses.
+    /// Returns `plan` without the sites that Caddy rejects.
     mutating func admitted(_ plan: SitePlan) -> SitePlan {
         let found = CaddyProgram(after: caddy)
         if found?.build != caddy?.build {
@@ -72,16 +74,16 @@ struct SiteServer {
             startingSince = nil
             return
         }
-        // An upgrade of its package may have removed it for a moment.
+        // Leave the workload alone if the executable is missing, because a package upgrade may have removed it briefly.
         guard let caddy else { return }
         do {
             let configuration = configuration(plan, store)
-            // A launcher of 0.2.0 goes on until it lacks a port.
+            // Leave a launcher from release 0.2.0 running until the set of ports changes.
             let staysEarlier: Bool =
                 standing?.environment.contains(SiteServer.livePortsMark) == false && held == ports
             let spec = caddySpec(plan, ports, caddy, configuration, hasLivePorts: !staysEarlier)
             let needsStart: Bool = standing?.environment != spec.environment
-            // A launch that has failed may have failed for the file, and so gets the present config.
+            // Rewrite the config file after a failed launch too, because the old file may have caused the failure.
             if needsStart || row?.state != .running && loaded?.process != 0 {
                 try write(configuration)
                 loaded = (0, ports, nil)
@@ -128,9 +130,9 @@ struct SiteServer {
         )
     }
 
-    // MARK: The workload
+    // MARK: Caddy's workload spec
 
-    /// Nil where Caddy runs as this process does.
+    /// The unprivileged account to run Caddy as, and the path of `setpriv`. Nil if Caddy runs as this process's user.
     private static var account: (user: uid_t, group: gid_t, setpriv: String)? {
         guard geteuid() == 0, let setpriv = ProgramSearch.find("setpriv", directory: "/", searchPath: ""),
             let entry = (getpwnam("caddy") ?? getpwnam("nobody"))?.pointee
@@ -144,7 +146,7 @@ struct SiteServer {
     ) -> WorkloadSpec {
         var configuration = WorkloadConfiguration(workload: .sites)
         configuration.command = [caddy.path, "run", "--config", "caddy.json"]
-        // The user caddy can't pass the directories above it, so it begins there.
+        // Use the server directory as the working directory, because the user `caddy` can't traverse its parents.
         (configuration.sockets, configuration.image.directory) = ([directory], directory)
         configuration.publish = ports.map {
             Publication(
@@ -155,7 +157,8 @@ struct SiteServer {
         configuration.calls = Set(plan.routes.flatMap { [$0.call, $0.login].compactMap { $0 } }).sorted {
             $0.spelling < $1.spelling
         }
-        // With `user:` the launch itself would be that user's, and couldn't reach the directory.
+        // Drop privileges with `setpriv`, because with `user:` the launch itself would run as that user and couldn't reach the
+        // directory.
         if let (user, group, setpriv) = SiteServer.account {
             configuration.command.insert(
                 contentsOf: [
@@ -163,16 +166,16 @@ struct SiteServer {
                 ], at: 0)
         }
         var spec: WorkloadSpec = WorkloadSpec(settingsOf: configuration, source: "mesh", directory: "/")
-        // Another build of Caddy is a change, and so is started at once.
+        // Put Caddy's build in the environment, so that an upgrade changes the spec and restarts Caddy immediately.
         spec.environment =
             ["XDG_DATA_HOME=/proc/self/cwd", "XDG_CONFIG_HOME=/proc/self/cwd", "CADDY_BUILD=\(caddy.build)"]
             + (hasLivePorts ? [SiteServer.livePortsMark] : [])
-        // A Caddy that ends listens no more, and waits for its streams.
+        // Use a short stop timeout, because a stopping Caddy no longer listens while it waits for its open streams.
         spec.stopTimeout = .seconds(2)
         return spec.embedding(configuration, continuing: nil)
     }
 
-    // MARK: The config
+    // MARK: Caddy's config
 
     private mutating func configuration(_ plan: SitePlan, _ store: SiteStore) -> CaddyConfiguration {
         let source = "\(CBOR.texts((plan.routes + plan.closures).map(\.id)).shortHash) \(store.digest)"
@@ -200,11 +203,11 @@ struct SiteServer {
         return configuration
     }
 
-    /// The file has no HTTP/3, whose addresses depend on the launch's datapath.
+    /// Writes Caddy's startup config file. The file omits HTTP/3, whose addresses depend on the running instance's datapath.
     private func write(_ configuration: CaddyConfiguration) throws {
         try PrivateDirectory.make(paths.sitesDirectory, in: paths)
         mkdir(directory, 0o700)
-        // Caddy owns the directory, so nothing in it is opened.
+        // Write the file elsewhere and rename it, to avoid opening anything in a directory that Caddy owns.
         let fresh = paths.sitesDirectory + "/caddy.json"
         try KeyFiles.replace(fresh, Array(configuration.json().description.utf8))
         if let account = SiteServer.account {
@@ -213,16 +216,16 @@ struct SiteServer {
         guard rename(fresh, file) == 0 else { throw DiskSpace.failure(directory) }
     }
 
-    /// Caddy passes over a config that it has already. One that it refuses doesn't reach the file, so its next start finds the
-    /// last good one.
+    /// Loads the config through Caddy's admin socket; Caddy ignores an unchanged config. A rejected config isn't written to the
+    /// file, so that the next start uses the last valid config.
     ///
-    /// - Returns: false while Caddy doesn't answer.
+    /// - Returns: false if Caddy doesn't respond yet.
     private mutating func load(
         _ configuration: CaddyConfiguration, _ ports: [ServicePort], into row: ManagedWorkload?
     ) throws -> Bool {
         let process = row?.process ?? 0
         if let loaded, loaded.process == process, loaded.ports == ports { return true }
-        // The directory's own path may be too long for a socket's address.
+        // Reach the socket through `/proc/self/fd`, because the directory's path may be too long for a socket address.
         let place = try CopiedFile(directory, O_RDONLY)
         defer { withExtendedLifetime(place) {} }
         let socket = "/proc/self/fd/\(place.descriptor)/\(CaddyConfiguration.socket)"
@@ -235,7 +238,8 @@ struct SiteServer {
         let datagrams = Dictionary(ports.filter { $0.protocol == .udp }.map { ($0.port, addresses) }) { $1 }
         let request = AdminQuery.post(
             "/load", Array(configuration.json(datagrams: datagrams).description.utf8))
-        // A reload closes idle connections, on which a request may be under way. So busy clients are told to close theirs first.
+        // First tell active clients to close their connections, because a reload closes idle ones, on which a request may be in
+        // transit.
         let closing = "\(directory)/\(CaddyConfiguration.closingFile)"
         defer { unlink(closing) }
         if let row, row.duration > SiteServer.youth, (try? KeyFiles.replace(closing, [])) != nil { sleep(1) }

@@ -1,4 +1,4 @@
-// Describes the writes that a service loses if it continues with a version that was set aside.
+// Describes the writes that a service loses if it resumes from a set-aside (renamed and preserved) version of its volume.
 
 import AgentLogic
 import HostClient
@@ -9,7 +9,7 @@ import Workloads
 package struct AsideLoss {
     package let text: String
 
-    /// Nil unless the title names a version of a volume that a service has.
+    /// Returns nil unless `title` names a set-aside version of a volume that belongs to a service.
     package init?(_ title: String, _ paths: MeshPaths) throws {
         let volume: String = String(title.prefix { $0 != "@" })
         guard title != volume, !title.hasSuffix(ManagedVolume.editedFilesSuffix),
@@ -23,7 +23,7 @@ package struct AsideLoss {
         if !others.isEmpty {
             text += "; \(others.joined(separator: ", ")) stays as it is, so records and files may not match"
         }
-        // A former home has all of the project's volumes from the moment of its loss.
+        // Suggest a former home host's versions, because it has all the project's volumes as of the moment it was lost.
         for status in statuses where !others.isEmpty && status.host != group.home {
             let versions: [String] = group.dataVolumes.compactMap { name in
                 status.volumes.filter { $0.hasPrefix("\(name)@\(status.host)-") }.max()

@@ -1,4 +1,4 @@
-// Gives up a project's data on this host, for a command that was typed here or on another host.
+// Removes or sets aside a project's data on this host, for a command issued locally or on another host.
 
 import AgentLogic
 import ConfigFiles
@@ -24,7 +24,8 @@ extension DataDiscard {
             ]))
     }
 
-    /// Refuses data that doesn't belong to the owners' namespace, since only the owners are checked against the caller's key.
+    /// Decodes a remote request. Rejects data outside the owners' namespaces, because only the owners are checked against the
+    /// caller's key.
     package init(_ query: HostQuery) throws {
         func texts(_ key: String) -> [String] { query.details[key].list.compactMap(\.text) }
         self.init(owners: try texts("owners").map { try WorkloadName(argument: $0) })
@@ -40,7 +41,7 @@ extension DataDiscard {
         guard areOwn, Set(owners).isSuperset(of: removedStates) else { throw HostMessage.unexpected }
     }
 
-    /// - Returns: a line for each change.
+    /// Removes or sets aside the selected data, and returns one line of output per change.
     package func perform(_ directories: MeshDirectories) throws -> [String] {
         let paths: MeshPaths = directories.paths
         let running: [ManagedWorkload] = try RunnerClient(paths)?.list() ?? []

@@ -1,10 +1,11 @@
-// Orders of earlier releases that carry frozen files of a volume (`GeneratedVolume`).
+// Repairs deployment orders from earlier releases that embed a frozen copy of a volume's files (`GeneratedVolume`).
 //
 // Theory of operation
 //
-//   Runners of those releases write such files over the volume, even for an order that restarts nothing. So the agent of a host
-//   with an operator's key signs the order again without them. A workload that runs on the volume's home is tied to it by the
-//   same order. Any other one fails `mesh check` until it gets there, by its next start or by `mesh apply`.
+//   Runners of those releases write the embedded files over the volume, even for an order that restarts nothing. The
+//   agent of a host with an operator key therefore re-signs the order without them. If the workload runs on the
+//   volume's home host, the new order also pins it there. Any other workload fails `mesh check` until its next start
+//   or `mesh apply` moves it to that host.
 
 import AgentLogic
 import Glibc
@@ -17,7 +18,8 @@ import Primitives
 import Workloads
 
 package enum FrozenOrders {
-    /// A spec's untied volumes that it writes, or that another order has. The others are only read, and keep their files. Pure.
+    /// Returns the volumes that `spec` uses without being pinned to their host, and that it writes or another order owns. The
+    /// remaining volumes are read-only and retain their embedded files.
     static func liveVolumes(of spec: WorkloadSpec, among works: [PlacedList.Work]) -> Set<String> {
         spec.untiedVolumes.filter { volume in
             works.contains { $0.workload != spec.workload && $0.volumes.contains(volume) }
@@ -25,7 +27,7 @@ package enum FrozenOrders {
         }
     }
 
-    /// The spec without frozen files of live volumes, and tied to their home where that restarts nothing. Pure.
+    /// Returns `spec` without the embedded files of `liveVolumes`, and pinned to their home host if that causes no restart.
     static func disarmed(_ spec: WorkloadSpec, among works: [PlacedList.Work], on hosts: [HostStatus])
         -> WorkloadSpec
     {
@@ -45,7 +47,8 @@ package enum FrozenOrders {
             spec.placement.count != .eachHost, spec.placement.conditions.allSatisfy(home.meets),
             !spec.placement.data.takesOver
         else { return next }
-        // A program that was started without a lease is restarted once it needs one.
+        // Don't pin a running workload if that would require a failover lease, because a program started without a lease would be
+        // restarted.
         let hasLease = works.contains {
             $0.home == home.host && $0.workload.namespace == spec.workload.namespace
                 && $0.placement.data.takesOver
@@ -59,7 +62,7 @@ package enum FrozenOrders {
         return next
     }
 
-    /// Signs the domain's affected orders and its `PinnedOrders` again, as far as this host's key permits.
+    /// Re-signs the domain's orders that embed frozen files, and its `PinnedOrders`, as far as this host's key permits.
     package static func disarm(_ hosts: DomainHosts) throws {
         guard let key = hosts.key else { return }
         let works = try hosts.placed().works
@@ -81,7 +84,8 @@ package enum FrozenOrders {
             let next = disarmed(order, then: pinned)
             let former = try hosts.order(of: name, former: true) ?? order
             if next != order { _ = try hosts.ask(.place(key.signedAgain(next))) }
-            // The runner has taken the replaced order for the former one. A rollback or a fallback needs the true one.
+            // Resubmit the real previous order, which a rollback or fallback needs, because the runner now treats the
+            // just-replaced order as the previous one.
             if next != order || disarmed(former).spec?.files != former.spec?.files {
                 _ = try hosts.ask(.placeFormer(key.signedAgain(disarmed(former))))
             }
@@ -100,7 +104,7 @@ package enum FrozenOrders {
         }
     }
 
-    /// For `mesh check`.
+    /// Returns a `mesh check` finding for each workload that isn't pinned to the host of a live volume that it uses.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         guard let hosts = DomainHosts.ofVolumes(paths), let works = try? hosts.placed().works else {
             return []

@@ -1,4 +1,4 @@
-// A volume that gets other content keeps its former one aside, under a name that no workload can mount.
+// Replaces a volume's content. The previous content is set aside under a name that no workload can mount.
 
 import AgentLogic
 import Glibc
@@ -11,46 +11,48 @@ import SystemIO
 import Workloads
 
 extension ManagedVolume {
-    /// Ends the name of a database's version that has writes after its project's snapshot.
+    /// The name suffix of a set-aside database version that contains writes newer than its project's snapshot.
     package static let laterWritesSuffix: String = "-later"
 
-    /// Ends the name of the directory that keeps the files which edits have replaced or removed.
+    /// The name suffix of the directory that preserves the files that edits have replaced or removed.
     package static let editedFilesSuffix: String = "@edits"
 
-    /// A free path for the files that one delivery of edits replaces.
+    /// An unused path at which to preserve the files replaced by one delivery of edits.
     var placeForEditedFiles: String {
         var location: String = "\(directory)\(ManagedVolume.editedFilesSuffix)/\(ManagedVolume.stamp)"
         while FileStatus(location, followsLink: false) != nil { location += "+" }
         return location
     }
 
-    /// `20261224-120300`
+    /// The current time, formatted like `20261224-120300`.
     static var stamp: String {
         let time = WallTime.rfc3339(seconds: WallTime.currentSeconds()).filter(\.isNumber)
         return "\(time.prefix(8))-\(time.dropFirst(8))"
     }
 
-    /// Makes a directory the volume, in place of all others of its name, and keeps a former one aside.
+    /// Moves the directory `source` into place as this volume, superseding all other versions. The previous directory is set aside.
     ///
-    /// - Parameter lineage: that of the copy that it came from; nil for a backup, which begins a new one.
+    /// - Parameter lineage: the version history of the copy that `source` came from. Nil for a backup, which starts a new history.
     package func replace(by source: String, lineage: Lineage? = nil, _ paths: MeshPaths) throws {
         let highest: UInt64 = VolumeExaminer.highestEpoch(of: title, paths)
         let records = LineageRecords(paths: paths)
         try records.locking(title) {
             var record = LineageRecord(adopting: lineage, over: highest, nonce: .random(in: 0 ... .max))
-            // A stopped service may not use the volume for long, and the gate has to notice a change meanwhile.
+            // Record now whether the directory has entries, so that the start check detects a change even if the service stays
+            // stopped for long.
             record.hadEntries = (try? MarkerAttribute.sighting(of: source))?.isEmpty == false
             if let marker = record.markerToWrite, MarkerAttribute.write(marker, at: source) {
                 record.marked = marker.point
             }
             try setAside(paths)
-            // The record comes first, since it tells the other hosts that an adoption is unfinished.
+            // Write the record before the move, because it tells other hosts that the replacement is unfinished.
             try records.write(record, of: title)
             try move(source, to: directory, paths)
         }
     }
 
-    /// Replaces the content by a backup's. The volume's repository stays on record, so that its loss is still noticed.
+    /// Replaces the volume's content with restored data. The record of its backup repository is retained, so that a lost
+    /// repository is still detected.
     package func restore(by source: String, _ paths: MeshPaths) throws {
         let records = VolumeRecords(paths: paths)
         let backups: VolumeRecord.Backups = records.record(of: title)?.backups.forNextHome ?? .init()
@@ -58,12 +60,12 @@ extension ManagedVolume {
         if backups.hasRepository { try records.update(title) { $0.backups = backups } }
     }
 
-    /// The volume of which this one is a version that was set aside.
+    /// Returns the volume from which this version was set aside.
     package func original(_ paths: MeshPaths) -> ManagedVolume {
         ManagedVolume(String(title.prefix { $0 != "@" }), in: paths)
     }
 
-    /// Puts this version in its volume's place, and sets that one aside.
+    /// Makes this set-aside version the current volume, and sets the previous content aside.
     package func replaceOriginal(_ paths: MeshPaths) throws {
         guard name.contains("@"), ManagedVolume.all(in: paths).contains(where: { $0.title == title }) else {
             throw CommandError("there is no volume \"\(title)\"", fix: "see mesh volume list")
@@ -82,20 +84,20 @@ extension ManagedVolume {
         try volume.restore(by: directory, paths)
     }
 
-    /// The advice for a version that has a database's last writes; nil for other names.
+    /// Returns advice for a set-aside version that holds a database's latest writes, or nil for any other name.
     package static func advice(onAside title: String) -> String? {
         guard title.contains("@"), title.hasSuffix(laterWritesSuffix) else { return nil }
         return "has database writes newer than its project's snapshot, and related files may be missing; "
             + "to continue with them, and drop all writes since the failover: mesh volume restore \(title)"
     }
 
-    /// Sets the directory aside and keeps its records, so that its services wait if the volume doesn't get other content.
+    /// Sets the directory aside but retains its records, so that its services wait if no replacement content arrives.
     func vacate(_ paths: MeshPaths) throws {
         let records = LineageRecords(paths: paths)
         try records.locking(title) {
             guard var record = records.record(of: title), FileStatus(directory, followsLink: false) != nil
             else { return }
-            // With its location the user's directory would be linked again.
+            // Clear the recorded location, because the user's directory would otherwise be linked again.
             (record.location, record.isMade) = ("", true)
             try records.write(record, of: title)
             let location: String = placeAside(paths)
@@ -115,16 +117,17 @@ extension ManagedVolume {
         for changed in [home, paths.volumesDirectory] { try DiskSpace.syncOne(changed) }
     }
 
-    /// A free path such as `data@a-20261224-120300`.
+    /// Returns an unused path for a set-aside version, such as `data@a-20261224-120300`.
     ///
-    /// - Parameter host: the one that has written the content; nil for this one.
+    /// - Parameter host: the host that wrote the content, or nil for this host.
     func placeAside(of host: String? = nil, suffix: String = "", _ paths: MeshPaths) -> String {
         var location = "\(directory)@\(host ?? ImageHost.ownName(paths) ?? "here")-\(ManagedVolume.stamp)"
         while FileStatus(location + suffix, followsLink: false) != nil { location += "+" }
         return location + suffix
     }
 
-    /// Of a link only the link is renamed, so a user's directory stays as it is.
+    /// Renames the volume to a set-aside name and deletes its record. If the volume links to a user's directory, only the link is
+    /// renamed.
     func setAside(_ paths: MeshPaths) throws {
         if FileStatus(directory, followsLink: false) != nil, case let location = placeAside(paths) {
             guard Durable.rename(directory, to: location) else { throw DiskSpace.failure(location) }

@@ -1,8 +1,8 @@
-// The changes of instances that have left this host. Volumes that their images declare are set aside, and so are
-// `OwnFiles` with data if the workload continues elsewhere with the same image. The rest is removed.
+// Cleans up the writable layers of instances that have left this host. Volumes declared by their images are set aside. Data
+// outside volumes (`OwnFiles`) is also set aside if the workload continues elsewhere with the same image. The rest is removed.
 //
-// The runner renames an instance's changes to `left.NAMESPACE.NAME.NUMBER`, and starts `mesh` for the rest. A sweep that was
-// interrupted, or found the disk full, is continued by the next one.
+// The runner renames an instance's directory to `left.NAMESPACE.NAME.NUMBER`, and starts `mesh` to clean it up. If a sweep is
+// interrupted or finds the disk full, the next sweep continues its work.
 
 import AgentLogic
 import Applications
@@ -23,7 +23,7 @@ package enum OrphanedChanges {
         exit(failures.isEmpty ? 0 : 1)
     }
 
-    /// - Returns: an error for each directory that stays.
+    /// Cleans up the directories of all departed instances, and returns an error for each directory that remains.
     package static func sweep(_ paths: MeshPaths) -> [CommandError] {
         func left() -> [String] {
             FileBytes.names(in: paths.imageChangesDirectory).filter {
@@ -64,7 +64,7 @@ package enum OrphanedChanges {
     private static func setVolumesAside(in changes: String, of owner: WorkloadName, _ paths: MeshPaths) throws
     {
         let directories = FileBytes.names(in: changes + "/volumes").map { "\(changes)/volumes/\($0)" }
-        // A link leads to a volume that has a name by now (`SharedVolumes`).
+        // Skip symbolic links, which point to volumes that have since been given a name (`SharedVolumes`).
         for directory in directories where FileStatus(directory, followsLink: false)?.isLink == false {
             let target = ImageStore(paths: paths).declaredTargets.first {
                 MeshPaths.imageVolume(at: $0, in: changes) == directory
@@ -77,7 +77,7 @@ package enum OrphanedChanges {
         }
     }
 
-    /// docker, too, discards a container's files with the container, and for a new image.
+    /// Returns whether the workload is still deployed with the same image. Otherwise its container files are discarded, as in Docker.
     private static func isStillOrdered(_ changes: String, of workload: WorkloadName, _ paths: MeshPaths)
         -> Bool
     {
@@ -100,7 +100,8 @@ package enum OrphanedChanges {
         for changed in [parent, paths.volumesDirectory] { try DiskSpace.syncOne(changed) }
     }
 
-    /// Moves `$1` to `$2`, unless it is empty. A copy to another disk is made at `$3`, so that no half of it is listed.
+    /// A script that moves `$1` to `$2` unless `$1` is empty. A copy across file systems is staged at `$3`, so that a partial
+    /// copy is never listed.
     private static let script = """
         set -e
         rmdir -- "$1" 2>/dev/null && exit

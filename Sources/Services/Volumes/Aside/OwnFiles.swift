@@ -1,4 +1,4 @@
-// Data that a program keeps in its container's own files, where no volume is mounted. No copy, move or backup has it.
+// Data that a program stores in its container's writable layer, outside any volume. Copies, moves and backups don't include it.
 
 import AgentLogic
 import Glibc
@@ -20,21 +20,21 @@ package struct OwnFiles: Equatable {
         .object(["workload": .text(workload), "directory": .text(directory), "bytes": .number(bytes)])
     }
 
-    /// - Parameter host: empty for a host that is alone.
+    /// - Parameter host: the host's name, or empty for a standalone host.
     package func warning(on host: String) -> String {
         "\(workload) keeps \(Amount.bytes(bytes)) in \(directory)\(host.isEmpty ? "" : " on \(host)"), "
             + "which is not a volume: "
             + "copies, moves and backups skip these files, and mesh down or a new image discards them"
     }
 
-    /// A volume hides the files that are at its place, so they have to be saved first.
+    /// Instructions for moving the data into a volume. The files must be saved first, because the mounted volume would hide them.
     package var advice: String {
         let name: String = workload.split(separator: "/").last.map(String.init) ?? workload
         return "save them with mesh cp \(workload):\(directory) ./\(name)-data, "
             + "and add to its volumes: - ./\(name)-data:\(directory)"
     }
 
-    /// Those of this host's managed workloads.
+    /// Returns the data that this host's managed workloads store outside volumes.
     package static func here(_ paths: MeshPaths) -> [OwnFiles] {
         StoredOrders.specs(in: paths).keys.sorted().flatMap { all(of: $0, paths) }
     }
@@ -50,10 +50,10 @@ package struct OwnFiles: Equatable {
         }
     }
 
-    /// Asks the hosts that run containers. Hosts that are down or run an earlier release are skipped.
+    /// Queries the hosts that run containers for data outside volumes. Skips hosts that are down or run an earlier release.
     ///
-    /// - Parameter chosen: nil for all hosts.
-    /// - Returns: the files, and the hosts that were asked and didn't respond.
+    /// - Parameter chosen: the host to query, or nil for all hosts.
+    /// - Returns: the files, and the queried hosts that didn't respond.
     package static func all(on chosen: String? = nil, _ paths: MeshPaths) -> (
         found: [(host: String, files: OwnFiles)], unchecked: [String]
     ) {
@@ -94,9 +94,9 @@ package struct OwnFiles: Equatable {
         "cannot check whether containers on \(host) keep data outside their volumes: the host did not respond"
     }
 
-    /// The hidden subcommand `MeshPaths.ownFilesSubcommand`.
+    /// Writes a marker file for each movable workload that has data outside its volumes. Implements `MeshPaths.ownFilesSubcommand`.
     ///
-    /// - Parameter movable: the workloads that could be handed over.
+    /// - Parameter movable: the workloads that could be handed over to another host.
     package static func markForReboot(_ movable: Set<String>) -> Never {
         let paths: MeshPaths = .current()
         for name in StoredOrders.specs(in: paths).keys {
@@ -109,12 +109,13 @@ package struct OwnFiles: Equatable {
         exit(0)
     }
 
-    /// The directories of changes of an instance's images. The program is empty for the first one.
+    /// Returns the writable layer directory of each of an instance's programs. The first entry has an empty program name.
     static func layers(in changes: String) -> [(program: String, directory: String)] {
         [("", changes)] + FileBytes.names(in: changes + "/programs").map { ($0, "\(changes)/programs/\($0)") }
     }
 
-    /// The files may belong to ids that only the user namespace has.
+    /// Returns the directories in a writable layer that appear to hold data. Scans in the user namespace, because the files may
+    /// have owners that exist only there.
     static func data(in changes: String) -> [(directory: String, bytes: Int)] {
         let upper: String = changes + "/upper"
         guard FileStatus(upper) != nil else { return [] }

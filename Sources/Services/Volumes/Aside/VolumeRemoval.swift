@@ -10,15 +10,15 @@ import Workloads
 
 package struct VolumeRemoval {
     package private(set) var outcomes: [(volume: ManagedVolume, text: String)] = []
-    /// A line for each copy that another host keeps.
+    /// A warning line for each copy that remains on another host.
     package private(set) var warning: String = ""
     private var removedVolumes: [String] = []
-    /// The volumes whose copies are removed, by the host that had them.
+    /// The volumes whose copies were removed, keyed by the host that stored the copies.
     private var removedCopies: [String: [String]] = [:]
     private let directories: MeshDirectories
     private var paths: MeshPaths { directories.paths }
 
-    /// A name of which this host has only a copy stands for that copy.
+    /// Removes the named volumes. If this host has only a copy of a volume, removes that copy.
     package init(of names: [String], _ directories: MeshDirectories) throws {
         self.directories = directories
         let records = VolumeRecords(paths: paths)
@@ -32,7 +32,7 @@ package struct VolumeRemoval {
         for volume in volumes {
             try volume.refuseRunning(directories)
             try volume.refuseMounted()
-            // Removing the link to a user's directory deletes no file.
+            // A user's directory may be in use, because only the link to it is removed.
             guard volume.isUsersDirectory || VolumeWriters(of: [volume.title], in: paths).launches.isEmpty
             else {
                 throw CommandError(
@@ -77,9 +77,9 @@ package struct VolumeRemoval {
         }
     }
 
-    /// Removes the copies that came from this host: a former home's volume has nothing to do with its successor's copies.
+    /// Removes the volume's copies that originated on this host. A former home host leaves its successor's copies alone.
     ///
-    /// - Returns: a line for each one that stays.
+    /// - Returns: a warning line for each copy that couldn't be removed.
     private mutating func removeCopies(of volume: String) throws -> String {
         guard let hosts = DomainHosts.ofVolumes(paths), let own = ImageHost.ownName(paths) else { return "" }
         let group = try hosts.groups().first { $0.volumes.contains(volume) }

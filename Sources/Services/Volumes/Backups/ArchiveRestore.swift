@@ -1,10 +1,10 @@
-// A volume filled with what somebody has packed, who may be an outsider.
+// Restores a volume from a tar archive, which may be untrusted.
 //
 // Theory of operation
 //
-//   The archive is unpacked beside the volume, in a directory that nobody else may enter, by a program that can write nowhere
-//   else and makes no devices (`UserNamespaceRun.unpack`). Only a single directory or file is taken, never a link. It takes the
-//   volume's place once it is on the disk, and the former volume is set aside.
+//   The archive is unpacked next to the volume, in a private directory, by a process that can't write elsewhere or
+//   create device files (`UserNamespaceRun.unpack`). The result must be a single directory or file, never a link.
+//   It replaces the volume once it is synced to disk, and the previous content is set aside.
 
 import Glibc
 import HostSupport
@@ -13,7 +13,8 @@ import SystemIO
 import Workloads
 
 enum ArchiveRestore {
-    /// The archive's top is the volume. Only a single entry without `./` stands for it, as in mesh's own archives, whatever its name.
+    /// The script that unpacks the archive. The archive's root becomes the volume, unless it has a single entry without a `./`
+    /// prefix, as mesh's own archives do. That entry then becomes the volume, whatever its name.
     private static let script = """
         set -e
         umask 022
@@ -70,7 +71,7 @@ enum ArchiveRestore {
                 "another volume of \(volume.namespace) is being restored",
                 fix: "wait for that restore to finish")
         }
-        // No volume's name begins so.
+        // Start the temporary names with a dot, which no volume name does.
         let draft = "\(home)/.\(volume.name).coming"
         let whole = "\(home)/.\(volume.name).whole"
         let run = try UserNamespaceRun.unpack(

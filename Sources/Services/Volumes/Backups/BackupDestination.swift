@@ -1,4 +1,4 @@
-// This host's knowledge of the destination of a service's backups: whether it has had a repository, and which services share it.
+// This host's knowledge of a service's backup destination: whether a repository was created there, and which services share it.
 
 import AgentLogic
 import HostClient
@@ -7,12 +7,12 @@ import Placement
 import Workloads
 
 struct BackupDestination {
-    /// A repository takes a few seconds to make.
+    /// The time that each host gets to create the repository before the next host tries. Creation takes a few seconds.
     private static let secondsPerTurn = 20
 
     private let group: VolumeGroup
     private let settings: BackupSettings
-    /// All groups that back up to it, this one included, by their names.
+    /// All volume groups that back up to this destination, including `group`, sorted by name.
     private let users: [VolumeGroup]
     private let paths: MeshPaths
 
@@ -25,7 +25,8 @@ struct BackupDestination {
         }.sorted { $0.title < $1.title }
     }
 
-    /// This host's volumes that were backed up there. Another host keeps a repository for each namespace.
+    /// The records of this host's volumes that were backed up to the destination. For a `host:` destination, only those of the
+    /// same namespace, because each namespace has its own repository there.
     private var records: [VolumeRecord] {
         VolumeRecords(paths: paths).all.filter { record in
             !record.isCopy && record.backups.counting(for: settings).hasRepository
@@ -33,19 +34,19 @@ struct BackupDestination {
         }
     }
 
-    /// If true, a missing repository counts as lost, not as new.
+    /// Whether the destination is known to have had a repository. If so, a missing repository is treated as lost and isn't recreated.
     var hadRepository: Bool { !records.isEmpty }
 
-    /// Whether the repository's id is on record, which it is only after any repair.
+    /// Whether the repository's id has been recorded, which happens only after it was opened and, if necessary, repaired.
     var wasOpened: Bool { records.contains(where: \.backups.hasRepositoryID) }
 
-    /// How long this host lets other homes make the repository.
+    /// The seconds for which this host waits for the home hosts of other services to create the repository first.
     var turnSeconds: Int {
         Set(users.map(\.home).prefix { $0 != group.home }).count * BackupDestination.secondsPerTurn
     }
 
-    /// The keys of the project's other services at this destination. Another project's key would open that project's backups to
-    /// this one.
+    /// Returns the keys of the project's other services at this destination. Keys of other projects are excluded, because using
+    /// them would expose those projects' backups.
     func otherKeys() -> [BackupKey] {
         var keys: [String: BackupKey] = [:]
         for user in users where user.namespace == group.namespace {
@@ -66,7 +67,9 @@ struct BackupDestination {
             "the repository at the destination is not the one that holds the earlier backups", fix: wayOut)
     }
 
-    /// - Parameter reason: why a remote repository doesn't open; nil where there is none.
+    /// Returns the error for a repository that once existed but can't be opened.
+    ///
+    /// - Parameter reason: why a remote repository can't be opened, or nil if the repository is missing.
     func loss(_ reason: String?) -> CommandError {
         guard let reason else {
             let host = settings.host == nil ? ImageHost.ownName(paths).map { " on \($0)" } : nil
@@ -89,7 +92,7 @@ struct BackupDestination {
         "mount or restore the original repository, change to:, or start over: \(newRepository)"
     }
 
-    /// From now on the destination counts as new, for all volumes of this host.
+    /// Clears the backup records of this host's volumes for this destination, so that it is treated as new.
     func forget() throws {
         for volume in records.flatMap(\.volumes) {
             try VolumeRecords(paths: paths).update(volume) { $0.backups = VolumeRecord.Backups() }
@@ -98,14 +101,14 @@ struct BackupDestination {
 }
 
 extension VolumeRecord.Backups {
-    /// Stands for the id of a repository whose backups an earlier release has made on another host.
+    /// The placeholder id of a repository to which an earlier release has written backups from another host.
     static let unknownRepository = "unknown"
 
     var hasRepository: Bool { time != 0 || !repository.isEmpty }
 
     var hasRepositoryID: Bool { !["", Self.unknownRepository].contains(repository) }
 
-    /// The backup state for a volume's next home, which must find this repository and not create another.
+    /// The backup state to pass to the volume's next home host, which must reuse this repository instead of creating another.
     var forNextHome: VolumeRecord.Backups {
         var next = VolumeRecord.Backups()
         guard hasRepository else { return next }

@@ -1,9 +1,10 @@
-// The key of backups whose file names no password.
+// The encryption key for backups whose configuration specifies no password.
 //
 // Theory of operation
 //
-//   `mesh apply` makes it, prints it, and keeps it in a file. The order carries only its id, a hash. Each host that may run
-//   the service fetches the key from one that has it, over a `HostLink`, whose certificates say who may.
+//   `mesh apply` generates the key, prints it, and stores it in a file. The deployment order carries only the key's id,
+//   which is a hash. Each host that may run the service fetches the key from another host over a `HostLink`, whose
+//   certificates authorize the request.
 
 import AgentLogic
 import Glibc
@@ -21,7 +22,7 @@ package struct BackupKey {
 
     var id: String { BackupSettings.id(ofKey: text) }
 
-    // MARK: This host's files
+    // MARK: Local key files
 
     private static func directory(_ volume: String, _ paths: MeshPaths) -> String {
         "\(paths.backupKeysDirectory)/\(ManagedVolume(volume, in: paths).namespace)"
@@ -33,7 +34,7 @@ package struct BackupKey {
         }
     }
 
-    /// The key of these settings, where this host has it.
+    /// Returns the key for `settings`, or nil if this host doesn't have it.
     package static func held(_ settings: BackupSettings, of volume: String, _ paths: MeshPaths) -> BackupKey?
     {
         guard settings.password.isEmpty else { return BackupKey(text: settings.password) }
@@ -55,13 +56,13 @@ package struct BackupKey {
         }
     }
 
-    /// The key that this host has kept last for one of these volumes.
+    /// Returns the key that this host last saved for the first of `volumes` that has a saved key.
     package static func last(of volumes: [String], _ paths: MeshPaths) -> BackupKey? {
         volumes.lazy.compactMap { read("\(directory($0, paths))/of-\(ManagedVolume($0, in: paths).name)") }
             .first
     }
 
-    // MARK: Other hosts
+    // MARK: Fetching keys from other hosts
 
     /// Whether this host may run the service, and lacks its key.
     package static func isMissing(for group: VolumeGroup, _ paths: MeshPaths) -> Bool {
@@ -72,7 +73,7 @@ package struct BackupKey {
             && HostPeer.own(paths)?.mayRun(group.workloads) == true
     }
 
-    /// The key from this host, or else from another host.
+    /// Returns the group's backup key from local storage, or else fetches it from another host and saves it.
     @discardableResult
     package static func needed(for group: VolumeGroup, _ paths: MeshPaths) throws -> BackupKey {
         let settings = group.backups.first ?? BackupSettings()

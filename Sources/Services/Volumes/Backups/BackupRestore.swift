@@ -1,4 +1,5 @@
-// `mesh volume restore --backup`: all volumes of one backup, from one moment. Volumes that lie here are kept aside.
+// Implements `mesh volume restore --backup`, which restores a backup's volumes to a single point in time. Existing local volumes
+// are set aside.
 
 import AgentLogic
 import ConfigFiles
@@ -13,11 +14,13 @@ import SystemIO
 import Workloads
 
 package enum BackupRestore {
+    /// Restores `volume`, and the project's other volumes in the same backup.
+    ///
     /// - Parameters:
-    ///   - repository: nil for that of the service's order.
-    ///   - stopsAll: whether `stopProject` also stops the services that mount the volume itself.
-    ///   - stopProject: is called once the backup has been read, if it has volumes of services that it has to stop.
-    /// - Returns: the volumes, and the backup's age in seconds.
+    ///   - repository: nil to use the repository in the service's deployment order.
+    ///   - stopsAll: whether `stopProject` also stops the services that mount `volume` itself.
+    ///   - stopProject: called after the backup has been read, if it contains volumes of services that must be stopped.
+    /// - Returns: the restored volumes, and the backup's age in seconds.
     package static func restore(
         _ volume: ManagedVolume, from repository: String?, _ choice: BackupRules.Choice, stopsAll: Bool,
         _ directories: MeshDirectories, stopProject: () throws -> Void
@@ -79,13 +82,14 @@ package enum BackupRestore {
         }
         if volumes.contains(where: { others.contains($0.title) }) { try stopProject() }
         for volume in volumes { try volume.refuseRunning(directories) }
-        // After a crash between two volumes the services must not start on data from two times.
+        // Set all volumes aside first, so that after a crash midway the services can't start on a mix of old and restored data.
         for volume in volumes where volumes.count > 1 { try volume.vacate(paths) }
         for volume in volumes { try volume.restore(by: "\(tree)/\(volume.name)", paths) }
         return (volumes, max(0, WallTime.currentSeconds() - backup.seconds))
     }
 
-    /// A service that has become independent since the backup keeps its data. The key tells that even during a move.
+    /// Returns the volumes of services outside `group`, which a restore skips even if they are in the backup. Compares the specs'
+    /// group keys, which stay valid during a move.
     private static func volumes(apartFrom group: VolumeGroup, among groups: [VolumeGroup]) -> [String] {
         let keys = Set(group.members.map(\.spec.placement.data.group)).subtracting([""])
         return groups.filter { other in
@@ -94,7 +98,8 @@ package enum BackupRestore {
         }.flatMap(\.volumes)
     }
 
-    /// An apply before the restore has made a new key, which can't open the repository. The project's orders take the one that can.
+    /// Switches the project's deployment orders to `key`. An apply before the restore may have generated a new key that can't
+    /// open the repository.
     private static func continueWith(
         _ key: BackupKey, at place: String?, of volume: ManagedVolume, _ paths: MeshPaths
     ) throws {
@@ -102,7 +107,7 @@ package enum BackupRestore {
             let own = try VolumeGroup.known(paths).first(where: { $0.volumes.contains(volume.title) })?
                 .backups
                 .first, own.password.isEmpty, own.keyID != key.id,
-            // A host keeps a repository for each key.
+            // Skip `host:` destinations, which have a separate repository for each key.
             own.host == nil, try place.map(BackupSettings.repository) ?? own.repository == own.repository
         else { return }
         for hosts in [DomainHosts(own: runner), DomainHosts.ofVolumes(paths)].compactMap({ $0 }) {
@@ -123,9 +128,9 @@ package enum BackupRestore {
         }
     }
 
-    /// Starts the service here where its home was given up.
+    /// Starts the service on this host if its home host is down and no longer listed in the domain.
     ///
-    /// - Returns: a line about it, or about the next step; empty where no service waits.
+    /// - Returns: a line that reports the start or suggests the next step, or an empty string if no service is waiting.
     package static func resume(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> String {
         guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths),
             let group = try? hosts.group(withVolume: volume.title), !group.home.isEmpty,
@@ -144,11 +149,13 @@ package enum BackupRestore {
         return "\(group.title) starts with the restored data on \(own.host)"
     }
 
-    /// The key that replaces the service's.
+    /// The key in `RESTIC_PASSWORD`, which overrides the service's backup key.
     private static var typedKey: BackupKey? {
         getenv("RESTIC_PASSWORD").flatMap { $0[0] == 0 ? nil : BackupKey(text: String(cString: $0)) }
     }
 
+    /// Opens the backup repository of `subject` for reading.
+    ///
     /// - Parameter subject: a volume, or a namespace whose services aren't known.
     static func open(for subject: String, at repository: String?, _ paths: MeshPaths) throws -> Restic {
         let group = try VolumeGroup.known(paths).first { $0.volumes.contains(subject) && !$0.backups.isEmpty }
@@ -169,11 +176,11 @@ package enum BackupRestore {
             throw CommandError(
                 "the backup key is missing", fix: "set the variable RESTIC_PASSWORD", exitCode: 64)
         }
-        // The directory of `host:` has a repository for each key.
+        // The backup directory of a `host:` destination has one repository per key, so descend into this key's subdirectory.
         if repository != nil, FileStatus("\(settings.repository)/\(key.id)/config") != nil {
             settings.repository += "/\(key.id)"
         }
-        // A repository belongs to a namespace, so any volume's name finds it.
+        // For a namespace, use an arbitrary volume name, because the repository depends only on the namespace.
         let restic = try Restic(
             settings, key: key, for: subject.contains("/") ? subject : subject + "/data", paths)
         try restic.chooseKeyFile()

@@ -1,7 +1,8 @@
-// Files of a repository that were written under another master key.
+// Finds the files of a restic repository that were encrypted with a different master key.
 //
-// A backup can begin between two `restic init` at one place. The second config then replaces the first, so restic can't read
-// that backup, and its index, snapshot or lock stops every later one. These files move to directories such as `index-aside`.
+// A backup can start between two `restic init` runs at one destination. The second config then replaces the first, so restic
+// can't read that backup, and its index, snapshot or lock makes every later backup fail. These files are moved to directories
+// such as `index-aside`.
 
 import Glibc
 import HostSupport
@@ -13,10 +14,10 @@ struct ForeignFiles {
     private static let fileBytesMaximum = 64 << 20
 
     let directory: RepositoryDirectory
-    /// Has the key and the key file that fit the config.
+    /// The restic command, configured with the key and the key file that match the repository's config.
     let command: ResticCommand
 
-    /// - Returns: the number of files that were moved.
+    /// Moves the files that use a different master key out of the repository, and returns their number.
     func setAside() throws -> Int {
         try directory.locked {
             let names = try foreign("lock", in: "locks") + backupFiles()
@@ -25,10 +26,12 @@ struct ForeignFiles {
         }
     }
 
-    /// The indexes come last, so that an interrupted repair is continued.
+    /// Returns the packs, snapshots and indexes that use a different master key. Indexes come last, so that an interrupted repair
+    /// can resume.
     private func backupFiles() throws -> [String] {
         guard try !command.attempt(["check", "--no-lock"]).hasSucceeded else { return [] }
-        // No backup begins beside a foreign index, so packs that are listed before one is found belong to no running backup.
+        // List the packs first. No backup can start while an undecryptable index exists, so if one is found, none of these packs
+        // belongs to a running backup.
         let packs = FileBytes.names(in: directory.path + "/data").flatMap {
             directory.names(in: "data/" + $0)
         }
@@ -43,7 +46,7 @@ struct ForeignFiles {
             }
             indexed.formUnion(listed.compactMap { $0["id"].text })
         }
-        // restic's next prune would delete the packs of the foreign backup.
+        // Move the unindexed packs too, because restic's next prune would delete the unreadable backup's data.
         let unindexed = indexes.isEmpty ? [] : packs.filter { !indexed.contains($0) }
         return try unindexed.map { "data/\($0.prefix(2))/\($0)" } + foreign("snapshot", in: "snapshots")
             + indexes
@@ -54,9 +57,10 @@ struct ForeignFiles {
             .map { "\(subdirectory)/\($0)" }
     }
 
-    /// A file is foreign if it has the hash in its name, and restic refuses it twice while it reads the config.
+    /// Decrypts a repository file. The file is attributed to another master key if its hash matches its name, and restic rejects
+    /// it twice while still able to read the config.
     ///
-    /// - Returns: nil for a foreign file, and no bytes for a file that has gone meanwhile.
+    /// - Returns: nil for a file of another master key, or an empty array if the file was deleted meanwhile.
     private func decrypted(_ kind: String, _ id: String, in subdirectory: String) throws -> [UInt8]? {
         let name = "\(subdirectory)/\(id)"
         for _ in 0..<2 {

@@ -1,5 +1,5 @@
-// `to: host:NAME`, on that host: a repository of restic that it keeps for another host's service. It needs no key, and its
-// directory is an ordinary repository.
+// The server side of `to: host:NAME`: a restic repository that this host stores for another host's service. Storing it requires
+// no key, and its directory is an ordinary restic repository.
 
 import AgentLogic
 import Glibc
@@ -13,7 +13,7 @@ import Workloads
 
 package struct HeldRepository {
     private let directory: String
-    /// Receives a file until it is whole.
+    /// The temporary path to which an uploaded file is written until it is complete.
     private let draft: String
     private let paths: MeshPaths
 
@@ -21,7 +21,8 @@ package struct HeldRepository {
         "\(paths.backupsDirectory)/\(ManagedVolume(volume, in: paths).namespace)/\(keyID)"
     }
 
-    /// Answers requests until the other host hangs up. The home may write, and any host that may run the service may read.
+    /// Serves requests until the other host disconnects. Only the volume's home host may write; any host that may run the service
+    /// may read.
     package static func serve(_ volume: String, keyID: String, over link: HostLink, _ hosts: DomainHosts)
         throws
     {
@@ -34,7 +35,7 @@ package struct HeldRepository {
                 "no backups of \(volume) are stored for \(link.peer.host)",
                 fix: "see the service's backup: and mesh hosts")
         }
-        // An outline has no hash of a password.
+        // Accept any well-formed key id if this host has only the spec's outline (redacted form), which lacks the password's hash.
         let owner = group.members.first { $0.spec.placement.data.backup != nil }
         let isUntold = owner?.spec.isOutline == true && settings.keyID.isEmpty
         guard isUntold ? [UInt8](hex: keyID)?.count == 12 : keyID == settings.usedKeyID else {
@@ -106,13 +107,13 @@ package struct HeldRepository {
 
     private func write(_ body: [UInt8], to name: String) throws {
         let path = "\(directory)/\(name)"
-        // Each file but the first is named by its hash, so none can be replaced by another.
+        // Never overwrite `config`, and require every other file to be named by its hash, so that no file's content can be replaced.
         guard name == "config" ? FileStatus(path) == nil : name.hasSuffix(SHA256.hash(body).hex) else {
             throw CommandError(
                 "the repository rejected \(name): hash mismatch, or the file already exists", fix: "try again"
             )
         }
-        // Older backups can't be removed without a lock and a new index.
+        // Check free space only for data packs, because removing older backups requires writing a lock and a new index.
         if name.hasPrefix("data/") { try DiskSpace.need(body.count, at: directory) }
         let parent = FilePath.directory(of: path)
         try PrivateDirectory.make(parent, in: paths)

@@ -8,14 +8,16 @@ import SystemIO
 import Workloads
 
 package struct ProjectBackups {
-    /// The backups of each destination, with the volumes that are looked for there.
+    /// The backups at each destination, with the volumes to look for in them.
     private var sources: [(rules: BackupRules, volumes: [String])] = []
     /// The volumes that deployed services back up; empty before the first apply.
     package private(set) var volumesInUse: [String] = []
 
+    /// Lists the backups of `subject`.
+    ///
     /// - Parameters:
     ///   - subject: a namespace, or a volume as `NAMESPACE/NAME`.
-    ///   - place: a repository that replaces the destinations of the services.
+    ///   - place: a repository to use instead of the services' configured destinations.
     package init(of subject: String, from place: String?, _ paths: MeshPaths) throws {
         func isMeant(_ volume: String) -> Bool { volume == subject || volume.hasPrefix(subject + "/") }
         let groups: [VolumeGroup] = try VolumeGroup.known(paths).filter {
@@ -41,9 +43,9 @@ package struct ProjectBackups {
         .sorted { ($0.seconds, $0.id) < ($1.seconds, $1.id) }
     }
 
-    /// The backups that a restore would use, each with one of its volumes.
+    /// Returns the backups that a restore would use, each with one of its volumes.
     ///
-    /// An id names the backup of one group, and the project's other groups get their backups of the same round.
+    /// A backup id selects the backup of one volume group. The project's other groups then use their backups from the same round.
     package func chosen(by choice: BackupRules.Choice) -> [(volume: String, backup: BackupRules.Backup)] {
         let found: [(volume: String, backup: BackupRules.Backup)] = sources.flatMap {
             $0.rules.backups(of: $0.volumes, choice)

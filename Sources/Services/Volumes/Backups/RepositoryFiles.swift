@@ -1,4 +1,4 @@
-// The files of a repository that is a directory here, or that another host of the domain keeps.
+// File access to a restic repository that is either a local directory or stored by another host of the domain.
 
 import Glibc
 import HostClient
@@ -8,8 +8,9 @@ import SystemIO
 import Workloads
 
 protocol RepositoryFiles {
-    /// - Parameter name: `config`, or `keys/NAME`.
-    /// - Returns: nil where it isn't there.
+    /// Returns the contents of a repository file, or nil if it doesn't exist.
+    ///
+    /// - Parameter name: `config` or `keys/NAME`.
     func read(_ name: String) throws -> [UInt8]?
     func keyNames() throws -> [String]
     func setAside(key name: String) throws
@@ -27,7 +28,7 @@ struct RepositoryDirectory: RepositoryFiles {
 
     func keyNames() -> [String] { names(in: "keys") }
 
-    /// restic names its finished files by their hashes.
+    /// Returns the names of the complete files in `subdirectory`, which restic names by their hashes.
     func names(in subdirectory: String) -> [String] {
         FileBytes.names(in: "\(path)/\(subdirectory)").filter { ImageName.isDigest("sha256:" + $0) }
     }
@@ -39,14 +40,14 @@ struct RepositoryDirectory: RepositoryFiles {
         let parts = name.split(separator: "/")
         let aside = "\(path)/\(parts[0])-aside"
         mkdir(aside, 0o700)
-        // Another host may have just done it.
+        // Ignore `ENOENT`, because another host may have just moved the file.
         guard Durable.rename("\(path)/\(name)", to: "\(aside)/\(parts[parts.count - 1])") || errno == ENOENT
         else {
             throw DiskSpace.failure(aside)
         }
     }
 
-    /// Hosts that mount this directory take turns by a lock in it.
+    /// Runs `body` under a lock file in the repository, which serializes the hosts that mount this directory.
     func locked<Value>(_ body: () throws -> Value) throws -> Value {
         let lock = try CopiedFile(path + "/.lock", O_RDWR | O_CREAT)
         flock(lock.descriptor, LOCK_EX)
@@ -55,7 +56,7 @@ struct RepositoryDirectory: RepositoryFiles {
     }
 }
 
-/// Asks the other host's `HeldRepository`, as restic does.
+/// Accesses a `HeldRepository` on another host through restic's REST protocol.
 final class HeldRepositoryFiles: RepositoryFiles {
     private let host: String
     private let request: HostMessage
@@ -77,7 +78,7 @@ final class HeldRepositoryFiles: RepositoryFiles {
 
     func setAside(key name: String) throws { _ = try ask(.delete, "keys/" + name) }
 
-    /// - Returns: the body; nil for any status but 200.
+    /// Sends a request for the file `name`. Returns the response body, or nil for any status other than 200.
     private func ask(_ method: RepositoryRequest.Method, _ name: String) throws -> [UInt8]? {
         let response = try CommandError.at(host) {
             let open = try link ?? RepositoryRelay.open(request, at: host, paths)

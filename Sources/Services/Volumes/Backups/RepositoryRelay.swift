@@ -1,7 +1,7 @@
-// `to: host:NAME`, beside restic: a port on loopback whose requests go to that host's `HeldRepository`.
+// The client side of `to: host:NAME`: a loopback port that relays restic's requests to that host's `HeldRepository`.
 //
-// A random token in the path keeps other users out. The relay is a child process, and ends at the first failure: restic
-// would try again for minutes, and never tell the reason.
+// A random token in the URL path keeps other local users out. The relay runs as a child process, and exits at the first failure,
+// because restic would retry for minutes without reporting the reason.
 
 import AgentLogic
 import Glibc
@@ -18,7 +18,7 @@ final class RepositoryRelay {
     private let host: String
     private let link: HostLink
     private let process: pid_t?
-    /// Brings the child's failure.
+    /// The stream on which the child process reports its failure.
     private let stream: FramedStream
     private var knownFailure: CommandError?
 
@@ -54,7 +54,8 @@ final class RepositoryRelay {
         repository = "rest:http://127.0.0.1:\(boundPort)/\(token)/"
     }
 
-    /// The other host may take a moment to hear of a new order, or of a host's removal.
+    /// Connects to the backup host and sends `request`. Retries, because that host may not yet know of a new order or of a host's
+    /// removal.
     static func open(_ request: HostMessage, at host: String, _ paths: MeshPaths, tries: Int = 4) throws
         -> HostLink
     {
@@ -75,7 +76,7 @@ final class RepositoryRelay {
         close(stream.descriptor)
     }
 
-    /// Why the relay has ended; nil while it works.
+    /// The error with which the relay exited, or nil while it is running.
     var failure: CommandError? {
         guard knownFailure == nil, Poll.hasInput(stream.descriptor) else { return knownFailure }
         knownFailure = CommandError("lost the connection to the backup host \(host)", fix: "try again")
@@ -104,7 +105,7 @@ final class RepositoryRelay {
         try link.send(head.lines)
         try link.send(Array(head.rest) + rest)
         let response = try link.answerBytes(within: 6 * HostLink.silenceSeconds)
-        // restic may send its next request before it has read this answer.
+        // Write the response in a child process, because restic may send its next request before it reads this response.
         ChildProcess.fork(parentDeathSignal: SIGKILL) {
             client.setTimeout(seconds: HostLink.workSeconds)
             return FileBytes.write(response, to: client.descriptor) ? 0 : 1

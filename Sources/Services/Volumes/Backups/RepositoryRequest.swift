@@ -1,4 +1,4 @@
-// A request of restic's REST protocol. Its reader accepts only names that a repository has. Pure.
+// A request in restic's REST protocol. The parser accepts only paths that are valid in a repository.
 
 import Primitives
 import Workloads
@@ -23,13 +23,13 @@ struct RepositoryRequest: Equatable {
     }
 
     let method: Method
-    /// The first part of the path.
+    /// The first component of the URL path, which holds the access token.
     let token: String
     let subject: Subject
     private(set) var bodyBytes = 0
     private(set) var range: ClosedRange<Int>?
 
-    /// - Parameter head: all lines before the empty one.
+    /// - Parameter head: the HTTP request line and headers, up to the empty line.
     init?(parsing head: [UInt8]) {
         let message = HTTPMessageHead(parsing: head)
         guard let request = message.request, let method = Method(rawValue: request.method) else { return nil }

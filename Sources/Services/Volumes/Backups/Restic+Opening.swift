@@ -1,11 +1,11 @@
-// Finding a repository, making it once, and repairing its keys.
+// Opens a restic repository, creates it on first use, and repairs its keys.
 //
 // Theory of operation
 //
-//   `restic init` takes no lock. Two at once leave two key files with different master keys, and one config. restic stops at
-//   the first key file that its password opens, so the order of a directory then decides whether anything can be read.
-//   Releases up to 0.2.0 made such repositories. The key file that doesn't fit is moved to `keys-aside`, after the files
-//   that were written with it (`ForeignFiles`).
+//   `restic init` takes no lock. Two concurrent runs leave two key files with different master keys, but one config.
+//   restic uses the first key file that its password opens, so directory order then decides whether anything is readable.
+//   Releases up to 0.2.0 created such repositories. The repair moves the files written with the mismatched key
+//   (`ForeignFiles`), and then moves that key file to `keys-aside`.
 
 import Glibc
 import HostSupport
@@ -17,9 +17,9 @@ extension Restic {
     /// restic itself tries at most this many key files.
     private static let keyFilesMaximum = 20
 
-    /// Opens the repository for a backup, and makes it where the destination has never had one.
+    /// Opens the repository for a backup, and creates it if the destination has never had a repository.
     ///
-    /// - Returns: its id.
+    /// - Returns: the repository's id.
     func open(at destination: BackupDestination) throws -> String {
         let id = try inTurn { scratch in
             var failure: (any Error)?
@@ -34,7 +34,7 @@ extension Restic {
             }
             try refuseUnwritable()
             do { try make(afterSeconds: destination.turnSeconds) } catch {
-                // Another host may have been quicker.
+                // Try to open the repository anyway, because another host may have created it first.
                 guard let id = try? enter(destination, scratch) else { throw failure ?? error }
                 return id
             }
@@ -44,7 +44,7 @@ extension Restic {
         return id
     }
 
-    /// For a restore, which changes nothing in the repository.
+    /// Selects the key file that matches the config without repairing the repository, because a restore must not modify it.
     func chooseKeyFile() throws {
         try inTurn { scratch in command.keyHint = try keyFiles(for: command.key, scratch)?.fitting }
     }
@@ -61,7 +61,8 @@ extension Restic {
             fix: errno == EACCES ? "as root: install -d -o \(geteuid()) \(directory)" : "check its disk")
     }
 
-    /// Hosts that mount one directory agree by a lock in it. At other places they take turns by their names.
+    /// Runs `restic init`. Hosts that share a mounted directory coordinate through a lock file. For other destinations, each host
+    /// first waits `wait` seconds for its turn.
     private func make(afterSeconds wait: Int) throws {
         guard let directory else {
             let deadline = MonotonicTime.awakeMilliseconds() + wait * 1_000
@@ -85,7 +86,7 @@ extension Restic {
         return id
     }
 
-    /// - Returns: the repository's id.
+    /// Opens an existing repository, repairing it and adding this service's key if necessary. Returns the repository's id.
     private func enter(_ destination: BackupDestination, _ scratch: SnapshotStore) throws -> String {
         func repairedIdentity() throws -> String {
             command.keyHint = try repair(at: destination, scratch)
@@ -105,10 +106,10 @@ extension Restic {
 
     // MARK: Key files
 
-    /// The key file that this key opens and that fits the config, and those that it opens in vain. Each is tried in a scratch
-    /// repository, so that no message of restic's has to be read.
+    /// Sorts the key files that `key` opens into the one that matches the config and those that don't. Each is tested in a
+    /// scratch repository, to avoid parsing restic's error messages.
     ///
-    /// - Returns: nil where there is no choice, or none fits.
+    /// - Returns: nil if there are fewer than two key files, or none matches.
     private func keyFiles(for key: BackupKey, _ scratch: SnapshotStore) throws -> (
         fitting: String, unfit: [String]
     )? {
@@ -128,18 +129,21 @@ extension Restic {
             return (try? identity(by: trial)) != nil
         }
         guard let fitting = try names.first(where: { try opens([$0]) }) else { return nil }
-        // restic passes over the key file of another password, and then finds the fitting one. A second try rules chance out.
+        // A key file is mismatched if it hides the matching file, because restic skips key files of other passwords. Try twice to
+        // rule out a transient failure.
         return (
             fitting,
             try names.filter { try $0 != fitting && !opens([$0, fitting]) && !opens([$0, fitting]) }
         )
     }
 
-    /// - Returns: the key file that fits, where there is a choice.
+    /// Sets aside mismatched key files and the files written with them. Returns the matching key file if there were several to
+    /// choose from.
     private func repair(at destination: BackupDestination, _ scratch: SnapshotStore) throws -> String? {
         guard let files, let (fitting, unfit) = try keyFiles(for: command.key, scratch) else { return nil }
         command.keyHint = fitting
-        // The second master key may have another password. A host that keeps backups for others never replaces a config.
+        // Also check on the first open, because the second master key may have another password. Only a directory needs this,
+        // because a backup host never replaces a config.
         if let directory, !unfit.isEmpty || !destination.wasOpened {
             let count = try ForeignFiles(directory: RepositoryDirectory(path: directory), command: command)
                 .setAside()
@@ -155,9 +159,9 @@ extension Restic {
         return fitting
     }
 
-    /// Lets this service's key open a repository that another service of the project has made.
+    /// Adds this service's key to a repository that another service of the project created, using that service's key `other`.
     ///
-    /// - Returns: false where the other key doesn't open it either, or has done this before.
+    /// - Returns: false if `other` can't open the repository either, or the key was already added.
     private func addOwnKey(by other: BackupKey, at destination: BackupDestination, _ scratch: SnapshotStore)
         throws
         -> Bool

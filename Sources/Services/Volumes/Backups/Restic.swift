@@ -1,6 +1,6 @@
-// A repository of restic. Each backup in it has a service's volumes as directories at its top, and their names as its tags.
+// A restic repository. Each backup has a service's volumes as its top-level directories, and their names as its tags.
 //
-// Several services may share one. On one host their commands take turns, and a command waits for the locks of other hosts.
+// Several services may share a repository. Commands on one host are serialized, and a command waits for the locks of other hosts.
 
 import AgentLogic
 import Glibc
@@ -12,15 +12,15 @@ import SystemIO
 import Workloads
 
 final class Restic {
-    /// restic writes files of this size, and removes one that doesn't fit.
+    /// The size of restic's pack files. restic deletes a pack that doesn't fit on the disk.
     private static let packBytes = 16 << 20
-    /// restic's exit codes for a lock of another process: 11 since version 0.17, and the general one before.
+    /// restic's exit codes if another process holds the lock: 11 since version 0.17, and the generic code 1 before.
     private static let lockedCodes: Set<Int32> = [1, 11]
 
     let settings: BackupSettings
     let paths: MeshPaths
     var command: ResticCommand
-    /// Nil where only restic can reach the files.
+    /// Direct access to the repository's files, or nil if only restic can reach them.
     private(set) var files: (any RepositoryFiles)?
 
     /// - Parameter volume: any of the volumes that the repository backs up.
@@ -37,7 +37,8 @@ final class Restic {
         command = ResticCommand(repository: settings.repository, key: key, variables: settings.variables)
         if let host = settings.host {
             command.repository = HeldRepository.directory(of: volume, keyID: key.id, paths)
-            // A host that has left its domain still has the backups that it kept there.
+            // Use the local directory if the backup host is unknown, because a host that has left its domain still has the
+            // backups that it stored.
             func isKnown() throws -> Bool {
                 try DomainHosts.ofVolumes(paths)?.all().contains { $0.hostStatus.host == host } ?? false
             }
@@ -51,10 +52,10 @@ final class Restic {
         if let directory { files = RepositoryDirectory(path: directory) }
     }
 
-    /// Nil where it is no directory of this host.
+    /// The repository's path, or nil if the repository isn't a local directory.
     var directory: String? { command.repository.hasPrefix("/") ? command.repository : nil }
 
-    /// Waits until no other process of this host works at the destination. The store's directory is for temporary files.
+    /// Runs `body` once no other process on this host uses the destination. `body` receives a store for temporary files.
     func inTurn<Value>(_ body: (SnapshotStore) throws -> Value) throws -> Value {
         let turn = try SnapshotStore(.repository, of: [settings.repository], in: paths)
         defer { turn.remove() }
@@ -63,7 +64,9 @@ final class Restic {
 
     // MARK: Backups
 
-    /// - Parameter tree: holds the volumes under their names.
+    /// Creates a backup of `volumes`.
+    ///
+    /// - Parameter tree: the directory that contains the volumes under their names.
     func backUp(_ volumes: [String], _ lineages: [String: Lineage], in tree: String) throws {
         let names = volumes.map { String($0.split(separator: "/").last ?? "") }
         let tags: [String] = try backups().tags(of: volumes, lineages)
@@ -71,7 +74,7 @@ final class Restic {
         try inTurn { _ in
             do { try runBesideOthers(words, in: tree) } catch {
                 guard let directory, isFull else { throw error }
-                // Half a backup must not keep the disk full.
+                // Prune the partial backup, so that it doesn't keep the disk full.
                 _ = try? command.run(["prune"])
                 throw CommandError(
                     "the disk of \(directory) is too full for the backup: \(CommandError(error).what)",
@@ -84,10 +87,11 @@ final class Restic {
         directory.map { (try? DiskSpace.need(Restic.packBytes, at: $0)) == nil } ?? false
     }
 
-    /// Needs exclusive access to the repository. While another host works in it, a few older backups stay until the next time.
+    /// Deletes the backups beyond the retention `count`. This needs an exclusive lock, so a few may remain until the next run if
+    /// another host is using the repository.
     func forgetOlder(_ volumes: [String], keeping count: UInt64) throws {
         let lineages: [String: Lineage] = LineageRecords(paths: paths).lineages(of: volumes)
-        // A volume that has come to wait meanwhile has no lineage to compare.
+        // Delete nothing if a volume has been put on hold meanwhile, because it then has no lineage (version history) to compare.
         guard volumes.allSatisfy({ LineageRecords(paths: paths).record(of: $0)?.hold == nil }) else { return }
         let expired: [String] = try backups().expired(of: volumes, lineages, keeping: Int(clamping: count))
             .map(\.id)
@@ -112,7 +116,8 @@ final class Restic {
             })
     }
 
-    /// Restores a backup into a store's directory `tree`, and compares each file with its hashes. Nothing else can be written.
+    /// Restores a backup into the directory `tree` of `store`, and verifies each file's hashes. restic is confined to writing in
+    /// the store.
     func restore(_ backup: BackupRules.Backup, into store: SnapshotStore) throws -> String {
         store.remove()
         try store.make()
@@ -123,7 +128,7 @@ final class Restic {
             try DiskSpace.need(bytes, at: store.directory)
             command.progress = RestoreProgress(into: store.directory, expecting: bytes)
             defer { command.progress = nil }
-            // restic keeps holes from version 0.15 on, and refuses that option before.
+            // Probe for `--sparse`, which restic supports from version 0.15 and rejects before.
             let options: [String] =
                 try command.attempt(["restore", "--sparse", "--help"]).hasSucceeded ? ["--sparse"] : []
             try runBesideOthers(
@@ -133,7 +138,7 @@ final class Restic {
         return tree
     }
 
-    // MARK: Locks of other hosts
+    // MARK: Lock contention with other hosts
 
     @discardableResult
     func runBesideOthers(_ words: [String], in directory: String = "/", writingTo only: String? = nil) throws
@@ -145,16 +150,16 @@ final class Restic {
             fix: "wait for that program; a lost host's lock expires after 30 minutes")
     }
 
-    /// Repeats a command that may have collided with another host's. A command without a lock fails, too, if that host removes
-    /// files.
+    /// Runs a restic command, and retries if it may have collided with another host's. Even a lock-free command can fail if that
+    /// host removes files.
     ///
-    /// - Returns: nil where the repository is still locked after that time.
+    /// - Returns: nil if the repository is still locked after `waitingSeconds`.
     private func run(
         _ words: [String], in directory: String = "/", writingTo only: String? = nil, waitingSeconds: Int
     ) throws -> [UInt8]? {
         let takesLock = !words.contains("--no-lock")
         let deadline = MonotonicTime.awakeMilliseconds() + waitingSeconds * 1_000
-        // Two hosts that meet both withdraw their locks, so a failure without one is no proof yet.
+        // Retry a few times even if no lock is visible, because two hosts that collide both withdraw their locks.
         var triesWithoutLock = 3
         while true {
             // Remove the locks of killed processes.

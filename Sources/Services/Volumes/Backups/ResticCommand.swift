@@ -5,7 +5,7 @@ import HostSupport
 import Images
 
 struct ResticCommand {
-    /// Variables of the caller's that restic keeps: they lead to a server, and choose neither repository nor key.
+    /// The inherited `RESTIC_` variables that are passed on. They configure server access, and select neither repository nor key.
     private static let kept: Set<String> = [
         "RESTIC_CACERT", "RESTIC_TLS_CLIENT_CERT", "RESTIC_REST_USERNAME", "RESTIC_REST_PASSWORD",
     ]
@@ -26,9 +26,10 @@ struct ResticCommand {
         return run.output
     }
 
-    /// Runs restic with the images' user ids. The secrets are environment variables, which other users can't read.
+    /// Runs restic in the user namespace that maps the images' user ids. Secrets are passed in the environment, which other users
+    /// can't read.
     ///
-    /// - Parameter only: the one directory that it may write.
+    /// - Parameter only: if set, the only directory to which restic may write.
     func attempt(_ words: [String], in directory: String = "/", writingTo only: String? = nil) throws
         -> ToolRun
     {
@@ -61,7 +62,7 @@ struct ResticCommand {
             )
     }
 
-    /// The line to show. A stack trace may follow it, in which each function has an indented line with its file.
+    /// Extracts the error message from restic's standard error. Ignores a trailing stack trace, recognized by its indented file lines.
     static func cause(in errorOutput: String) -> String {
         let lines = errorOutput.split(separator: "\n")
         if let fatal = lines.first(where: { $0.hasPrefix("Fatal: ") }) { return String(fatal.dropFirst(7)) }
