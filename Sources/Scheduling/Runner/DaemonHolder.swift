@@ -1,8 +1,7 @@
-// `mesh-runner hold -- COMMAND`: the first process of a workload whose program goes into the background, where a
-// workload would end with it.
+// `mesh-runner hold -- COMMAND`: the first process of a workload whose program daemonizes, which would otherwise stop the workload.
 //
-// It runs the command, adopts what that leaves behind, and ends once nothing is left, as the last one did. A signal that
-// it gets is for all of them: in the workload's own list of processes there are no others.
+// The process runs the command, adopts its orphans, and exits with the status of the last child once none is left. Signals are
+// forwarded with `kill(-1)`, because the workload's PID namespace contains no unrelated processes.
 
 import CLinuxShims
 import Glibc
@@ -38,7 +37,7 @@ enum DaemonHolder {
                 if ended < 0 { return last & 0x7F == 0 ? last >> 8 & 0xFF : 128 + (last & 0x7F) }
                 if ended == 0 { break }
                 last = status
-                // If the command fails at its start, the processes that it leaves aren't worth waiting for.
+                // If the command itself fails, terminate the processes that it left behind instead of waiting for them.
                 if ended == child, status != 0 { kill(-1, SIGTERM) }
             }
         }

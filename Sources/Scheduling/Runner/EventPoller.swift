@@ -10,17 +10,17 @@ final class EventPoller {
     enum Source {
         case listener
         case signals
-        /// The files of `QuiescenceTracker`.
+        /// A change of the files that `QuiescenceTracker` watches.
         case files
         case client(ClientConnection)
         case launch(Slot, process: pid_t, pidfd: Int32)
-        /// The FIFO on which a launch says that its program has exited.
+        /// The FIFO on which a launcher reports that its program has exited.
         case exitNotice(process: pid_t)
-        /// A launch that no longer belongs to an instance, and is delivering its program's last bytes.
+        /// A launcher that no longer belongs to an instance, and is still delivering its program's last bytes.
         case drainingLaunch(process: pid_t, pidfd: Int32)
         /// A check's result or output.
         case check(ActiveChecks.Key)
-        /// A single program of a workload that is being ended.
+        /// The connection to a single program of a workload that is being stopped.
         case ending(ProgramStop)
         /// A sidecar's answer to a new config.
         case reload(Slot)

@@ -1,12 +1,13 @@
-// Whether the host, or all services of the user, are about to end: then the processes in the runner's unit would be killed
-// without being asked.
+// Detects that systemd is shutting down the host or all of the user's services, which would kill the processes in the runner's
+// unit without a graceful stop.
 
 import CLinuxShims
 import Glibc
 import SystemIO
 
 enum HostShutdown {
-    /// Only systemd's own child is told to end for that reason.
+    /// Whether systemd is shutting down. False unless systemd started the runner, because only then is the runner signalled for
+    /// that reason.
     static var isNear: Bool {
         guard getenv("INVOCATION_ID") != nil else { return false }
         var ends: [Int32] = [-1, -1]

@@ -1,4 +1,5 @@
-// In a domain, heartbeats wake the runner every second. While nothing changes, it skips the reconcile pass.
+// Tracks whether anything has changed, so that the runner can skip the reconcile pass when heartbeats wake it, which happens
+// every second in a domain.
 
 import Identity
 import Placement
@@ -20,13 +21,13 @@ final class QuiescenceTracker {
     /// The files through which other processes notify the runner, as of the last pass.
     private var watchedPaths: [String] = []
     private var stamps: [ChangeStamp] = []
-    /// The wall clock's lead over the monotonic one, in milliseconds.
+    /// The wall clock minus the monotonic clock, in milliseconds.
     private var clockLead: Int64 = 0
     private var comparesAt = MonotonicTime(nanoseconds: 0)
-    /// Created on first becoming quiescent. If the kernel can't report changes, the files are compared at
-    /// each heartbeat.
+    /// Reports changes of the watched files; created on first becoming quiescent. If the kernel can't report changes, the files
+    /// are compared at each heartbeat.
     private var signal: ChangeSignal?
-    /// Whether `stamps` hold until the next signal.
+    /// Whether `stamps` are valid until the next change notification.
     private var areStampsCurrent = false
     private var heldHosts: [String] = []
 
@@ -59,7 +60,7 @@ final class QuiescenceTracker {
         areStampsCurrent = false
     }
 
-    /// Whether the runner only has to send a heartbeat.
+    /// Returns whether the runner only has to send a heartbeat.
     ///
     /// - Parameter due: the runner's earliest timer.
     func canSkipReconcile(_ placing: Placing, before due: MonotonicTime?, at now: MonotonicTime) -> Bool {
@@ -106,7 +107,7 @@ final class QuiescenceTracker {
                 paths.alertSettingsFile, paths.siteTroublesFile, paths.domainTroublesFile,
             ] + keys + VolumeUses.watchedPaths(paths)
         guard watched != watchedPaths else { return }
-        // A further pass picks up changes made before these stamps.
+        // Force another reconcile pass, to pick up changes made before these stamps were taken.
         (watchedPaths, stamps, hasEvent) = (watched, watched.map(ChangeStamp.init), true)
         placing.probe.expire(at: now)
         areStampsCurrent = false

@@ -1,4 +1,5 @@
-// The troubles of copies: those that a home fails to renew, and those that a holder has set aside. Pure.
+// Detects alert conditions of volume copies: copies that the volume's home host fails to update, and volumes from another host
+// that this host has set aside. Does no I/O.
 
 import Identity
 import Orders
@@ -7,14 +8,15 @@ import Primitives
 import Workloads
 
 struct CopyTroubles {
-    /// Five rounds, so that a holder's reboot is no trouble.
+    /// How long a copy must keep failing before an alert is raised: five rounds of copying, so that a reboot of the host that
+    /// stores the copy raises none.
     static let lateDuration = MonotonicTime.Duration.seconds(300)
 
     private var failingSince: [WorkloadName: MonotonicTime] = [:]
 
-    /// A failure's message is left out: it may name a user's files.
+    /// Returns this host's current copy problems. The error message is omitted, because it may name a user's files.
     ///
-    /// - Parameter known: the troubles so far, which outlast a runner.
+    /// - Parameter known: the problems reported so far, which survive a restart of the runner.
     mutating func look(
         as host: String, _ works: [PlacedList.Work], _ facts: HostPlacer.Facts, known: [Trouble],
         at now: MonotonicTime
@@ -38,7 +40,8 @@ struct CopyTroubles {
             if now - since >= CopyTroubles.lateDuration || known.contains(trouble) { found.append(trouble) }
         }
         for volume in facts.volumes {
-            // `shop/data@a-20261224-120300` names the host that has written it, or `here` outside of a domain.
+            // A set-aside name such as `shop/data@a-20261224-120300` contains the host that wrote the volume, or `here` outside
+            // of a domain.
             let writer: String = volume.drop { $0 != "@" }.dropFirst().split(
                 separator: "-", omittingEmptySubsequences: false
             ).dropLast(2).joined(separator: "-")

@@ -1,4 +1,4 @@
-// The part of the store's traffic that is for history and alerts, on its way between a placer and the runner.
+// Buffers the history and alert messages that pass through the hosts' shared store, between the placer and the runner.
 
 import Placement
 import Primitives
@@ -8,18 +8,18 @@ struct DomainReports {
     var own: HostReport?
     /// The report from the last heartbeat of each host. Hosts of earlier releases have none.
     private(set) var heard: [String: HostReport] = [:]
-    /// Hosts of which any heartbeat has come.
+    /// The hosts from which at least one heartbeat was received.
     private(set) var beating: Set<String> = []
-    /// The store is being read again.
+    /// Whether the runner has (re)connected to the shared store and is reading it again.
     var hasEntered = false
     private var inbox: [(key: String, value: [UInt8])] = []
 
-    /// A record is published besides being stored, since a store on a full disk takes nothing.
+    /// Encodes a manager's record as a message. Records are published as well as stored, because a store on a full disk rejects writes.
     static func message(_ record: [UInt8], of host: String) -> [UInt8] {
         CBOR.array([.text(ManagerRecord.keyPrefix + host), .bytes(record)]).encoded()
     }
 
-    /// False for a key that belongs to neither history nor alerts.
+    /// Queues an entry of the shared store. Returns false if the key belongs to neither history nor alerts.
     mutating func take(_ key: String, _ value: [UInt8]) -> Bool {
         guard key.hasPrefix(HistoryPage.keyPrefix) || key.hasPrefix(ManagerRecord.keyPrefix) else {
             return false
@@ -28,12 +28,14 @@ struct DomainReports {
         return true
     }
 
+    /// Records the report in a heartbeat of `host`.
+    ///
     /// - Parameter report: the part of the heartbeat that holds the report.
-    /// - Returns: whether it says something new.
+    /// - Returns: whether the host is new or its report has changed.
     mutating func hear(_ report: CBOR?, of host: String) -> Bool {
         guard beating.contains(host) || beating.count < Limits.historyHostsMaximum else { return false }
         let former: HostReport? = heard[host]
-        // A host tells of its own troubles alone.
+        // A host may report only its own problems, and not that a host is lost.
         heard[host] = report.flatMap(HostReport.init).map { report in
             HostReport(
                 revision: report.revision,

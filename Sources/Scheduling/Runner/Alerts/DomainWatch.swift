@@ -1,5 +1,5 @@
-// The domain as alerts see it from this host: the living hosts and their troubles, the lost ones, and whether this host knows
-// enough to act.
+// Builds this host's view of the domain for alerting: the live hosts and their problems, the lost hosts, and whether this host
+// has enough information to act.
 
 import Identity
 import Orders
@@ -8,25 +8,26 @@ import Primitives
 import Workloads
 
 struct DomainWatch {
-    /// Since when each host is taken for dead, and its run at that time.
+    /// For each host that is presumed dead: since when, and the ID of its run at that time.
     private var silentSince: [String: (time: MonotonicTime, run: UInt64)] = [:]
-    /// When the status of a later run came from such a host.
+    /// When a status with a new run ID first arrived from a host that is presumed dead.
     private var bootedAt: [String: MonotonicTime] = [:]
-    /// Since when this host has heard the store without a break.
+    /// Since when this host has been continuously in sync with the shared store.
     private var awakeSince: MonotonicTime?
     private var lookedAt: MonotonicTime?
-    /// After a sleep the other hosts get time to speak.
+    /// When alerting resumes after this host was suspended. The delay gives the other hosts time to send heartbeats.
     private var resumesAt = MonotonicTime(nanoseconds: 0)
-    /// Since when the heartbeat of a manager has named a record that hasn't come.
+    /// For each manager: since when its heartbeat has announced a record revision that hasn't arrived.
     private var behindSince: [String: MonotonicTime] = [:]
-    /// The last revision of each host's record, and when one came from a host that is taken for dead.
+    /// The last revision of each host's record, and when that revision arrived if the host is presumed dead.
     private var revisions: [String: (number: UInt64, cameAt: MonotonicTime?)] = [:]
-    /// When each trouble of a host of an earlier release was last seen.
+    /// The problems inferred from the statuses of hosts that run an earlier release, and when each was last seen.
     private var inferred: [Trouble: MonotonicTime] = [:]
-    /// Whether the ledger has all that the living managers know.
+    /// Whether the alert ledger is up to date with the records of all live managers.
     private(set) var isSettled = false
 
-    /// Called at each look, and at each heartbeat between two looks.
+    /// Notes that the runner is active, and delays alerting if it was suspended. Called at each evaluation, and at each heartbeat
+    /// in between.
     mutating func stayAwake(at now: MonotonicTime) {
         if let lookedAt, now - lookedAt > Limits.hostSilenceTimeout {
             resumesAt = now + Limits.hostSilenceTimeout
@@ -34,7 +35,7 @@ struct DomainWatch {
         lookedAt = now
     }
 
-    /// Nil while the store isn't heard.
+    /// Returns the current view of the domain, or nil while this host isn't in sync with the shared store.
     mutating func look(
         _ placing: Placing, _ managers: DomainManagerKeys, open incidents: [Incident], at now: MonotonicTime
     ) -> AlertLedger.View? {
@@ -89,14 +90,15 @@ struct DomainWatch {
         return view
     }
 
-    /// A short partition is no loss. A host that has handed its work over, or wasn't heard since this one began, may be booting.
+    /// Returns how long a host may be silent before it is reported as lost, so that a short partition raises no alert. A host
+    /// that was drained, or hasn't sent a heartbeat since this host started, gets longer because it may be booting.
     private static func timeout(with hostStatus: HostStatus, isHeard: Bool) -> MonotonicTime.Duration {
         hostStatus.duty == .drained
             ? Limits.rebootDuration : isHeard ? Limits.lossDuration : Limits.bootDuration
     }
 
     private static func loss(of hostStatus: HostStatus, _ placing: Placing) -> Trouble {
-        // A host that shuts down gives up its assignments, and stays the home of its services.
+        // Include the services whose home is that host, because a host that shuts down gives up its assignments but remains their home.
         let homed: [WorkloadName] = placing.works.values.filter { $0.isWanted && $0.home == hostStatus.host }
             .map(\.workload)
         let names = Set(hostStatus.assignments.keys.map(\.workload) + homed).filter { !$0.isMeshOwn }.sorted()
@@ -105,8 +107,8 @@ struct DomainWatch {
         return Trouble(.hostLost, on: hostStatus.host, "the host is unreachable; \(work)")
     }
 
-    /// Hosts of earlier releases report no troubles. Their status names a workload that ends again and again, but only between
-    /// its runs.
+    /// Infers the problems of a host that runs an earlier release, which reports none itself. The host's status names a workload
+    /// in a crash loop, but only between two runs.
     private mutating func troubles(of hostStatus: HostStatus, at now: MonotonicTime) -> [Trouble] {
         for (name, refusal) in hostStatus.refusals where refusal.kind == .failing && !name.isMeshOwn {
             inferred[Trouble(.restarting, "\(name)", on: hostStatus.host, "keeps exiting")] = now
@@ -115,8 +117,10 @@ struct DomainWatch {
         return inferred.keys.filter { $0.host == hostStatus.host }.sorted { $0.name < $1.name }
     }
 
-    /// After a partition a manager's record may come before its heartbeat. Until that comes, the two hosts would take the duties
-    /// from each other again and again, and each would tell again of the other's loss.
+    /// Returns whether a manager that is presumed dead has recently sent a new record, so that its heartbeat is expected.
+    ///
+    /// After a partition, the record may arrive before the heartbeat. Without waiting, the two hosts would repeatedly take the
+    /// alerting duties from each other, and each would repeatedly report the other as lost.
     private mutating func awaitsHeartbeat(
         _ view: AlertLedger.View, _ managers: DomainManagerKeys, at now: MonotonicTime
     ) -> Bool {
@@ -128,8 +132,9 @@ struct DomainWatch {
         return revisions.values.contains { $0.cameAt.map { now - $0 < Limits.hostSilenceTimeout } == true }
     }
 
-    /// The troubles of a silent host go on. The trouble of a service of the domain is over only once an instance serves: it may
-    /// be on its way to another host, or given up by all.
+    /// Returns whether a problem can't be considered resolved yet. The problems of a silent host stay open. A problem of a domain
+    /// service is resolved only once an instance is serving, because the service may be moving to another host, or all hosts may
+    /// have given up on it.
     private func isUnknown(_ trouble: Trouble, _ view: AlertLedger.View, _ placing: Placing) -> Bool {
         guard trouble.kind.isOfService, let name = trouble.workload, placing.placer.specs[name] != nil else {
             return trouble.kind != .hostLost && view.silent[trouble.host] != nil
@@ -154,14 +159,14 @@ struct DomainWatch {
             }
         }
         behindSince = behind
-        // No host can silence the others by a record that never comes.
+        // The wait is limited, so that a record that never arrives can't suppress the other hosts' alerts.
         return behind.values.allSatisfy { now - $0 >= Limits.returnDuration }
     }
 }
 
 extension Limits {
-    /// A host that is taken for dead is reported as lost after these times: by default, after a shutdown or a drain, and where
-    /// this host hasn't heard it since its own start.
+    /// How long a host is presumed dead before it is reported as lost. In order: by default, after a shutdown or a drain, and if
+    /// this host has received no heartbeat from it since starting.
     static let lossDuration = MonotonicTime.Duration.milliseconds(1_500)
     static let rebootDuration = MonotonicTime.Duration.seconds(300)
     static let bootDuration = MonotonicTime.Duration.seconds(30)

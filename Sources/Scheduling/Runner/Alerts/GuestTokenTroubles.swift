@@ -5,11 +5,11 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// The guest tokens that expire soon, or with which guests can no longer start.
+/// Detects guest tokens that expire soon, or with which guests can no longer start.
 struct GuestTokenTroubles {
     private var found: [Trouble] = []
     private var nextLook = MonotonicTime(nanoseconds: 0)
-    /// The tokens that had a problem at the previous look.
+    /// The IDs of the tokens that had a problem at the previous check.
     private var suspects: Set<[UInt8]> = []
 
     private static let interval: MonotonicTime.Duration = .seconds(5)
@@ -19,7 +19,7 @@ struct GuestTokenTroubles {
     {
         guard now >= nextLook else { return found }
         let started: MonotonicTime = .current()
-        // Thousands of tokens must not keep the runner busy.
+        // Scale the interval with the check's duration, so that thousands of tokens don't keep the runner busy.
         defer { nextLook = now + max(Self.interval, (MonotonicTime.current() - started) * 1_000) }
         guard
             let bytes = FileBytes.read(
@@ -38,7 +38,8 @@ struct GuestTokenTroubles {
         var review = GuestTokenReview(
             bundle, hosts: Array(hosts.values), revoked: policies.revokedKeyIDs, at: .current())
         let problems = store.tokens.compactMap { token in review.problem(of: token).map { (token, $0) } }
-        // A host that has just joined or started doesn't know all addresses yet.
+        // Report missing addresses only at the second check in a row, because a host that has just joined or started doesn't know
+        // all addresses yet.
         found = problems.filter { $0.1 != .addressesGone || suspects.contains($0.0.terms.id) }.map {
             token, problem in
             Trouble(.guestToken, token.shortID, on: host, "the token " + token.text(of: problem))

@@ -1,4 +1,4 @@
-// This host's troubles: those of its services, and those of its disk, memory, copies, backups, certificates and guest tokens.
+// Tracks this host's alert conditions: those of its services, disk, memory, copies, backups, certificates and guest tokens.
 
 import Identity
 import Orders
@@ -16,7 +16,7 @@ struct HostTroubles {
     private var reported = ReportedTroubles()
     private var memory = PressureWatch()
 
-    /// - Parameter known: those that the former runner had found.
+    /// - Parameter known: the problems that the previous runner process had found.
     init(_ paths: MeshPaths, known: [Trouble]) {
         self.paths = paths
         services = ServiceTroubles(known)
@@ -25,7 +25,7 @@ struct HostTroubles {
 
     func all(on host: String) -> [Trouble] { others + services.troubles(on: host) }
 
-    /// - Returns: the troubles that have begun or ended.
+    /// Checks the host, and returns the problems that have begun or been resolved since the last call.
     mutating func look(
         as host: String, _ placings: [Placing], at now: MonotonicTime
     ) -> [(trouble: Trouble, isOver: Bool)] {
@@ -43,7 +43,7 @@ struct HostTroubles {
             + (placings.contains { $0.scope == .domain } ? [paths.domainTroublesFile] : [])
         let (written, own) = (files.flatMap { read($0, as: host) }, Set(found.map(\.key)))
         found += reported.lasting(written, known: others, at: now).filter { !own.contains($0.key) }
-        // A trouble keeps the figures of its beginning.
+        // A problem that is already open keeps its original text, including the figures in it.
         let former = others
         let keys = Set(found.map(\.key))
         others = found.map { trouble in former.first { $0.key == trouble.key } ?? trouble }
@@ -53,7 +53,7 @@ struct HostTroubles {
 
     private mutating func room(_ host: String, at now: MonotonicTime) -> [Trouble] {
         var (found, reading) = ([Trouble](), PressureWatch.Reading(of: paths))
-        // The trouble ends only once there is clearly more free space.
+        // An open disk alert is resolved only once free space exceeds the reserve by a margin.
         let margin = others.contains { $0.kind == .disk } ? reading.diskReserve / 5 : 0
         if reading.diskFree < reading.diskReserve + margin {
             let text =
@@ -70,7 +70,7 @@ struct HostTroubles {
         return found
     }
 
-    /// A failure's message is left out: it may hold the password of a repository.
+    /// Returns the problems of late or failed backups. The error message is omitted, because it may contain a repository's password.
     private func backups(_ host: String, _ placings: [Placing]) -> [Trouble] {
         var (found, facts, now) = ([Trouble](), HostPlacer.Facts?.none, WallTime.current())
         for placing in placings {
@@ -98,7 +98,7 @@ struct HostTroubles {
     private func certificates(_ host: String, _ placings: [Placing]) -> [Trouble] {
         var (found, now) = ([Trouble](), WallTime.current())
         guard let issuer = Placing.issuerCertificate(paths) else { return [] }
-        // A node that has just been started renews its own first.
+        // Alert only if instances are assigned here, because a node that has just been started first renews its issuer certificate.
         if CertificateLifetime(of: issuer).isAlarming(at: now),
             placings.contains(where: { !$0.placer.hostStatus.assignments.isEmpty })
         {
@@ -121,7 +121,7 @@ struct HostTroubles {
 }
 
 extension VolumeRecord.Backups {
-    /// Nil while backups are made as they should be.
+    /// Describes why the backups are late or failing, or returns nil if they are on schedule.
     func lateness(_ settings: BackupSettings, appliedAt: WallTime, at now: WallTime) -> String? {
         let last =
             time == 0
@@ -140,7 +140,7 @@ extension VolumeRecord.Backups {
 }
 
 extension PressureWatch.Reading {
-    /// The disk is that of the state directory, which has the images, logs and volumes.
+    /// Measures memory and the disk of the state directory, which holds the images, logs and volumes.
     init(of paths: MeshPaths) {
         let usage = HostUsage(diskOf: paths.state)
         self.init()
@@ -151,7 +151,7 @@ extension PressureWatch.Reading {
 }
 
 extension Limits {
-    /// A backup that isn't done so long after its time is late.
+    /// How long after its scheduled time an unfinished backup is reported as late.
     static let backupDelayMaximum = MonotonicTime.Duration.seconds(3_600)
     static let certificateWarningDuration = MonotonicTime.Duration.seconds(14 * 86_400)
 }

@@ -1,4 +1,5 @@
-// The troubles that the agents write into files. Most count only once they have lasted, since each change has them for a moment. Pure.
+// Debounces the problems that the agents report in files. Most raise an alert only after a delay, because they appear briefly
+// during any change. Does no I/O.
 
 import Placement
 import Primitives
@@ -15,7 +16,9 @@ struct ReportedTroubles {
         }
     }
 
-    /// - Parameter known: the troubles so far, which outlast a runner.
+    /// Returns the reported problems that are already known or have lasted long enough.
+    ///
+    /// - Parameter known: the problems raised so far, which survive a restart of the runner.
     mutating func lasting(_ reported: [Trouble], known: [Trouble], at now: MonotonicTime) -> [Trouble] {
         since = Dictionary(reported.map { ($0.key, since[$0.key] ?? now) }) { first, _ in first }
         let keys = Set(known.map(\.key))

@@ -1,9 +1,10 @@
-// The workloads of this host that end again and again, have failed, or are unhealthy. Pure.
+// Tracks the workloads of this host that are in a crash loop, have failed, or are unhealthy. Does no I/O.
 //
 // Theory of operation
 //
-//   A trouble begins with an end that nobody asked for, or a failed check. It is over once all instances have been well for a
-//   while: twice as long as the last run, where that was short or not the first to fail. So a crash loop is one trouble.
+//   A problem begins with an unrequested exit or a failed check. It is resolved once all instances have been healthy
+//   for a while: twice as long as the last run, if that run was short or not the first to fail.
+//   A crash loop therefore raises a single alert.
 
 import Identity
 import Orders
@@ -15,18 +16,19 @@ struct ServiceTroubles {
     private struct Watch {
         var kind: Trouble.Kind
         var text: String
-        /// How long the workload has to be well before its trouble ends.
+        /// How long the workload must stay healthy before its problem is resolved.
         var calm = Limits.calmDuration
-        /// The version that has failed; another one needs no longer than usual.
+        /// The version that failed. A different version must stay healthy only for the usual duration.
         var version: UInt64?
         var wellSince: MonotonicTime?
     }
 
     private var watches: [WorkloadName: Watch] = [:]
-    /// When each workload ended last, within the last hour.
+    /// When each workload last exited, within the last hour.
     private var ends: [WorkloadName: MonotonicTime] = [:]
 
-    /// - Parameter known: the troubles that the former runner had found. They last until the workloads have proved to be well.
+    /// - Parameter known: the problems that the previous runner process had found. They stay open until the workloads have proved
+    ///   healthy.
     init(_ known: [Trouble] = []) {
         for trouble in known where trouble.kind.isOfService {
             if let name = trouble.workload { watches[name] = Watch(kind: trouble.kind, text: trouble.text) }
@@ -37,11 +39,11 @@ struct ServiceTroubles {
         watches.sorted { $0.key < $1.key }.map { Trouble($1.kind, "\($0)", on: host, $1.text) }
     }
 
-    /// An instance has ended by itself, or as unhealthy.
+    /// Records that an instance exited by itself, or was stopped as unhealthy.
     ///
     /// - Parameters:
-    ///   - entry: as it was before.
-    ///   - how: without its output.
+    ///   - entry: the instance's state before the exit.
+    ///   - how: a description of the exit, without the program's output.
     mutating func ended(
         _ entry: InstanceSupervisor.Kept, _ end: ProcessEnd, _ how: String, at now: MonotonicTime
     ) {
@@ -58,10 +60,10 @@ struct ServiceTroubles {
             at: now)
     }
 
-    /// Notes that one of an instance's several programs has ended, and is started again.
+    /// Records that one program of a multi-program instance has exited and will be restarted.
     mutating func programEnded(_ entry: InstanceSupervisor.Kept, _ how: String, at now: MonotonicTime) {
         begin(.restarting, entry, how, ends[entry.slot.workload].map { now - $0 } ?? .seconds(0), at: now)
-        // The pauses between the program's restarts grow, while its launch keeps running.
+        // Extend the required healthy time, because the program's restart backoff grows while its launcher keeps running.
         if let calm = watches[entry.slot.workload]?.calm {
             watches[entry.slot.workload]?.calm = calm + calm / 2
         }
@@ -103,7 +105,7 @@ struct ServiceTroubles {
 }
 
 extension InstanceSupervisor.Kept {
-    /// Whether the instance waits for its next try, or its last run has failed and no later one has succeeded.
+    /// Whether the instance is waiting to be retried, or its last run failed and no later run has succeeded.
     fileprivate var isIll: Bool {
         let hasFailed = lastEnd?.isClean == false
         guard case .idle(let due) = phase else { return spec.schedule.isSet && hasFailed }
@@ -112,7 +114,7 @@ extension InstanceSupervisor.Kept {
 }
 
 extension Limits {
-    /// A workload has to be well for so long before its trouble is over, at least and at most.
+    /// The minimum and maximum time for which a workload must stay healthy before its problem is resolved.
     static let calmDuration = MonotonicTime.Duration.seconds(6)
     static let calmMaximum = MonotonicTime.Duration.seconds(1_200)
 }

@@ -26,7 +26,7 @@ final class ConfigReloads {
     /// The slots whose sidecars haven't responded yet.
     var slots: Set<Slot> { Set(reloads.keys) }
 
-    /// Sends a spec's live keys to the instance's sidecar if they have changed.
+    /// Sends the config keys that can be changed at runtime to the instance's sidecar, if they differ in `spec`.
     ///
     /// - Returns: false if the change requires a restart.
     func reload(_ entry: InstanceSupervisor.Kept, to spec: WorkloadSpec) -> Bool {
@@ -34,7 +34,7 @@ final class ConfigReloads {
             entry.spec.typed?.liveKeysChanged(in: wanted).isEmpty != true
         else { return true }
         guard let running = instances.configuration(of: process) else { return false }
-        // The instance's launcher keeps a UDP port for as long as it runs, and the gateway needs that port.
+        // Require a restart, because the instance's launcher holds a UDP port for as long as it runs, and the gateway needs that port.
         if !spec.published.isEmpty,
             running.publish.contains(where: { $0.port.protocol == .udp && $0.callee == nil })
         {

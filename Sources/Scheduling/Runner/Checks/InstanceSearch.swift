@@ -1,4 +1,5 @@
-// Finds the socket where a launch takes orders. Its instance's directory is recognized by the record in it.
+// Finds the sockets and files of a running launcher by its process ID. The instance's directory is identified by the launch
+// record in it.
 
 import Glibc
 import Identity
@@ -12,10 +13,10 @@ final class InstanceSearch {
 
     init(paths: MeshPaths) { self.paths = paths }
 
-    /// The path of the launch's socket for orders; nil before the launch has started.
+    /// Returns the path of the launcher's command socket, or nil if the launcher hasn't started yet.
     func orders(of process: pid_t) -> String? {
         if let path = found[process] { return path }
-        // Root's launches for other users have directories of their own.
+        // Workloads that root launches for other users are in per-user directories.
         let others = FileBytes.names(in: paths.runtime + "/user").map {
             "\(paths.runtime)/user/\($0)/instances"
         }
@@ -35,22 +36,22 @@ final class InstanceSearch {
         return nil
     }
 
-    /// The path of a file in the launch's instance directory.
+    /// Returns the path of a file in the instance directory of the launcher `process`.
     func path(_ name: String, of process: pid_t) -> String? {
         guard let orders = orders(of: process), let end = orders.lastIndex(of: "/") else { return nil }
         return orders[...end] + name
     }
 
-    /// The config that its sidecar runs by.
+    /// Returns the config that the sidecar of the launcher `process` is running with.
     func configuration(of process: pid_t) -> WorkloadConfiguration? {
         path(MeshPaths.configurationName, of: process)
             .flatMap { FileBytes.read($0, limit: Limits.configurationBytesMaximum, followsLink: false) }
             .flatMap { try? WorkloadConfiguration(canonical: $0) }
     }
 
-    /// Sends a request to the sidecar of a launch.
+    /// Sends a POST request to the sidecar of the launcher `process`.
     ///
-    /// - Returns: the socket on which the answer comes; nil where no sidecar takes the request.
+    /// - Returns: the socket to read the response from, or nil if no sidecar accepts the request.
     func post(_ route: String, _ body: [UInt8], to process: pid_t) -> Int32? {
         guard let path = path(MeshPaths.adminSocketName, of: process) else { return nil }
         guard let socket = Socket.connected(to: path, isBlocking: false) else { return nil }
@@ -61,14 +62,14 @@ final class InstanceSearch {
         return nil
     }
 
-    /// Tells the sidecar of a launch whether callers are to find its program. Where that can't be asked, the next check
-    /// says it again.
+    /// Notifies a launcher's sidecar whether its program is ready for callers. If the request fails, the next readiness check
+    /// repeats it.
     func tell(_ process: pid_t, isReady: Bool) {
         guard let socket = post("/readiness", Array((isReady ? "ready" : "unready").utf8), to: process) else {
             return
         }
         defer { close(socket) }
-        // The sidecar answers at once, and a connection that is closed earlier might not be read.
+        // Wait briefly for the response, because the sidecar might not read a connection that is closed before it responds.
         Poll.wait(for: .input(socket), milliseconds: 100)
     }
 

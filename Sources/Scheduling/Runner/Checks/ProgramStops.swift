@@ -1,4 +1,4 @@
-// Stops a single unhealthy program of a workload; the launch then restarts it.
+// Stops a single unhealthy program of a workload; the launcher then restarts the program.
 
 import CLinuxShims
 import Glibc
@@ -11,7 +11,7 @@ final class ProgramStop {
     let process: pid_t
     let program: String
     fileprivate let connection: Int32
-    /// When it gets SIGKILL; nil once it has.
+    /// When the program is sent SIGKILL; nil once the signal was sent.
     fileprivate var killAt: MonotonicTime?
 
     /// Fails if the workload's init is unreachable.
@@ -30,7 +30,7 @@ final class ProgramStop {
         mesh_send(connection, bytes, bytes.count, nil, 0)
     }
 
-    /// Whether the program has ended, or there is none.
+    /// Returns whether the program has exited or doesn't exist.
     func isOver() -> Bool {
         var buffer = [UInt8](repeating: 0, count: 4096)
         let count = recv(connection, &buffer, buffer.count, Int32(MSG_DONTWAIT))
@@ -56,7 +56,7 @@ final class ProgramStops {
     }
 
     func stop(_ program: String, of slot: Slot, _ process: pid_t, _ supervisor: InstanceSupervisor) {
-        // Skip a program that is already being ended.
+        // Skip a program that is already being stopped.
         guard !stops.contains(where: { $0.ending.process == process && $0.ending.program == program }),
             let path = instances.orders(of: process), let spec = supervisor.kept[slot]?.spec,
             let ending = ProgramStop(
@@ -75,7 +75,7 @@ final class ProgramStops {
         close(ending.connection)
     }
 
-    /// Drops the pending stops of a launch that has exited.
+    /// Drops the pending stops of a launcher that has exited.
     func removeAll(of process: pid_t) {
         for (token, ending) in stops where ending.process == process { forget(ending, token) }
     }

@@ -1,5 +1,5 @@
-// Stops an instance gracefully while its workload stays up. Callers switch to other instances, or wait for
-// the next, before the program gets its stop signal. The launcher does the waiting.
+// Stops an instance gracefully while its workload stays up. Callers switch to other instances, or wait for the replacement,
+// before the program receives its stop signal. The launcher delays the signal for that.
 
 import CLinuxShims
 import Glibc
@@ -11,7 +11,7 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    /// Asks a launch to stop.
+    /// Signals a launcher to stop, and lets its callers move away first if the workload stays up.
     func stopGracefully(_ slot: Slot, _ process: pid_t) {
         if staysUp(slot.workload) {
             if instances.protocolLevel(of: process) >= LaunchProtocolLevel.leaving,
@@ -19,13 +19,13 @@ extension Runner {
             {
                 return supervisor.postponeKill(of: slot, by: Limits.leavingDuration)
             }
-            // A launch of an earlier release can only refuse its callers.
+            // A launcher of an earlier release can't drain its callers, so only mark the instance as not ready.
             if isServedByOthers(slot) { instances.tell(process, isReady: false) }
         }
         kill(process, SIGTERM)
     }
 
-    /// Whether some instance is to serve after this one.
+    /// Returns whether the workload is meant to remain available after one of its instances stops.
     func staysUp(_ name: WorkloadName) -> Bool {
         guard !IdentityPattern.meshOwn.matches(name) else { return false }
         guard let placing = own.works[name] == nil ? placing : own else { return false }
@@ -41,7 +41,7 @@ extension Runner {
 }
 
 extension InstanceSupervisor {
-    /// The stop timeout counts from the program's signal.
+    /// Delays the SIGKILL of a stopping instance, because the stop timeout starts only when the program receives its signal.
     fileprivate mutating func postponeKill(of slot: Slot, by duration: MonotonicTime.Duration) {
         guard case .ending(let process, let since, let killAt?)? = kept[slot]?.phase else { return }
         kept[slot]?.phase = .ending(process: process, since: since, killAt: killAt + duration)
@@ -49,7 +49,7 @@ extension InstanceSupervisor {
 }
 
 extension InstanceSearch {
-    /// The launcher's `LaunchProtocolLevel`; 0 for a launcher of an earlier release, or one that hasn't started yet.
+    /// Returns the launcher's `LaunchProtocolLevel`, or 0 if the launcher is of an earlier release or hasn't started yet.
     fileprivate func protocolLevel(of process: pid_t) -> UInt64 {
         guard
             let record = path("launch", of: process).flatMap({

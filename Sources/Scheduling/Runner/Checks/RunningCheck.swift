@@ -8,7 +8,7 @@ import Workloads
 
 struct RunningCheck {
     let slot: Slot
-    /// The workload's launch.
+    /// The process ID of the workload's launcher.
     let process: pid_t
     let connection: Int32
     /// The check's output. It is read as it arrives, since a full pipe would block the check.
@@ -43,7 +43,7 @@ struct RunningCheck {
         mesh_send(connection, request, request.count, [file, null, ends[1], ends[1]], 4)
     }
 
-    /// Reads the available output; false once no more can come.
+    /// Reads the check's available output. Returns false once the pipe is closed.
     mutating func listen() -> Bool {
         var buffer = [UInt8](repeating: 0, count: 4096)
         while true {
@@ -54,7 +54,7 @@ struct RunningCheck {
         }
     }
 
-    /// Nil while it runs.
+    /// Returns the check's result, or nil while the check is running.
     mutating func answer() -> HealthWatch.Answer? {
         var buffer = [UInt8](repeating: 0, count: 65_536)
         let count = recv(connection, &buffer, buffer.count, 0)
@@ -65,7 +65,7 @@ struct RunningCheck {
         case .ended(let status)?:
             _ = listen()
             return .ill(lastOutput ?? "the check ended with \(ProcessEnd(waitStatus: status, said: "").text)")
-        // A command that isn't there is permanently wrong, and a launch without room isn't the program's fault.
+        // A missing command fails the check. Code 125 means that the launcher lacked resources, which isn't the program's fault.
         case .notStarted(let what, _, let code)?: return code == 125 ? .notAsked(what) : .ill(what)
         case nil: return .notAsked("the launcher is from a different mesh version")
         }

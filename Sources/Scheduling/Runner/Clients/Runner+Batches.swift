@@ -1,4 +1,4 @@
-// Accepts the orders of one command atomically.
+// Accepts all deployment orders of one `mesh` command atomically.
 
 import Identity
 import Orders
@@ -7,6 +7,8 @@ import SystemIO
 import Workloads
 
 extension Runner {
+    /// Validates, saves and applies a batch of deployment orders.
+    ///
     /// - Parameter staged: the `stage` and `stageFormer` requests since the connection's last commit.
     func commit(_ staged: [RunnerRequest], to placing: Placing?) -> RunnerAnswer {
         guard let placing else {
@@ -39,7 +41,7 @@ extension Runner {
         } catch { return .refused(error.what, fix: error.fix) }
     }
 
-    /// Accepts a single order.
+    /// Validates and applies a single deployment order.
     func accept(_ bytes: [UInt8], _ placing: Placing) throws(RunnerFailure) {
         let order: PlacementOrder = try admit(bytes, to: placing, after: []).order
         try apply(bytes, placing)

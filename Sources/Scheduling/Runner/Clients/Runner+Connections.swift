@@ -12,7 +12,7 @@ extension Runner {
         var client = asking
         guard let requests = client.requests(), requests.allSatisfy({ serve($0, &client, token) }) else {
             let wasWatcher: Bool = clients.disconnect(client, token)
-            // The agent is a watcher, and its exit raises no other event.
+            // Record a change, because the host agent is a watcher and its exit raises no other event.
             if wasWatcher || relay.token == token { quiescence.recordChange(at: MonotonicTime.current()) }
             if relay.token == token {
                 relay.detach()
@@ -40,11 +40,12 @@ extension Runner {
                         fix: "try again later"))
         case .stage, .stageFormer:
             client.staged.append(request)
-            // Each workload may have an order and a former one, and so may its port relay.
+            // The limit allows a current and a previous order for each workload, and two more for its port relay.
             return client.staged.count <= 4 * Limits.managedWorkloadsMaximum && client.send(.done)
         default:
             history.attributeRequests(to: client.socket)
-            // The answer may show a state that is gone by the end of this turn of the loop.
+            // Notify the watchers now, because the response may show a state that changes again within this iteration of the
+            // event loop.
             defer { clients.notifyWatchers(of: watchedState) }
             guard request == .commit || request == .own(.commit) else { return client.send(answer(request)) }
             defer { client.staged = [] }

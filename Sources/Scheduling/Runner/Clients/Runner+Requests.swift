@@ -59,7 +59,7 @@ extension Runner {
         return .done
     }
 
-    // MARK: Orders
+    // MARK: Deployment orders
 
     /// Runs one of mesh's own workloads on this host.
     ///

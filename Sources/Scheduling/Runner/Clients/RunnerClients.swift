@@ -44,7 +44,7 @@ final class RunnerClients {
     /// Returns false if there are too many watchers.
     func addWatcher(_ token: UInt64, after revision: UInt64) -> Bool { watchers.add(token, after: revision) }
 
-    /// Answers the watchers whose revision has passed.
+    /// Responds to the watchers whose known revision is out of date.
     func notifyWatchers(of state: () -> WatchedState) {
         for token in watchers.update(to: state) {
             guard case .client(let client)? = poller.sources[token] else { continue }

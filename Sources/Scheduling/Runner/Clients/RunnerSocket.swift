@@ -8,7 +8,8 @@ import SystemIO
 import Workloads
 
 enum RunnerSocket {
-    /// The caller holds the runner's lock: an existing socket belongs to a dead runner.
+    /// Listens at `path`, replacing any existing socket. The caller holds the runner's lock, so such a socket was left by a dead
+    /// runner.
     static func listen(at path: String) throws(RunnerFailure) -> Int32 {
         unlink(path)
         guard let socket = Socket.listening(at: path, backlog: 64, isBlocking: false) else {
@@ -17,10 +18,10 @@ enum RunnerSocket {
         return socket
     }
 
-    /// Whether somebody listens there.
+    /// Returns whether a process is listening at `path`.
     static func answers(at path: String) -> Bool { server(at: path) != nil }
 
-    /// The process that listens there; nil where none does.
+    /// Returns the ID of the process that listens at `path`, or nil if there is none.
     static func server(at path: String) -> pid_t? {
         guard let socket = Socket.connected(to: path, isBlocking: false) else { return nil }
         defer { close(socket) }
@@ -28,14 +29,14 @@ enum RunnerSocket {
     }
 }
 
-/// A client's connection. Requests may come in pieces; answers are short compared with a socket's buffer.
+/// A client's connection to the runner. Requests may arrive in fragments; responses are small compared with the socket buffer.
 struct ClientConnection {
     let socket: Int32
     /// The requests of a batch that isn't committed yet.
     var staged: [RunnerRequest] = []
     private var incoming: [UInt8] = []
 
-    /// Nil if no client is waiting, or the client isn't permitted.
+    /// Accepts a connection. Returns nil if no client is waiting, or the client isn't permitted.
     static func accept(from listener: Int32) -> ClientConnection? {
         guard let (socket, _) = Socket.accept(from: listener) else { return nil }
         guard Socket.peerIsOwnUserOrRoot(socket) else {
@@ -47,13 +48,13 @@ struct ClientConnection {
 
     private init(socket: Int32) { self.socket = socket }
 
-    /// The requests that have come; nil where the client has gone, or doesn't speak the protocol.
+    /// Returns the complete requests received so far, or nil if the client has disconnected or violated the protocol.
     mutating func requests() -> [RunnerRequest]? {
         while true {
             guard let piece = Socket.receive(from: socket) else { return nil }
             if piece.isEmpty { break }
             incoming += piece
-            // A backlog is read in several turns. A frame that is too long is refused below.
+            // Limit the bytes read per call; the rest of a backlog is read later. An oversized frame is rejected below.
             if incoming.count > Limits.runnerFrameBytesMaximum + LengthPrefix.byteCount { break }
         }
         var requests: [RunnerRequest] = []
@@ -67,7 +68,7 @@ struct ClientConnection {
         return requests
     }
 
-    /// False if the client doesn't take the answer. A stalled client blocks the runner for a second at most.
+    /// Sends a response, and returns false if the client doesn't accept it. A stalled client blocks the runner for at most a second.
     func send(_ answer: RunnerAnswer) -> Bool { send([answer], waiting: 1_000) }
 
     func send(_ answers: [RunnerAnswer], waiting milliseconds: Int) -> Bool {
@@ -76,7 +77,7 @@ struct ClientConnection {
                 answers.flatMap { LengthPrefix.frame($0.encoded()) }, to: socket, waiting: milliseconds)
     }
 
-    /// Whether the client has read most of what it was sent.
+    /// Whether the socket is writable, which means that the client has read most of what was sent.
     var hasRoom: Bool {
         Poll.events(of: Poll.Source(socket, events: POLLOUT)) != 0
     }

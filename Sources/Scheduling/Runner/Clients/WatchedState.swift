@@ -1,4 +1,4 @@
-// The runner's state as clients watch it.
+// The snapshot of the runner's state that clients can watch for changes.
 
 import Identity
 import Orders
@@ -7,9 +7,10 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// Everything that the runner's answers are made of, except durations.
+/// All data from which the runner builds its responses, except durations.
 struct WatchedState: Equatable {
-    /// The values share their storage with the placer's, so comparing unchanged ones is cheap.
+    /// The state of one scope (this host or the domain). The values share storage with the placer's, so comparing unchanged
+    /// values is cheap.
     struct Scope: Equatable {
         let orders: [String: [UInt8]]
         let formerOrders: [String: [UInt8]]

@@ -1,23 +1,23 @@
 // The clients that wait for a change of the runner's state (`RunnerRequest.watch`).
 //
-// The runner compares its state with the one that it saw last, so no code that changes the state has to report that.
-// A heartbeat leaves the state equal, and wakes no watcher.
+// The runner compares its state with the previous snapshot, so code that changes the state needn't report the change. A heartbeat
+// leaves the state equal, and wakes no watcher.
 
 import Identity
 import Primitives
 
 struct Watchers<State: Equatable> {
-    /// Never 0, which a watcher names in its first request.
+    /// The current revision of the state. Never 0, because a watcher passes 0 in its first request.
     private(set) var revision: UInt64 = 1
-    /// The state at that revision; nil while there are no watchers.
+    /// The state at `revision`; nil while there are no watchers.
     private var state: State?
     private var connections: Set<UInt64> = []
-    /// The revision that each unanswered request names, by its connection.
+    /// The revision given in each pending watch request, keyed by connection.
     private var requests: [UInt64: UInt64] = [:]
 
     var count: Int { connections.count }
 
-    /// Takes a request, which replaces the connection's unanswered one. False if there are too many watchers.
+    /// Registers a watch request, replacing the connection's pending one. Returns false if there are too many watchers.
     mutating func add(_ connection: UInt64, after known: UInt64) -> Bool {
         guard connections.contains(connection) || count < Limits.runnerWatchersMaximum else { return false }
         connections.insert(connection)
@@ -25,7 +25,7 @@ struct Watchers<State: Equatable> {
         return true
     }
 
-    /// - Returns: whether the connection was a watcher's.
+    /// Removes a connection, and returns whether it was a watcher.
     @discardableResult
     mutating func remove(_ connection: UInt64) -> Bool {
         defer { if connections.isEmpty { state = nil } }
@@ -33,7 +33,8 @@ struct Watchers<State: Equatable> {
         return connections.remove(connection) != nil
     }
 
-    /// Counts changes also between a watcher's requests: the watcher may have read a state that is gone by its next one.
+    /// Increments `revision` if the state has changed. Changes are also counted between a watcher's requests, because the watcher
+    /// may have read a state that no longer exists at its next request.
     ///
     /// - Parameter current: called only while there are watchers.
     /// - Returns: the connections to answer with `revision`.
@@ -49,6 +50,6 @@ struct Watchers<State: Equatable> {
 }
 
 extension Limits {
-    /// Each client may have a second connection, on which it watches.
+    /// The maximum number of watchers: each client may open a second connection to watch for changes.
     static let runnerWatchersMaximum: Int = runnerClientsMaximum
 }

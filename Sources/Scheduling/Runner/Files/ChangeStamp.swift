@@ -1,4 +1,4 @@
-// Changes whenever a file is written or replaced, or a directory gains or loses a name.
+// A file's inode and modification time. The stamp changes when a file is written or replaced, or a directory gains or loses an entry.
 
 import Glibc
 

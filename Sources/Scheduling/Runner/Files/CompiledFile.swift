@@ -1,4 +1,5 @@
-// Stores the canonical form from an order beside its config, where mesh-launch looks before it has the config compiled.
+// Stores the compiled config from a deployment order next to the config file, where mesh-launch looks before compiling the config
+// itself.
 
 import Glibc
 import Identity
@@ -7,7 +8,7 @@ import SystemIO
 import Workloads
 
 enum CompiledFile {
-    /// Best effort: without it mesh-launch calls `mesh config compile`.
+    /// Writes the compiled config. Errors are ignored, because mesh-launch falls back to `mesh config compile`.
     static func keep(_ spec: WorkloadSpec, _ files: ManagedFiles) {
         let file = files.configuration(spec.workload)
         for name in FileBytes.names(in: files.directory(spec.workload)) where name.hasPrefix("config.yaml.") {

@@ -1,19 +1,19 @@
-// The runner's messages for failures with its files.
+// Converts file errors into the runner's error messages.
 
 import Glibc
 import SystemIO
 
-/// Writes a file, or says why that failed.
+/// Performs a file write, and converts its error into a `RunnerFailure`.
 func checked(_ write: @autoclosure () throws(FileError) -> Void) throws(RunnerFailure) {
     do { try write() } catch {
-        // A draft is gone after a failure, unless its name is the obstacle.
+        // Name the target instead of the temporary file, which is deleted after a failure, unless opening the temporary file failed.
         let isGone: Bool = error.call != "open" && error.path.hasSuffix(FileBytes.draftSuffix)
         let path: Substring = error.path.dropLast(isGone ? FileBytes.draftSuffix.count : 0)
         throw RunnerFailure("cannot write \(path)", code: error.code)
     }
 }
 
-/// Makes a directory that is this user's alone, and the missing ones above it.
+/// Creates a directory that only this user can access, including missing parent directories.
 func makeOwnDirectory(_ path: String) throws(RunnerFailure) {
     do { try Directory.make(path, parentMode: 0o755) } catch {
         throw RunnerFailure("cannot create directory \(error.path)", code: error.code)

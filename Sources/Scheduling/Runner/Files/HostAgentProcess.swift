@@ -1,5 +1,5 @@
-// Keeps `mesh host-agent` running once there are backups to make, sites to serve, or other hosts to answer. It does that work
-// outside of the runner's loop, and ends with the runner.
+// Keeps `mesh host-agent` running once there are backups to make, sites to serve, or other hosts to answer. The agent does that
+// work outside the runner's event loop, and exits with the runner.
 
 import CLinuxShims
 import Glibc
@@ -11,14 +11,16 @@ import Workloads
 
 struct HostAgentProcess {
     private var process: pid_t?
-    /// When an agent that has ended is started again.
+    /// When the agent is restarted after it has exited.
     private var startsAt: MonotonicTime?
     private var nextCheckAt = MonotonicTime(nanoseconds: 0)
 
-    /// When the runner has to wake for it: its end isn't an event.
+    /// Returns when the runner must next wake up to check the agent, because the agent's exit raises no event.
     func next(at now: MonotonicTime) -> MonotonicTime? { process == nil ? startsAt : now + .seconds(60) }
 
-    /// - Parameter domain: nil where this host is in none.
+    /// Reaps the agent if it has exited, and starts it if it is needed.
+    ///
+    /// - Parameter domain: nil if this host isn't in a domain.
     mutating func reconcile(_ own: Placing, _ domain: Placing?, _ launch: Launch, at now: MonotonicTime) {
         if let running = process, ChildProcess.reapIfEnded(running) != nil {
             process = nil
@@ -35,7 +37,7 @@ struct HostAgentProcess {
         if isNeeded { process = HostAgentProcess.start(launch) }
     }
 
-    /// The agent's jobs end with it.
+    /// Kills the agent, which also terminates its jobs.
     mutating func end() {
         if let process { ChildProcess.killAndReap(process) }
         process = nil

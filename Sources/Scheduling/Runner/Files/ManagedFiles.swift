@@ -1,11 +1,11 @@
-// The instances of this host, on the disk: a directory for each workload, and one for each further instance (`web.2`).
+// The on-disk state of this host's instances: a directory for each workload, and one for each further instance (`web.2`).
 //
-//   spec          the spec, whether it is wanted now, and by which decision it is here; replaced as a whole
-//   config.yaml   the config file that mesh-launch is given, as in the spec
-//   launch        the process that runs by it (see LaunchRecord)
-//   output        what mesh-launch writes (see Output)
-//   end           how it ended, where it isn't started again before the next boot
-//   time          up to when its schedule was followed, in milliseconds since 1970
+//   spec          the spec, whether it should run, and the placement that put it here; replaced as a whole
+//   config.yaml   the config file from the spec, which is passed to mesh-launch
+//   launch        the running launcher process (see LaunchRecord)
+//   output        the output of mesh-launch (see Output)
+//   end           the exit status, if the instance isn't restarted before the next boot
+//   time          the time up to which the schedule was followed, in milliseconds since 1970
 
 import Glibc
 import Identity
@@ -15,20 +15,20 @@ import SystemIO
 import Workloads
 
 struct ManagedFiles {
-    /// An instance as the runner finds it on the disk at its start.
+    /// An instance as the runner loads it from disk at startup.
     struct Known {
         @Boxed var spec: WorkloadSpec
         var number: UInt32
         var isWanted: Bool
-        /// Nil where an earlier release kept it on this host alone, without an order.
+        /// The instance's placement; nil if an earlier release ran the instance on this host only, without a deployment order.
         var placement: InstanceSupervisor.Placement?
     }
 
     let paths: MeshPaths
-    /// The instance that a name means here.
+    /// The number of the instance whose files the methods refer to.
     var number: UInt32 = 0
 
-    /// The files of the instance with this number.
+    /// Returns the files of the instance with this number.
     func at(_ number: UInt32) -> ManagedFiles { ManagedFiles(paths: paths, number: number) }
 
     func directory(_ name: WorkloadName) -> String {
@@ -38,8 +38,8 @@ struct ManagedFiles {
     func launch(_ name: WorkloadName) -> String { directory(name) + "/launch" }
     func exitNotice(_ name: WorkloadName) -> String { directory(name) + "/exit" }
 
-    /// Not synced: after a loss of power the placer assigns it again. Unchanged files are left alone, so that a full disk
-    /// keeps nothing that has run before from running again.
+    /// Saves an instance's spec and config without fsync, because the placer assigns the instance again after a power loss.
+    /// Unchanged files aren't rewritten, so that a full disk doesn't prevent an existing instance from running again.
     func save(_ spec: WorkloadSpec, isWanted: Bool, by placement: InstanceSupervisor.Placement)
         throws(RunnerFailure)
     {
@@ -78,7 +78,7 @@ struct ManagedFiles {
         try? FileBytes.replace(path, with: Array("\(waitStatus) \(boot)".utf8))
     }
 
-    /// How the instance ended, if it did so since the host booted.
+    /// Returns how the instance exited, if it has exited since the host booted.
     func end(of name: WorkloadName) -> ProcessEnd? {
         let text = FileBytes.read(directory(name) + "/end", limit: 64, followsLink: false).map {
             String(decoding: $0, as: UTF8.self)

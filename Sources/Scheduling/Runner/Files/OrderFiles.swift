@@ -1,7 +1,7 @@
-// The orders of one scope on this host's disk: a file for each, named after its key.
+// Stores the deployment orders of one scope on this host's disk, in one file per key.
 //
-// An order that starts something is on the disk before it is accepted. Others are followed at once, and written as soon as
-// there is room: a full disk may be the reason for a stop.
+// An order that starts something is written before it is accepted. Other orders take effect immediately and are written once
+// there is space, because a full disk may be the reason for a stop.
 
 import Glibc
 import Identity
@@ -13,9 +13,9 @@ import Workloads
 struct OrderFiles {
     private let paths: MeshPaths
     private let scope: OrderScope
-    /// By their keys.
+    /// The orders that couldn't be written yet, by key.
     private var unsaved: [String: [UInt8]] = [:]
-    /// When `retry` has something to do.
+    /// When `retry` should next try to write the unsaved orders.
     private(set) var next: MonotonicTime?
 
     init(_ paths: MeshPaths, _ scope: OrderScope) {
@@ -60,6 +60,6 @@ struct OrderFiles {
 }
 
 extension Limits {
-    /// Between two tries to write an order.
+    /// The interval between two attempts to write an order.
     static let savingDuration = MonotonicTime.Duration.seconds(2)
 }

@@ -11,7 +11,7 @@ package struct RunnerFailure: Error, CustomStringConvertible {
         self.fix = fix
     }
 
-    /// A system call that failed, by errno.
+    /// Creates the error for a system call that failed with the errno `code`.
     init(_ what: String, code: Int32) {
         self.init("\(what): \(String(cString: strerror(code)))", fix: RunnerFailure.fix(code))
     }

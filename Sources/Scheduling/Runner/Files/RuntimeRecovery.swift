@@ -12,7 +12,7 @@ final class RuntimeRecovery {
     private var notice = DirectoryNotice(signal: SIGIO)
     /// When to check the socket and the lock.
     private var checkAt: MonotonicTime? = MonotonicTime(nanoseconds: 0)
-    /// When launches that haven't made their directories again are restarted.
+    /// When to restart the launchers that haven't recreated their directories.
     private var restartAt: MonotonicTime?
 
     init(launch: Launch, log: @escaping (String) -> Void) {
@@ -22,7 +22,7 @@ final class RuntimeRecovery {
 
     var next: MonotonicTime? { MonotonicTime?.earlier(checkAt, restartAt) }
 
-    /// Gives a recursive removal time to finish.
+    /// The delay before a check, which gives a recursive removal time to finish.
     private static let delay: MonotonicTime.Duration = .milliseconds(100)
     private static let launchTimeout: MonotonicTime.Duration = .seconds(15)
 
@@ -33,14 +33,16 @@ final class RuntimeRecovery {
         return true
     }
 
-    /// Returns true once, when the launches' time to recreate their directories has expired.
+    /// Returns true once, when the launchers' time to recreate their directories has expired.
     func takeExpiredTimeout(at now: MonotonicTime) -> Bool {
         guard let due = restartAt, due <= now else { return false }
         restartAt = nil
         return true
     }
 
-    /// - Returns: false if another runner has taken this one's place.
+    /// Recreates the lock and the socket if a check is due and they are missing.
+    ///
+    /// - Returns: false if another runner has taken over.
     func recover(_ clients: RunnerClients, _ leases: LeaseEnforcer, at now: MonotonicTime) -> Bool {
         guard let due = checkAt, due <= now else { return true }
         let paths: MeshPaths = launch.files.paths

@@ -1,10 +1,11 @@
-// Links the workloads in the login session's runtime directory into that of the first runner, so that the workloads of both find
-// each other and share one node.
+// Links the workloads in the login session's runtime directory into the first runner's runtime directory, so that the workloads
+// of both find each other and share one node.
 //
 // Theory of operation
 //
-//   The session's node is ended. In place of its directory stands a link to where the next one will be, so that the
-//   sidecars of the session find that. Their instances are shown in the new directory by links, which go once they do.
+//   The session's node is stopped, and its directory is replaced by a symlink to the next node's directory, so that
+//   the session's sidecars find the new node. Their instances appear in the new directory as symlinks, which are
+//   removed when the instances exit.
 
 import CLinuxShims
 import Glibc
@@ -18,7 +19,7 @@ enum SessionMove {
         guard session.runtime != lasting.runtime, isDirectory(session.nodeDirectory) else { return }
         try makeOwnDirectory(lasting.nodeDirectory)
         try makeOwnDirectory(lasting.instancesDirectory)
-        // A sidecar that misses its node has another one started within a tenth of a second.
+        // Retry, because a sidecar that loses its node has another one started within 100 ms.
         for _ in 0..<50 where isDirectory(session.nodeDirectory) {
             endNode(session)
             if let rights = FileBytes.read(session.issuerRightsFile, limit: 1 << 20, followsLink: false) {

@@ -1,4 +1,4 @@
-// When each named volume was last in use on this host. By it people are told how old a copy is, and the newest is found.
+// Records when each named volume was last in use on this host. The times are used to show a copy's age, and to find the newest copy.
 
 import Glibc
 import Identity
@@ -10,7 +10,7 @@ import Workloads
 
 struct VolumeUses {
     private let paths: MeshPaths
-    /// In seconds since 1970, by `NAMESPACE/NAME`.
+    /// The time of each volume's last use in seconds since 1970, keyed by `NAMESPACE/NAME`.
     private var noted: [String: UInt64] = [:]
 
     init(paths: MeshPaths) {
@@ -21,7 +21,7 @@ struct VolumeUses {
         noted = members.compactMapValues(\.asUnsigned)
     }
 
-    /// Notes that a program with these volumes starts or has ended.
+    /// Records that a program that uses these volumes is starting or has exited.
     mutating func note(_ volumes: [String], at time: WallTime) {
         guard !volumes.isEmpty else { return }
         for volume in volumes { noted[volume] = UInt64(clamping: time.seconds) }
@@ -29,22 +29,24 @@ struct VolumeUses {
             FileFacts.changeTime(directory(of: $0.key)) != nil || volumes.contains($0.key)
         }
         let bytes = CBOR.members(noted, as: CBOR.unsigned).encoded()
-        // On a full disk the volume's own directory tells nearly the same.
+        // Errors such as a full disk are ignored, because the change time of the volume's directory gives nearly the same information.
         try? FileBytes.replace(paths.volumeUsesFile, with: bytes, isDurable: false)
     }
 
-    /// - Parameter inUse: those whose programs run now.
+    /// Returns the time of each volume's last use.
+    ///
+    /// - Parameter inUse: the volumes whose programs are running.
     func times(of volumes: Set<String>, inUse: Set<String>) -> [String: UInt64] {
         var times: [String: UInt64] = [:]
         for volume in volumes {
-            // A volume that was filled by hand since then has a later change time on its directory.
+            // A volume that was filled manually after its last recorded use has a later change time on its directory.
             let changed = inUse.contains(volume) ? nil : FileFacts.changeTime(directory(of: volume))
             times[volume] = [noted[volume], changed].compactMap { $0 }.max()
         }
         return times
     }
 
-    /// Puts the named volumes of this host, and its records of them and of copies, into its status.
+    /// Adds this host's named volumes, and its records of volumes and copies, to the facts for its host status.
     static func survey(_ paths: MeshPaths, into facts: inout HostPlacer.Facts) {
         func names(_ directory: String) -> [String] {
             FileBytes.names(in: directory).filter { !$0.hasPrefix(".") }
@@ -72,7 +74,7 @@ struct VolumeUses {
     static func lineages(_ paths: MeshPaths) -> [String: LineageRecord] {
         var records: [String: LineageRecord] = [:]
         for namespace in FileBytes.names(in: paths.lineageDirectory) {
-            // Drafts begin with a dot.
+            // Skip temporary files, whose names begin with a dot.
             for name in FileBytes.names(in: "\(paths.lineageDirectory)/\(namespace)")
             where !name.hasPrefix(".") {
                 records["\(namespace)/\(name)"] = FileBytes.read(
@@ -84,14 +86,14 @@ struct VolumeUses {
         return records
     }
 
-    /// Draws the machine's number at the first call. 0 where it can't be stored.
+    /// Returns the machine's random ID, generating it on the first call. Returns 0 if the ID can't be stored.
     private static func machine(_ paths: MeshPaths) -> UInt64 {
         if let known = FileBytes.text(paths.machineFile).flatMap({ UInt64($0) }) { return known }
         let drawn = UInt64.random(in: 1 ... .max)
         return (try? FileBytes.replace(paths.machineFile, with: Array("\(drawn)".utf8))) == nil ? 0 : drawn
     }
 
-    /// The directories that change when a volume comes or goes, or is filled again.
+    /// Returns the directories that change when a volume is created, removed or refilled.
     static func watchedPaths(_ paths: MeshPaths) -> [String] {
         let directory = paths.volumesDirectory
         return FileBytes.names(in: directory).map { "\(directory)/\($0)" } + [
@@ -103,12 +105,12 @@ struct VolumeUses {
 }
 
 extension Limits {
-    /// A host's status names so many of the volumes that it has set aside. `mesh volume list` on that host has all.
+    /// The maximum number of set-aside volumes in a host's status. `mesh volume list` on that host shows all of them.
     static let statusVolumesAsideMaximum = 200
 }
 
 private enum FileFacts {
-    /// When a file itself was changed last, in seconds since 1970; nil where it isn't there.
+    /// Returns a file's ctime in seconds since 1970, without following a symlink, or nil if the file doesn't exist.
     static func changeTime(_ path: String) -> UInt64? {
         var status = stat()
         return lstat(path, &status) == 0 ? UInt64(clamping: status.st_ctim.tv_sec) : nil

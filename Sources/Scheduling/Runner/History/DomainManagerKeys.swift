@@ -1,4 +1,4 @@
-// The domain's managers, by their signed records in the store, and this host's own key where it is one.
+// Tracks the domain's manager hosts by their signed records in the shared store, and this host's own key if it is a manager.
 
 import Identity
 import Orders
@@ -11,17 +11,20 @@ struct DomainManagerKeys {
     private(set) var own: ManagerKey?
     /// The other hosts' verified records.
     private(set) var records: [String: ManagerRecord] = [:]
-    /// The records as received. A record can come before the trust bundle that has its root.
+    /// The unverified records as received. They are retained because a record can arrive before the trust bundle that contains
+    /// its root.
     private var heard: [String: [UInt8]] = [:]
     private var trust: OrderTrust?
 
-    /// The keys for which data is sealed.
+    /// The managers' public keys, for which history and alert data is encrypted.
     var readers: [X25519PublicKey] {
         (records.values.map(\.sealKey) + (own.map { [$0.seal.publicKey] } ?? []))
             .sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
     }
 
-    /// - Returns: the record, where it is new and counts.
+    /// Stores and verifies a manager's record.
+    ///
+    /// - Returns: the record if it is new and valid.
     mutating func hear(_ bytes: [UInt8], of host: String) -> ManagerRecord? {
         guard heard[host] != bytes, WorkloadName.isLabel(host),
             heard.values.reduce(bytes.count, { $0 + $1.count }) <= Limits.managerRecordsBytesMaximum
@@ -43,9 +46,9 @@ struct DomainManagerKeys {
         }
     }
 
-    /// Follows revocations, new roots, and this host's key.
+    /// Applies revocations and new roots to the records, and reloads this host's key.
     ///
-    /// - Returns: whether something has changed.
+    /// - Returns: whether anything has changed.
     mutating func review(_ placing: Placing) -> Bool {
         guard let current = try? placing.trust.current() else { return false }
         let before = records
@@ -84,6 +87,6 @@ struct DomainManagerKeys {
 }
 
 extension Limits {
-    /// Any host can write into the store.
+    /// The maximum total size of the retained manager records. The limit is needed because any host can write to the shared store.
     static let managerRecordsBytesMaximum = 16 << 20
 }

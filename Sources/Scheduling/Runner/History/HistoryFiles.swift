@@ -1,12 +1,12 @@
-// This host's journal on its disk and in the domain's store, and the pages of other hosts on this disk.
+// Stores this host's history journal on disk and in the domain's shared store, and copies the other hosts' history pages to disk.
 //
 // Theory of operation
 //
-//   A host writes its own pages alone. Each one is a key of the store, where hosts of earlier releases keep it and pass it over.
-//   Every runner copies the pages of the others to its disk, so `mesh history` reads files, and needs no other host.
+//   A host writes only its own pages. Each page is a key of the store, which hosts of earlier releases retain and ignore.
+//   Every runner copies the other hosts' pages to its disk, so `mesh history` reads local files and needs no other host.
 //
-//   No write waits for the disk, since a slow one would hold up heartbeats. On a full disk the pages stay in memory, and still
-//   go to the other hosts.
+//   Writes aren't synced, because a slow disk would delay heartbeats. On a full disk the pages stay in memory, and are
+//   still sent to the other hosts.
 
 import Glibc
 import Identity
@@ -21,9 +21,9 @@ final class HistoryFiles {
     private let writer = UInt64(clamping: WallTime.current().milliseconds)
     private var unsaved: Set<Int> = []
     private var savesAt = MonotonicTime(nanoseconds: 0)
-    /// Pages that the store may lack.
+    /// The numbers of the pages that may be missing or outdated in the shared store.
     private var unshared: Set<Int> = []
-    /// The hash of the readers of each page that the store has.
+    /// For each page in the shared store, the hash of the keys for which the page is encrypted.
     private var sealedFor: [Int: UInt64] = [:]
     private var sharesAt = MonotonicTime(nanoseconds: 0)
     private var absorbsUntil = MonotonicTime(nanoseconds: 0)
@@ -45,7 +45,9 @@ final class HistoryFiles {
 
     func add(_ entry: HistoryEntry) { journal.add(entry) }
 
-    /// - Parameter isShared: whether there is a store to write to.
+    /// Returns when pages next have to be saved or shared, or nil if none are pending.
+    ///
+    /// - Parameter isShared: whether there is a shared store to write to.
     func next(isShared: Bool) -> MonotonicTime? {
         .earlier(unsaved.isEmpty ? nil : savesAt, unshared.isEmpty || !isShared ? nil : sharesAt)
     }
@@ -75,9 +77,9 @@ final class HistoryFiles {
         } catch { return false }
     }
 
-    // MARK: The store
+    // MARK: Shared store
 
-    /// The whole store is about to be read.
+    /// Prepares for a full read of the shared store, by marking all own pages as unshared.
     func enterStore(at now: MonotonicTime) {
         unshared = Set(journal.pages.keys)
         sealedFor = [:]
@@ -95,7 +97,7 @@ final class HistoryFiles {
             sealedFor[number] = page.readers
             unshared.remove(number)
         } else if page.writer != writer {
-            // This host was installed again or restored from a copy, and the domain remembers more than its disk.
+            // This host was reinstalled or restored from a copy, so the store has entries that its disk lacks.
             page.open(by: reader)
             if now < absorbsUntil { journal.absorb(page.entries, of: number) }
             unshared.insert(number)
@@ -111,7 +113,7 @@ final class HistoryFiles {
         _ = write(bytes, as: number, in: directory)
     }
 
-    /// Other managers are to read the outputs from now on.
+    /// Marks the pages that contain program output for sharing again, if they were encrypted for a different set of managers.
     func reseal(for readers: [X25519PublicKey]) {
         let hash = HistoryPage.hash(of: readers)
         for (number, entries) in journal.pages
@@ -120,7 +122,7 @@ final class HistoryFiles {
         }
     }
 
-    /// A few pages at a time, so that orders and heartbeats don't wait behind them.
+    /// Writes unshared pages to the shared store, a few at a time so that they don't delay deployment orders and heartbeats.
     func share(by placing: Placing, for readers: [X25519PublicKey], at now: MonotonicTime) {
         guard !unshared.isEmpty, sharesAt <= now else { return }
         sharesAt = now + .milliseconds(250)
@@ -135,6 +137,7 @@ final class HistoryFiles {
 }
 
 extension Limits {
-    /// Other hosts whose histories a host keeps. Any host of the domain could make up more.
+    /// The maximum number of other hosts whose histories are stored. The limit is needed because any host of the domain could
+    /// invent host names.
     static let historyHostsMaximum = 256
 }

@@ -11,14 +11,14 @@ import Workloads
 final class HistoryRecorder {
     private let paths: MeshPaths
     private let files: HistoryFiles
-    /// Whether this is the first runner since the machine has started.
+    /// Whether this is the first runner since the machine rebooted.
     private let hasBooted: Bool
     /// The socket of the request that is being answered.
     private var client: Int32 = -1
-    /// Why each launch was asked to end.
+    /// The reason why each launcher was asked to stop, by process ID.
     private var reasons: [pid_t: String] = [:]
     private var unhealthy: Set<pid_t> = []
-    /// The recorded ends of each of a launch's several programs.
+    /// The number of recorded exits of each program of a multi-program launcher.
     private var programEnds: [pid_t: [String: UInt64]] = [:]
     private var setbacks: Set<Setback> = []
     private var refusals: [WorkloadName: HostStatus.Refusal] = [:]
@@ -50,7 +50,7 @@ final class HistoryRecorder {
         details: [String: String] = [:], at time: WallTime = WallTime.current(), count: UInt64 = 1
     ) {
         var entry = HistoryEntry(kind, "\(slot.workload)", text, output: output, details: details, at: time)
-        // Predecessors and further scheduled runs have numbers that mean nothing to people.
+        // Record instance 0 for predecessors and overlapping scheduled runs, because their internal numbers mean nothing to users.
         entry.instance = UInt64(slot.number) < Limits.instancesMaximum ? slot.number : 0
         entry.count = count
         files.add(entry)
@@ -70,15 +70,15 @@ final class HistoryRecorder {
         record(.start, entry.slot, text, details: image.map { ["image": $0] } ?? [:])
     }
 
-    /// Records an exit. Must be called before the supervisor is notified.
+    /// Records an instance's exit. Must be called before the supervisor is notified.
     ///
-    /// - Parameter said: its last line of output.
+    /// - Parameter said: the program's last line of output.
     /// - Returns: the recorded text if the exit may raise an alert, otherwise nil.
     func recordExit(_ end: ProcessEnd, of entry: InstanceSupervisor.Kept, said: String, isShuttingDown: Bool)
         -> String?
     {
         let slot: Slot = entry.slot
-        // Refused calls came before the end, and may be its cause.
+        // Record refused connections first, because they preceded the exit and may be its cause.
         recordRefusedCalls()
         let reason = entry.phase.process.flatMap { reasons.removeValue(forKey: $0) }
         var details = end.details
@@ -107,7 +107,7 @@ final class HistoryRecorder {
         return text
     }
 
-    /// Records that an instance started by the previous runner is gone.
+    /// Records that an instance started by the previous runner is no longer running.
     func recordLoss(of slot: Slot) {
         let name = "\(slot.workload)"
         let kinds = [HistoryEntry.Kind.start.rawValue, HistoryEntry.Kind.end.rawValue]
@@ -154,7 +154,7 @@ final class HistoryRecorder {
             details: ["from": former.host, "to": placing.host])
     }
 
-    /// Has a placer accept an order from `mesh`, and records the change or the refusal.
+    /// Passes a deployment order from `mesh` to `placing`, and records the change or its rejection in the history.
     func acceptRecording(_ bytes: [UInt8], _ placing: Placing, own: Placing) throws(RunnerFailure)
         -> PlacementOrder
     {
@@ -207,7 +207,7 @@ final class HistoryRecorder {
         self.unhealthy = unhealthy
     }
 
-    /// Records the exits of individual programs, which a multi-program launch restarts itself.
+    /// Records the exits of individual programs, which a multi-program launcher restarts itself.
     func recordPrograms(
         _ supervisor: InstanceSupervisor, _ instances: InstanceSearch,
         onExit: (InstanceSupervisor.Kept, String) -> Void
@@ -222,7 +222,7 @@ final class HistoryRecorder {
             else { continue }
             for program in programs {
                 let ends = program.restarts + (program.startsAgain ? 1 : 0)
-                // For a launch that an earlier runner has started, the ends so far are on record.
+                // If a previous runner started the launcher, assume that the exits so far are already recorded.
                 let known = programEnds[process]?[program.name] ?? (isChild(process) ? 0 : ends)
                 all[process, default: [:]][program.name] = max(known, ends)
                 guard ends > known, let status = program.lastEnd else { continue }
@@ -262,7 +262,7 @@ final class HistoryRecorder {
         }
     }
 
-    // MARK: Placers
+    // MARK: Placement events
 
     func recordSetbacks(_ own: Placing, _ placing: Placing?) {
         let all = Set(own.facts.setbacks + (placing?.facts.setbacks ?? []))
@@ -309,8 +309,8 @@ final class HistoryRecorder {
         refusals = all
     }
 
-    /// Records lost and recovered hosts. Of the live hosts with a history, only the first by name records a
-    /// loss.
+    /// Records lost and recovered hosts. To avoid duplicates, a loss is recorded only by the first host by name among the live
+    /// hosts that keep a history.
     func recordLosses(_ lost: Set<String>, _ view: AlertLedger.View, _ placing: Placing) {
         for host in self.lost.sorted() where view.silent[host] == nil {
             self.lost.remove(host)

@@ -103,7 +103,7 @@ final class HostMonitor {
         }
     }
 
-    /// Checks everything that is read from files, or changes by time alone.
+    /// Polls the conditions that are read from files, or that change with time alone.
     private func survey(
         _ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, at now: MonotonicTime
     ) {

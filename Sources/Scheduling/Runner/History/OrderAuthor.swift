@@ -1,12 +1,12 @@
-// The person and the command behind a connection to the runner, as far as the kernel tells.
+// The user and the command behind a connection to the runner, as far as the kernel reports them.
 
 import Glibc
 import SystemIO
 
 struct OrderAuthor {
-    /// `root`, or `ann as root` behind sudo.
+    /// The user's name, such as `root`, or `ann as root` under sudo.
     private(set) var user = "unknown"
-    /// The command alone, since arguments may be secrets.
+    /// The command without its arguments, which may contain secrets.
     private(set) var command = "mesh"
 
     init(at socket: Int32) {

@@ -1,5 +1,4 @@
-// Pulls a new version's images while the previous version keeps serving. `mesh apply` has pulled them on its
-// own host.
+// Pulls a new version's images while the previous version keeps serving. The host where `mesh apply` ran has already pulled them.
 
 import CLinuxShims
 import Glibc
@@ -12,7 +11,7 @@ import Workloads
 
 final class ImagePrefetcher {
     private struct ImageFetch {
-        /// `mesh image pull`; nil between two tries.
+        /// The running `mesh image pull`; nil between two attempts.
         var process: pid_t?
         var failures = 0
         var due = MonotonicTime(nanoseconds: 0)
@@ -27,7 +26,9 @@ final class ImagePrefetcher {
         self.poller = poller
     }
 
-    /// - Parameter changed: workloads with new orders.
+    /// Updates the set of workloads whose new version still lacks images on this host.
+    ///
+    /// - Parameter changed: the workloads with new deployment orders.
     func updateMissingImages(
         of changed: Set<WorkloadName>, _ supervisor: InstanceSupervisor, _ placing: Placing
     ) {
@@ -93,7 +94,7 @@ final class ImagePrefetcher {
 }
 
 extension WorkloadSpec {
-    /// The image that the spec was applied with; nil if this host doesn't have that.
+    /// Returns the stored image that the spec was applied with, or nil if this host doesn't have that image.
     func storedImage(_ name: ImageName, _ paths: MeshPaths) -> StoredImage? {
         func read(_ path: String) -> StoredImage? {
             FileBytes.read(path, limit: Limits.runnerFrameBytesMaximum, followsLink: false).flatMap {
@@ -105,7 +106,7 @@ extension WorkloadSpec {
         return read(paths.imageFile(name, pinned: digest))
     }
 
-    /// Why this host's processor can run no image of the ordered version.
+    /// The reason why this host's CPU architecture can't run one of the spec's images, or nil if it can run all.
     var obstacleOfPlatform: String? {
         let own: String = ImageProcessor.own
         for (name, origin) in imageOrigins.sorted(by: { $0.key < $1.key })
@@ -117,7 +118,8 @@ extension WorkloadSpec {
         return nil
     }
 
-    /// Whether it writes to a volume that stays on this host: a named one, a directory of the host, or one that its image declares.
+    /// Returns whether the workload writes to storage that stays on this host: a named volume, a host directory, or a volume that
+    /// its image declares.
     func writesVolumes(_ paths: MeshPaths) -> Bool {
         (typed?.images ?? []).contains { settings in
             let writes = settings.volumes.contains { volume in

@@ -1,4 +1,4 @@
-// Starting mesh-launch for a workload, as a process that needs neither a terminal nor its runner.
+// Starts mesh-launch for a workload, as a process that needs neither a terminal nor its runner.
 
 import CLinuxShims
 import Glibc
@@ -9,18 +9,19 @@ import Workloads
 
 struct Launch {
     let files: ManagedFiles
-    /// mesh-launch itself.
+    /// The path of the mesh-launch executable.
     let program: String
-    /// The variables that the launch inherits from the runner.
+    /// The environment variables that the launcher inherits from the runner.
     let environment: [String]
-    /// The runner's lock, which the launch holds until its record is written.
+    /// The descriptor of the runner's lock, which the forked child holds until it has written its launch record.
     let lock: Int32
     let platform: any RunnerPlatform
 
+    /// Forks a process that executes mesh-launch for `spec`, and returns its ID.
+    ///
     /// - Parameters:
-    ///   - isPlaced: whether another host's order is behind it, which permits this name alone.
-    ///   - hasOthers: whether further instances run here, maybe by another version while they change.
-    /// - Returns: the process that becomes mesh-launch.
+    ///   - isPlaced: whether the deployment order may come from another host, and so authorizes only this workload name.
+    ///   - hasOthers: whether other instances of the workload run here, possibly of another version during an update.
     func start(_ spec: WorkloadSpec, isPlaced: Bool, hasOthers: Bool = false) throws(RunnerFailure) -> pid_t {
         let name = spec.workload
         try files.saveConfiguration(spec)
@@ -60,7 +61,8 @@ struct Launch {
             Launch.give("cannot record the process ID: \(String(cString: strerror(errno)))")
         }
         _ = mesh_close_range(3, .max)
-        // The user may have renamed the directory of a project since it was applied.
+        // Fall back to `/` if the workload doesn't depend on its directory, because the user may have renamed that directory
+        // since applying the project.
         guard chdir(spec.directory) == 0 || spec.typed?.dependsOnDirectory == false && chdir("/") == 0 else {
             Launch.give("cannot change to directory \(spec.directory): \(String(cString: strerror(errno)))")
         }
@@ -72,7 +74,7 @@ struct Launch {
         Launch.give("cannot execute \(program): \(String(cString: strerror(errno)))")
     }
 
-    /// From 0 on; the directories of further instances count from 2 on, after a dot.
+    /// Returns the instance's zero-based number. The directories of further instances have a suffix that starts at `.2`.
     private func instanceNumber(of name: WorkloadName) -> Int {
         let directory = files.directory(name).split(separator: "/").last ?? ""
         let number =
@@ -80,17 +82,17 @@ struct Launch {
         return max(0, number - 1)
     }
 
-    /// Gives up what an instance has changed in its image's files. `mesh` sets the volumes that the image declares aside, and
-    /// removes the rest (`OrphanedChanges`).
+    /// Discards an instance's changes to its image's files. `mesh` sets aside the volumes that the image declares, and removes
+    /// the rest (`OrphanedChanges`).
     func forgetChanges(of name: WorkloadName) {
         let paths = files.paths
         let directory = "\(paths.managedChangesDirectory(name))/\(instanceNumber(of: name))"
         let left =
             "\(MeshPaths.leftChangesPrefix)\(name.namespace).\(name.name).\(UInt64.random(in: 0...(.max)))"
-        // Move the changes aside at once, so that the next instance of the name starts without them.
+        // Rename the directory immediately, so that the workload's next instance starts without the changes.
         guard rename(directory, "\(paths.imageChangesDirectory)/\(left)") == 0 else { return }
         let places = ["MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)"]
-        // Detached, since no process waits for it.
+        // The cleanup runs detached, because no process waits for it.
         ChildProcess.forkDetached { become(mesh: [MeshPaths.orphanedChangesSubcommand], with: places) }
     }
 
@@ -101,13 +103,13 @@ struct Launch {
         }
     }
 
-    /// As `run(mesh:with:)`, in a process group, so that a signal to the group also ends the tools that the command calls.
+    /// Like `run(mesh:with:)`, but in a new process group, so that a signal to the group also reaches the tools that the command runs.
     func runGroup(mesh words: [String], with variables: [String]) -> pid_t? {
         let process: pid_t? = platform.start(.command(words, variables: variables, parentDeathSignal: nil)) {
             setpgid(0, 0)
             become(mesh: words, with: variables)
         }
-        // The signal may come before the child has run.
+        // Also set the group in the parent, because a signal may be sent before the child has run.
         if let process { setpgid(process, process) }
         return process
     }
@@ -118,14 +120,14 @@ struct Launch {
             [String(mesh)] + words, environment: CStrings(Launch.merged([environment, variables])).pointers)
     }
 
-    /// Ends a launch that hasn't become mesh-launch, with its reason in the output.
+    /// Writes the reason to stderr and exits with status 125. Called in the forked child before it has executed mesh-launch.
     private static func give(_ why: String) -> Never {
         let line = Array("mesh-runner: \(why)\n".utf8)
         _ = write(2, line, line.count)
         _exit(125)
     }
 
-    /// Each variable once, as the last list has it.
+    /// Merges lists of `NAME=value` variables. The last value of each name wins.
     static func merged(_ lists: [[String]]) -> [String] {
         var names: [Substring] = []
         var values: [Substring: String] = [:]
@@ -145,7 +147,7 @@ struct Launch {
         ]
     }
 
-    /// The launch of the instance with this number.
+    /// Returns a `Launch` for the instance with this number.
     func at(_ number: UInt32) -> Launch {
         Launch(
             files: files.at(number), program: program, environment: environment, lock: lock,

@@ -1,5 +1,5 @@
-// The variables that launches inherit from the runner: those that locate mesh's directories and name the user. All others come
-// with each spec, so that nothing depends on who happened to start the runner.
+// The environment variables that launchers inherit from the runner: those that locate mesh's directories and name the user. All
+// others come from the spec, so that nothing depends on who started the runner.
 
 import CLinuxShims
 import Glibc
@@ -12,7 +12,7 @@ enum LaunchEnvironment {
     ]
 
     static func own() -> [String] {
-        // A launcher passes the variables that this one names on to its sidecar.
+        // `MESH_ENVIRONMENT` lists further variables, which a launcher passes on to its sidecar.
         let more: [Substring] =
             getenv("MESH_ENVIRONMENT").map { String(cString: $0).split(separator: ",") } ?? []
         let kept: [String] = kept + more.map(String.init)
@@ -25,7 +25,7 @@ enum LaunchEnvironment {
             }
             next += 1
         }
-        // A service manager may not say who the user is.
+        // Fill in missing user variables from the passwd entry, because a service manager may not set them.
         guard let entry = getpwuid(geteuid()) else { return variables }
         let name = String(cString: entry.pointee.pw_name)
         return [

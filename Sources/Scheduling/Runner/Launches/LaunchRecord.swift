@@ -1,12 +1,12 @@
-// Which process is a workload's launch: for a runner that comes after the one that started it.
+// Identifies a workload's launcher process, so that a later runner can adopt it.
 //
 // Theory of operation
 //
-//   The process itself writes the record, before it executes mesh-launch, and holds the runner's lock until then,
-//   which it has from its parent. The next runner waits for that lock. So whenever that one reads, either no launch
-//   was begun or its record is there, and nothing is started twice.
+//   The forked process writes the record before it executes mesh-launch, and until then holds the runner's lock,
+//   which it inherited. The next runner waits for that lock. So when it reads the file, either no launcher was
+//   started or its record exists, and nothing is started twice.
 //
-//   A process id may be used again; an id, its start as the kernel counts it and the boot belong to one process.
+//   Process IDs are reused, but an ID, the kernel's start time and the boot ID together identify one process.
 
 import CLinuxShims
 import Glibc
@@ -18,13 +18,14 @@ package struct LaunchRecord: Equatable {
     /// The process's start time in clock ticks since the boot, with the boot id.
     let begun: String
 
-    /// Nil where there is no such process.
+    /// Creates the record of a running process. Fails if the process doesn't exist or is a zombie.
     package init?(of process: pid_t) {
         guard let stat = FileBytes.read("/proc/\(process)/stat", limit: 4096),
             let end = stat.lastIndex(of: UInt8(ascii: ")")),
             let boot = FileBytes.read("/proc/sys/kernel/random/boot_id", limit: 64)
         else { return nil }
-        // After the name, which may hold anything: the state is field 3, the start field 22.
+        // Split after the command name, which may contain any character. In `stat`, the state is field 3 and the start time is
+        // field 22.
         let fields = stat[(end + 1)...].split(separator: UInt8(ascii: " "))
         guard fields.count > 19, !"ZX".utf8.contains(fields[0].first ?? 0) else { return nil }
         self.process = process
@@ -36,7 +37,7 @@ package struct LaunchRecord: Equatable {
         return MonotonicTime(nanoseconds: ticks * (1_000_000_000 / UInt64(sysconf(Int32(_SC_CLK_TCK)))))
     }
 
-    /// The length is fixed, so that a record can overwrite an earlier one on a full disk.
+    /// The encoded record. Its length is fixed, so that it can overwrite an earlier record on a full disk.
     private var content: [UInt8] {
         let text = Array("\(process) \(begun)".utf8)
         return text + [UInt8](repeating: UInt8(ascii: " "), count: max(0, 95 - text.count)) + [
@@ -44,7 +45,7 @@ package struct LaunchRecord: Equatable {
         ]
     }
 
-    /// False with errno where it isn't written.
+    /// Writes the record to `path`. Returns false and leaves errno set on failure.
     package func write(to path: String) -> Bool {
         let file = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else { return false }
@@ -52,7 +53,7 @@ package struct LaunchRecord: Equatable {
         return pwrite(file, content, content.count, 0) == content.count
     }
 
-    /// The launch that the file names, where it still runs.
+    /// Returns the record stored at `path` if its process is still running.
     static func running(by path: String) -> LaunchRecord? {
         guard let content = FileBytes.read(path, limit: 256, followsLink: false) else { return nil }
         let number = content.prefix { $0 != UInt8(ascii: " ") }

@@ -1,7 +1,7 @@
-// Watches launches for their exit, including those that outlive their programs to deliver the last bytes.
+// Watches launchers for their exit, including those that outlive their programs to deliver the last bytes.
 //
-// Such a launch sends an `ExitNotice`. The runner then treats the instance as ended, so that its successor starts at once. An
-// instance that is being stopped has no successor, and stays "ending" so that `mesh stop` and the gateway's ports wait for it.
+// Such a launcher sends an `ExitNotice`. The runner then treats the instance as exited, so that its successor starts immediately.
+// An instance that is being stopped has no successor, and stays "ending" so that `mesh stop` and the gateway's ports wait for it.
 
 import CLinuxShims
 import Glibc
@@ -15,7 +15,7 @@ final class LaunchWatcher {
     private let poller: EventPoller
     private var exitNotices: [pid_t: (fifo: Int32, token: UInt64)] = [:]
     private(set) var draining: [pid_t: DrainingLaunch] = [:]
-    /// Until when the sidecar of a killed launcher may still be closing its connections, and so hold its workload's name.
+    /// Until when the sidecar of a killed launcher may still be closing its connections, and so still hold its workload's name.
     private var orphanedUntil: [WorkloadName: MonotonicTime] = [:]
 
     private static let orphanDuration: MonotonicTime.Duration = .seconds(10)
@@ -27,9 +27,10 @@ final class LaunchWatcher {
 
     var next: MonotonicTime? { draining.values.compactMap(\.next).min() }
 
-    /// Replaces the FIFO, since the instance's previous launch may still have the old one open.
+    /// Creates a new FIFO for the exit notice, because the instance's previous launcher may still have the old one open.
     ///
-    /// - Returns: the variable for the launch; none if the FIFO can't be made, in which case its successor waits for it.
+    /// - Returns: the environment variable for the launcher. Empty if the FIFO can't be created; the successor then waits for the
+    ///   launcher's exit.
     func makeExitNotice(for slot: Slot) -> [String] {
         let path: String = files.at(slot.number).exitNotice(slot.workload)
         unlink(path)
@@ -58,8 +59,7 @@ final class LaunchWatcher {
         close(fifo)
     }
 
-    /// Starts the stop timeout of draining launches whose workloads were stopped or changed, and signals
-    /// overdue launches.
+    /// Starts the stop timeout of draining launchers whose workloads were stopped or changed, and signals those that are overdue.
     func enforceTimeouts(_ supervisor: InstanceSupervisor, isShuttingDown: Bool, at now: MonotonicTime) {
         for (process, launch) in draining {
             let isCurrent: Bool = supervisor.instances(of: launch.workload).contains {
@@ -97,7 +97,7 @@ final class LaunchWatcher {
         return nil
     }
 
-    /// Stops tracking a launch that has exited, and returns whether it was draining.
+    /// Stops tracking a launcher that has exited, and returns whether it was draining.
     @discardableResult
     func removeDraining(_ process: pid_t) -> Bool { draining.removeValue(forKey: process) != nil }
 

@@ -1,4 +1,5 @@
-// Where the output of a managed workload goes: its program's into its log, its mesh-launch's into a file of the runner's.
+// Locates the output of a managed workload. The program's output goes to the workload's log, and that of mesh-launch to a file
+// owned by the runner.
 
 import Glibc
 import Identity
@@ -10,7 +11,7 @@ enum Output {
 
     static func path(in directory: String) -> String { directory + "/output" }
 
-    /// Opens the file for the next run to append to. A long file is rotated first.
+    /// Opens the launcher's output file for appending. A large file is rotated first.
     static func open(in directory: String) -> Int32 {
         let path = path(in: directory)
         var status = stat()
@@ -18,9 +19,10 @@ enum Output {
         return Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
     }
 
-    /// The last output of the program or of its mesh-launch, which may explain why the program ended.
+    /// Returns the last line of output of the program or of its mesh-launch, which may explain why the program exited.
     static func lastOutput(of name: WorkloadName, _ files: ManagedFiles) -> String {
-        // Each of several instances writes to the first log that was free. An ended instance's log closes with mesh's line.
+        // Each instance writes to the first log that was free. The log of an exited instance is recognized by its last line,
+        // which mesh wrote.
         let directory = files.paths.outputDirectory(name)
         let logs = FileBytes.names(in: directory).filter { Int($0) != nil }.map {
             "\(directory)/\($0)/\(MeshPaths.outputName)"
@@ -39,7 +41,7 @@ enum Output {
         String(String(decoding: line, as: UTF8.self).prefix(300))
     }
 
-    /// Nanoseconds since 1970; 0 where there is no such file.
+    /// Returns a file's modification time in nanoseconds since 1970, or 0 if the file is missing or empty.
     private static func written(_ path: String) -> Int {
         var status = stat()
         guard stat(path, &status) == 0, status.st_size > 0 else { return 0 }

@@ -1,4 +1,4 @@
-// Runs a spec's preparation before mesh-launch begins: directories, programs that run to their end, limits.
+// Runs a spec's preparation before mesh-launch starts: creates directories, sets limits, and runs pre-start commands to completion.
 
 import CLinuxShims
 import Glibc
@@ -9,7 +9,7 @@ struct PreparationRun {
     let preparation: Preparation
     let variables: CStrings
 
-    /// Called in the process that becomes mesh-launch.
+    /// Runs the preparation. Called in the forked process that then executes mesh-launch.
     func run() throws(RunnerFailure) {
         var account: (user: uid_t, group: gid_t)?
         if !preparation.user.isEmpty {
@@ -35,7 +35,8 @@ struct PreparationRun {
             setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, Int32(preparation.nice))
         }
         for step in preparation.steps { try run(step, account) }
-        // A directory that the program made in /run would be private, and the host wouldn't see the file in it.
+        // Create the PID file's directory here. If the program created it in /run, it would be private and the host wouldn't see
+        // the file.
         if let directory = preparation.pidFile.map(Directory.parent(of:)),
             directory.hasPrefix("/run/") || directory.hasPrefix("/var/run/")
         {
@@ -44,7 +45,7 @@ struct PreparationRun {
         if !preparation.laterSteps.isEmpty { runLater(account) }
     }
 
-    /// Runs the later steps in a detached process, since the caller becomes the launch that they wait for.
+    /// Runs the post-start steps in a detached process, because they wait for the program that the calling process goes on to launch.
     private func runLater(_ account: (user: uid_t, group: gid_t)?) {
         let launcher = getpid()
         ChildProcess.forkDetached {
@@ -60,10 +61,11 @@ struct PreparationRun {
         }
     }
 
-    /// The helper processes that a launch starts before its program.
+    /// The names of the helper processes that a launcher starts before its program.
     private static let before = ["mesh-sidecar", "mesh-node", "systemctl", "newuidmap", "newgidmap"]
 
-    /// Whether a launch's program runs: a child of its init, which is a copy of the launcher, that has executed something.
+    /// Returns whether a launcher's program has started: whether its init (a fork of the launcher) has a child that has executed
+    /// a program.
     static func hasBegun(below process: pid_t, isLauncher: Bool = true) -> Bool {
         children(of: process).contains { child, name in
             name == "mesh-launch" || isLauncher && name == "init"
@@ -72,13 +74,14 @@ struct PreparationRun {
         }
     }
 
-    /// Tells an image's own `init` from a fork of mesh's, by the kernel's flag PF_FORKNOEXEC.
+    /// Returns whether a process has called exec, according to the kernel's PF_FORKNOEXEC flag. This distinguishes an image's own
+    /// `init` from a fork of mesh's.
     static func hasExecuted(_ process: pid_t) -> Bool {
         let fields: [Substring] = (FileBytes.text("/proc/\(process)/stat") ?? "").split(separator: " ")
         return fields.count > 8 && UInt64(fields[8]).map { $0 & 0x40 == 0 } == true
     }
 
-    /// Whether a program that had begun is gone, and its launcher only cleans up.
+    /// Returns whether a program that had started has exited, so that its launcher is only cleaning up.
     static func hasEnded(below launcher: pid_t) -> Bool {
         !children(of: launcher).contains { child, name in
             (name == "mesh-launch" || name == "init") && !children(of: child).isEmpty
@@ -114,7 +117,7 @@ struct PreparationRun {
         }
     }
 
-    /// Use this only on a newly made directory, so that no other user's files change their owner.
+    /// Sets a directory's owner and mode. Call this only for a newly created directory, so that no other user's files change owner.
     private func give(_ path: String, _ mode: UInt32, _ account: (user: uid_t, group: gid_t)?) {
         if let account { lchown(path, account.user, account.group) }
         chmod(path, mode_t(mode))

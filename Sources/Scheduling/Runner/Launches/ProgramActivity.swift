@@ -1,10 +1,10 @@
-// Tells whether a program that was just started has had the chance to fail. On a busy host it may wait for a processor for seconds.
+// Determines whether a program that was just started has had the chance to fail. On a busy host it may wait for a CPU for seconds.
 
 import Glibc
 import SystemIO
 
 struct ProgramActivity {
-    /// A program that has used this much processor time hasn't ended at once. The unit is the kernel's tick of 10 ms.
+    /// The CPU time after which a program is considered to have survived its start, in kernel ticks of 10 ms.
     private static let provingTicks: UInt64 = 10
     /// The kernel's flag PF_EXITING.
     private static let exitingFlag: UInt64 = 0x4
@@ -15,7 +15,7 @@ struct ProgramActivity {
     private var ticks: UInt64 = 0
     private var count: Int = 0
 
-    /// Whether the program is ending, or has done little so far and is waiting for a processor or a disk.
+    /// Whether the program is exiting, or has used little CPU time so far and is waiting for a CPU or a disk.
     var isUndecided: Bool { isEnding || isRunnable && ticks < ProgramActivity.provingTicks }
 
     init(below launcher: pid_t) {
@@ -38,7 +38,7 @@ struct ProgramActivity {
 
     private mutating func add(_ process: pid_t, isProgram: Bool) {
         count += 1
-        // After the name come the state, five numbers, the flags, four counts of faults, and four times.
+        // In `/proc/PID/stat`, the name is followed by the state, five numbers, the flags, four fault counts, and four CPU times.
         guard count <= ProgramActivity.processesMaximum,
             let bytes = FileBytes.read("/proc/\(process)/stat", limit: 4_096),
             let end = bytes.lastIndex(of: UInt8(ascii: ")")),
@@ -47,7 +47,7 @@ struct ProgramActivity {
         else { return }
         isRunnable = isRunnable || fields[0] == "R" || fields[0] == "D"
         ticks += fields[11...14].reduce(0) { $0 + (UInt64($1) ?? 0) }
-        // A main thread may exit while the program's other threads keep running.
+        // Require a thread count of 1, because a main thread may exit while the program's other threads keep running.
         if isProgram, fields[17] == "1", (UInt64(fields[6]) ?? 0) & ProgramActivity.exitingFlag != 0 {
             isEnding = true
         }

@@ -1,4 +1,5 @@
-// A changed single instance starts beside its predecessor on this host, unless two must not run (`InstanceSupervisor+Predecessors`).
+// Starts the new version of a single-instance workload while its predecessor still runs on this host, unless the two must not run
+// together (`InstanceSupervisor+Predecessors`).
 
 import Glibc
 import Identity
@@ -10,7 +11,7 @@ import Workloads
 extension Runner {
     /// Frees a slot for a new version if the current instance may keep serving meanwhile.
     ///
-    /// - Returns: true if this is a rollback, and the predecessor has got its slot back.
+    /// - Returns: true if this is a rollback, and the predecessor was moved back into its slot.
     func vacateSlot(
         in slot: Slot, for spec: WorkloadSpec, by placement: InstanceSupervisor.Placement, _ placing: Placing,
         at now: MonotonicTime
@@ -42,16 +43,18 @@ extension Runner {
     private func mayRun(_ new: WorkloadSpec, beside old: WorkloadSpec) -> Bool {
         let paths = files.paths
         guard [old, new].allSatisfy({ $0.mayRunTwice && !$0.writesVolumes(paths) }) else { return false }
-        // A program of the host may need exclusive use of any file there, which only its config can rule out.
+        // A program that runs outside an image may need exclusive use of any host file, so it overlaps only if its config demands
+        // no downtime.
         if old.imageNames.isEmpty || !old.programs.isEmpty { return new.placement.budget?.spared(of: 1) == 0 }
-        // With the same image the next start takes over the files that this one has changed.
+        // Require different images, because with the same image the new instance would take over the files that the old one has
+        // changed.
         let next = Set(new.imageNames.compactMap { new.storedImage($0, paths)?.digest ?? new.images[$0] })
         return old.imageNames.allSatisfy { name in
             old.storedImage(name, paths).map { !next.contains($0.digest) } ?? false
         }
     }
 
-    /// Gives an instance another number, with its files. Its program doesn't notice.
+    /// Moves an instance and its files to another slot number, without affecting its running program.
     private func move(_ slot: Slot, to other: Slot) -> Bool {
         let name = slot.workload
         guard !reloads.slots.contains(slot),
@@ -67,7 +70,7 @@ extension Runner {
 }
 
 extension WorkloadSpec {
-    /// Whether its config lets two instances share a host for a moment.
+    /// Whether the config allows two instances to run briefly on the same host.
     fileprivate var mayRunTwice: Bool {
         guard let typed, !IdentityPattern.meshOwn.matches(workload) else { return false }
         return !placement.endsFirst && !placement.isExclusive && !schedule.isSet && typed.publish.isEmpty

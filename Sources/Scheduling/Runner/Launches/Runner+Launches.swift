@@ -1,4 +1,4 @@
-// Executes the supervisor's orders, and reports exits and check results back to it.
+// Executes the instance supervisor's commands, and reports exits and check results back to it.
 
 import CLinuxShims
 import Glibc
@@ -45,7 +45,7 @@ extension Runner {
         if process != nil { volumeUses.note(known.spec.volumes, at: WallTime.current()) }
         if process == nil { history.recordLoss(of: name) }
         let end = process == nil ? files.end(of: name.workload) : nil
-        // By now another host may run the instances that the domain had placed here.
+        // Don't restart instances that the domain had placed here, because another host may be running them by now.
         let isTheirs =
             placement.scope == .domain && known.isWanted && end == nil && !known.spec.schedule.isSet
         guard process != nil || !isTheirs && UInt64(known.number) < Limits.instancesMaximum else {
@@ -62,7 +62,7 @@ extension Runner {
         for order in orders {
             switch order {
             case .start(let name): start(name)
-            // A draining launch has no program to stop, and `LaunchWatcher` applies the stop timeout.
+            // A draining launcher has no program to stop, and `LaunchWatcher` applies the stop timeout.
             case .signal(_, let process, _) where launchWatcher.draining[process] != nil: continue
             case .signal(let name, let process, false): stopGracefully(name, process)
             case .signal(_, let process, true): kill(process, SIGKILL)
@@ -134,7 +134,7 @@ extension Runner {
         volumeUses.note(supervisor.kept[name]?.spec.volumes ?? [], at: WallTime.current())
         supervisor.begun[process] = nil
         admission.enqueueExamination(of: supervisor.kept[name], .use)
-        // A launch started by a previous runner isn't a child of this process.
+        // The wait fails for a launcher started by a previous runner, because it isn't a child of this process.
         let status: Int32 =
             launchWatcher.draining[process]?.waitStatus ?? ChildProcess.wait(for: process, unknown: -1)
         let isChild: Bool = status >= 0
@@ -149,21 +149,21 @@ extension Runner {
         monitor.recordExit(end, of: supervisor.kept[name], said: said, isShuttingDown: shutdown.isActive)
         recordRunExit(end, of: name)
         execute(supervisor.ended(name, end, at: MonotonicTime.current()))
-        // Record the final end, so that the next runner doesn't restart the instance either.
+        // Store the final exit status, so that the next runner doesn't restart the instance either.
         if isChild, let kept = supervisor.kept[name], kept.isWanted, kept.phase == .idle(due: nil) {
             files.at(name.number).note(isLate ? SIGKILL : status, of: name.workload)
         }
     }
 
-    /// Stops the instance. It starts again once it has a lease, whatever its `restart` says.
+    /// Stops a running instance. It starts again once it has a lease, regardless of its `restart` policy.
     func restart(_ slot: Slot, because reason: String, at now: MonotonicTime) {
         guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
         log("stopping \(slot): \(reason)")
         execute(supervisor.restart(slot, at: now))
     }
 
-    /// Restarts launches that can't recreate their runtime directory: those of an earlier release or another
-    /// user. Without the directory they get no health checks, and aren't paused for snapshots.
+    /// Restarts launchers that can't recreate their runtime directory: those of an earlier release or another user. Without the
+    /// directory they get no health checks, and aren't paused for snapshots.
     func restartUnreachableLaunches(at now: MonotonicTime) {
         for entry in supervisor.kept.values where entry.spec.restart == .always && !entry.spec.schedule.isSet
         {
@@ -175,7 +175,7 @@ extension Runner {
         }
     }
 
-    /// The variables that tell a launch the parts of its order that the config lacks.
+    /// Returns the environment variables that pass the launcher those parts of its deployment order that aren't in the config.
     private func launchVariables(of entry: InstanceSupervisor.Kept) -> [String] {
         let spec: WorkloadSpec = entry.spec
         var mounts: [Mount] = spec.mounts
@@ -207,7 +207,7 @@ extension Runner {
         guard let wanted = supervisor.kept[name.slot]?.watches[name.question]?.check else { return }
         checks.remove(name)
         do throws(RunnerFailure) {
-            // Until the program has run, a check would judge the files that its previous run has left.
+            // Skip the health check until the program has run, because it would judge the files that the previous run left behind.
             guard name.question != .health || supervisor.lasting.contains(process),
                 let path = instances.orders(of: process)
             else { throw RunnerFailure("the program has not started yet", fix: "") }

@@ -1,6 +1,5 @@
-// Tracks the container changes left on disk by instances that ran before a reboot. A returning instance
-// reuses its changes. The others are discarded as after a move, so that their images' volumes are set aside
-// and listed.
+// Tracks the container file system changes left on disk by instances that ran before a reboot. A returning instance reuses its
+// changes. Unclaimed changes are discarded as after a move, so that their images' volumes are set aside and listed.
 
 import Glibc
 import Identity
@@ -34,7 +33,7 @@ final class StrandedChanges {
         slots = found.subtracting(supervisor.kept.keys)
     }
 
-    /// Claims the instances that have waited for this host's reboot, until they run or the time is over.
+    /// Announces the marked workloads that have waited for this host's reboot as returning here, until they run or the claim expires.
     func claimMarked(_ supervisor: InstanceSupervisor, _ placing: Placing, at now: MonotonicTime) {
         guard !slots.isEmpty || !placing.facts.details.returning.isEmpty
         else { return }
@@ -71,6 +70,6 @@ final class StrandedChanges {
 }
 
 extension Limits {
-    /// How long other hosts leave such an instance to a host that has booted.
+    /// How long the other hosts leave an instance to the rebooted host that has its file system changes.
     fileprivate static let claimDuration: MonotonicTime.Duration = .seconds(60)
 }

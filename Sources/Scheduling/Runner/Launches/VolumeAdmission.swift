@@ -13,18 +13,18 @@ final class VolumeAdmission {
     /// The examinations of one workload's volumes, which run one after another.
     private struct Queue {
         var running: (process: pid_t, occasion: VolumeExamination.Occasion, request: VolumeExamination)?
-        /// Examinations that come before the next start.
+        /// The examinations that must finish before the next start.
         var queued: [(occasion: VolumeExamination.Occasion, request: VolumeExamination)] = []
         /// The last request that passed, and when that result expires.
         var passed: (request: VolumeExamination, until: MonotonicTime)?
-        /// When a start that has failed is examined again; nil while none waits.
+        /// When a failed pre-start examination is retried; nil if no start is waiting.
         var retryAt: MonotonicTime?
         var hasPassed = false
     }
 
     private let launch: Launch
     private let poller: EventPoller
-    /// An instance of each removed workload that has yet to end.
+    /// An instance of each removed workload that hasn't exited yet.
     private var removed: [WorkloadName: InstanceSupervisor.Kept] = [:]
     private var admissions: [WorkloadName: Queue] = [:]
 
@@ -42,7 +42,7 @@ final class VolumeAdmission {
         var held: [Slot] = []
         var waiting: Set<WorkloadName> = []
         for entry in supervisor.kept.values where !entry.spec.volumes.isEmpty {
-            // A later start is examined when it is due, so the supervisor has to wake for it.
+            // Skip starts that aren't due yet. They are examined when due, so the supervisor must still wake up for them.
             guard case .idle(let due?) = entry.phase, due <= now, !supervisor.held.contains(entry.slot),
                 let request = examination(of: entry)
             else {
@@ -79,7 +79,7 @@ final class VolumeAdmission {
     /// Remembers an instance of a removed workload for `finishRemoval`.
     func beginRemoval(of name: WorkloadName, instance: InstanceSupervisor.Kept?) { removed[name] = instance }
 
-    /// Sets a removed workload's image volumes aside, once its last local instance is gone.
+    /// Sets a removed workload's image volumes aside, once its last local instance was removed.
     func finishRemoval(of name: WorkloadName, _ own: Placing, _ placing: Placing?) {
         guard let entry = removed.removeValue(forKey: name), own.works[name] == nil,
             placing?.works[name] == nil
@@ -104,7 +104,7 @@ final class VolumeAdmission {
 
     var isExamining: Bool { admissions.values.contains { $0.running != nil } }
 
-    /// The workloads whose volumes are being recorded as their programs have left them.
+    /// The workloads for which an examination is running or queued that records their volumes' state after a program's exit.
     var recordedWorkloads: Set<WorkloadName> {
         Set(
             admissions.filter { $1.running?.occasion == .use || $1.queued.contains { $0.occasion == .use } }

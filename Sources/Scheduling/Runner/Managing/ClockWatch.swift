@@ -1,17 +1,18 @@
-// A launch fails while the wall clock is too wrong for its certificates. Once that clock is set, it mustn't wait out its pause. Pure.
+// Detects steps of the wall clock. A launcher fails while the clock is too wrong for its certificates, and shouldn't wait out its
+// restart backoff once the clock is corrected. Does no I/O.
 
 import Primitives
 import Workloads
 
 struct ClockWatch {
     private static let interval = MonotonicTime.Duration.seconds(2)
-    /// More than a clock is slewed by between two looks.
+    /// The smallest change that is treated as a clock step. It exceeds any slewing between two checks.
     private static let stepMilliseconds: Int64 = 10_000
 
-    /// The wall clock's lead over the monotonic one.
+    /// The wall clock minus the monotonic clock at the last check, in milliseconds.
     private var offset: Int64?
 
-    /// Has the launches that couldn't start their programs try again after a step of the clock.
+    /// If the wall clock has stepped, immediately retries the launchers that failed to start their programs.
     mutating func look(at now: Now, for supervisor: inout InstanceSupervisor) {
         let before: Int64? = offset
         let present: Int64 = now.wall.milliseconds - Int64(now.monotonic.nanoseconds / 1_000_000)
@@ -29,7 +30,7 @@ struct ClockWatch {
 }
 
 extension InstanceSupervisor.Kept {
-    /// Whether it is to run, and its last launch has ended before its program began.
+    /// Whether the instance should run, and its last launcher exited before starting the program.
     fileprivate var awaitsLaunch: Bool {
         guard case .idle = phase, case .exited(code: 125, _)? = lastEnd else { return false }
         return startsAtOnce

@@ -1,22 +1,22 @@
 import Identity
 import Primitives
 
-/// A launch that is still delivering the last bytes of its exited program. Pure: time is an argument.
+/// A launcher that is still delivering the last bytes of its exited program. Does no I/O: the time is an argument.
 ///
-/// The launch has its own limits. Once its workload is stopped or changed, it gets no more than the stop timeout.
+/// The launcher has its own time limits. Once its workload is stopped or changed, it gets no more than the stop timeout.
 package struct DrainingLaunch: Sendable {
     package enum Signal: Hashable, Sendable {
-        /// The launch resets its connections, and reports them.
+        /// Makes the launcher reset its connections and report them.
         case giveUp
         case kill
     }
 
-    /// The time that a launch needs to write its records after it was told to give up.
+    /// The time that a launcher gets to write its records between the `giveUp` signal and being killed.
     private static let killDelay = MonotonicTime.Duration.seconds(5)
 
     package let workload: WorkloadName
     package let waitStatus: Int32
-    /// The version of the spec by which the program ran.
+    /// The version of the spec that the program ran with.
     package let version: UInt64
     private let stopTimeout: MonotonicTime.Duration
     private var due: (at: MonotonicTime, signal: Signal)?
@@ -33,7 +33,7 @@ package struct DrainingLaunch: Sendable {
 
     package var next: MonotonicTime? { due?.at }
 
-    /// Only the first limit counts.
+    /// Sets the deadline for draining. Only the first call has an effect.
     package mutating func limit(to deadline: MonotonicTime) {
         guard !isLimited else { return }
         isLimited = true

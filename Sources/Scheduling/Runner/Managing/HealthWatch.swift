@@ -1,12 +1,12 @@
-// Whether a program that runs does its work: when it is checked, and what its answers amount to. Pure.
+// The health state machine of a running program: schedules its checks and evaluates their results. Does no I/O.
 //
 // Theory of operation
 //
-//   starting ── a check is well ──► healthy ── so many in a row aren't ──► unhealthy ── one is well ──► healthy
-//       └──────────── none was, and its time is over ─────────────────────────▲
+//   starting ── a check passes ───► healthy ── `retries` failures in a row ──► unhealthy ── a check passes ──► healthy
+//       └──────────── none has passed, and the start period is over ───────────────▲
 //
-//   A starting program is checked more often, so that waiters learn of its health soon, and failures don't count. A check that
-//   can't run, since the launch has no room or is of another version, neither passes nor fails.
+//   A starting program is checked more often, so that waiters learn of its health soon, and failures aren't counted. A check
+//   that can't run, because the launcher lacks resources or is of another version, neither passes nor fails.
 
 import Orders
 import Primitives
@@ -21,7 +21,7 @@ package struct HealthWatch: Sendable {
 
     package let check: HealthCheck
     package private(set) var health = ManagedWorkload.Health(state: .starting, reason: "")
-    /// When the next check is due, or when the one that runs has taken too long.
+    /// When the next check is due, or when the running check times out.
     package private(set) var next: MonotonicTime
     package private(set) var isChecking = false
     private let startsUntil: MonotonicTime
@@ -34,7 +34,7 @@ package struct HealthWatch: Sendable {
         startsUntil = now + check.startPeriod + check.interval * UInt64(check.retries)
     }
 
-    /// Makes the next check due at once, because the program has only now started.
+    /// Makes the next check due immediately, because the program has only just started.
     mutating func restartPauses(at now: MonotonicTime) {
         guard health.state == .starting, !isChecking else { return }
         (next, pause) = (now, Limits.firstHealthPause)
@@ -45,7 +45,7 @@ package struct HealthWatch: Sendable {
         next = now + check.timeout
     }
 
-    /// - Returns: whether it has just become unhealthy.
+    /// Records a check's result, and returns whether the program has just become unhealthy.
     package mutating func finish(_ answer: Answer, at now: MonotonicTime) -> Bool {
         isChecking = false
         let was = health.state

@@ -1,5 +1,5 @@
-// The checks of a running instance and the evaluation of their results: for the whole workload, and for each of its programs that
-// has its own checks.
+// Defines the health and readiness checks of a running instance and evaluates their results, both for the whole workload and for
+// each program that has its own checks.
 
 import Orders
 import Primitives
@@ -10,7 +10,7 @@ extension InstanceSupervisor {
     package enum Question: Hashable, Sendable {
         case health
         case readiness
-        /// The same checks for one of several programs.
+        /// The health and readiness checks of one named program of a multi-program workload.
         case healthOf(String)
         case readinessOf(String)
 
@@ -21,7 +21,7 @@ extension InstanceSupervisor {
             }
         }
 
-        /// The program's name for messages; empty for the workload.
+        /// The name of the checked program, for messages; empty if the check is for the whole workload.
         var program: String {
             switch self {
             case .health, .readiness: ""
@@ -53,7 +53,7 @@ extension InstanceSupervisor.Kept {
     package var health: HealthWatch? { watches[.health] }
     package var readiness: HealthWatch? { watches[.readiness] }
 
-    /// Whether callers are to find it.
+    /// Whether the instance is ready to receive connections, according to its readiness checks.
     package var isReady: Bool {
         func isWell(_ watch: HealthWatch?) -> Bool { watch?.health.state == .healthy }
         switch spec.readiness {

@@ -1,4 +1,4 @@
-// The state of this host's instances, as their placer is told of it.
+// Reports the state of this host's instances to the placer, which schedules instances onto hosts.
 
 import Identity
 import Orders
@@ -9,19 +9,21 @@ import Workloads
 extension InstanceSupervisor {
     struct Launches {
         var all: [Slot: HostPlacer.Launch] = [:]
-        /// When a launch's state next changes by time alone.
+        /// When the state of an instance next changes through the passage of time alone.
         var next: MonotonicTime?
     }
 
+    /// Returns the state of the instances in `scope`.
+    ///
     /// - Parameters:
-    ///   - reloading: slots whose sidecars have yet to confirm a new config.
-    ///   - recording: workloads whose volumes are still being examined.
+    ///   - reloading: the slots whose sidecars have yet to confirm a new config.
+    ///   - recording: the workloads whose volumes are still being examined.
     func launches(
         in scope: OrderScope, reloading: Set<Slot> = [], recording: Set<WorkloadName> = [],
         at now: MonotonicTime
     ) -> Launches {
         var launches = Launches()
-        // A change is over once the predecessor has ended.
+        // An instance isn't settled until its config reload is confirmed and its predecessor has exited.
         let unsettled = reloading.union(kept.values.filter(\.isPredecessor).map { Slot($0.slot.workload) })
         for entry in kept.values where entry.placement.scope == scope && !entry.isExtra {
             var launch = HostPlacer.Launch(
@@ -33,10 +35,11 @@ extension InstanceSupervisor {
                 if unsettled.contains(entry.slot) { launch.signs?.remove(.settled) }
             case .ending where !entry.isWanted: launch.standing = .ending
             case .ending: launch.signs = entry.endsUnhealthy == nil ? [] : .unhealthy
-            // Files that a person removes right after `mesh stop` mustn't count as removed by the program.
+            // Report the instance as stopping until its volumes are examined, so that files that a user removes right after `mesh
+            // stop` aren't attributed to the program.
             case .idle where !entry.isWanted && recording.contains(entry.slot.workload):
                 launch.standing = .ending
-            // A stopped instance is kept for display, and for its changes to its image's files.
+            // A stopped instance isn't reported. The supervisor retains it only for display, and for its changes to its image's files.
             case .idle where !entry.isWanted: continue
             case .idle(let due): describe(idle: entry, startsAgain: due != nil, &launch)
             }
@@ -45,7 +48,7 @@ extension InstanceSupervisor {
         return launches
     }
 
-    /// - Returns: when to look again.
+    /// Fills in `launch` for a running instance, and returns when its state must next be evaluated.
     private func describe(
         running entry: Kept, begun: MonotonicTime?, since: MonotonicTime, _ launch: inout HostPlacer.Launch,
         at now: MonotonicTime
@@ -59,7 +62,7 @@ extension InstanceSupervisor {
         }
         defer { launch.signs = signs }
         guard let begun else {
-            // Nothing tells the runner of a program's start.
+            // Poll, because no event notifies the runner that a program has started.
             return now + (now - since < .seconds(2) ? .milliseconds(10) : Limits.startedDuration)
         }
         let settled = begun + Limits.startedDuration
@@ -81,7 +84,7 @@ extension InstanceSupervisor {
         let text = entry.lastEnd?.text ?? ""
         guard !startsAgain else {
             launch.signs = entry.failures > 0 ? .ended : []
-            // A job with counted tries has them here, since another host would fail in the same way.
+            // A job with a retry limit uses up its retries on this host, because it would fail in the same way on another.
             if entry.failures >= Limits.failuresBeforeMove,
                 entry.spec.job.retries == nil || entry.lastEnd?.isOfProgram != true
             {
@@ -105,12 +108,12 @@ extension InstanceSupervisor {
 }
 
 extension Limits {
-    /// A program that still runs after this time has started well.
+    /// How long a program must keep running to be considered successfully started.
     package static let startedDuration = MonotonicTime.Duration.milliseconds(200)
-    /// After this time a program counts as started even if it has hardly had a processor.
+    /// The time after which a program is considered started even if it has received almost no CPU time.
     static let undecidedStartMaximum: MonotonicTime.Duration = .seconds(30)
-    /// A new version whose program has run for so long has proved itself, where no check says so earlier.
+    /// How long a new version's program must run to pass its trial, unless a check confirms it earlier.
     package static let provingDuration = MonotonicTime.Duration.seconds(5)
-    /// After this many ends in a row, another host tries the program, if there is one.
+    /// The number of consecutive failures after which the instance moves to another host, if there is one.
     static let failuresBeforeMove = 3
 }

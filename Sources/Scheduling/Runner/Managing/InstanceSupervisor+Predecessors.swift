@@ -1,7 +1,7 @@
-// A single instance that serves on while its successor starts beside it.
+// Handles a predecessor: the old version of a single-instance workload, which keeps serving while its successor starts.
 //
-// The successor takes the slot. The predecessor moves to a number behind all that a placer gives out, so the placer sees the successor
-// alone. It ends once the successor has proved itself, and takes the slot back where the former version returns.
+// The successor takes the slot. The predecessor moves to a number above all that a placer assigns, so the placer sees only the
+// successor. The predecessor is stopped once the successor has passed its trial, and gets the slot back on a rollback.
 
 import Identity
 import Placement
@@ -13,14 +13,14 @@ extension InstanceSupervisor {
         instances(of: name).first { $0.isPredecessor && $0.isWanted }
     }
 
-    /// Moves an instance to another slot, without starting or ending anything.
+    /// Moves an instance to another slot, without starting or stopping anything.
     mutating func renumber(_ slot: Slot, to other: Slot) {
         guard var entry = kept.removeValue(forKey: slot) else { return }
         entry.slot = other
         kept[other] = entry
     }
 
-    /// Ends the predecessors whose successors have proved themselves.
+    /// Stops the predecessors whose successors have passed their trial.
     mutating func endPredecessors(at now: MonotonicTime) -> [Order] {
         kept.values.filter { $0.isPredecessor && !$0.isForgotten }.flatMap { entry -> [Order] in
             let successor = launches(in: entry.placement.scope, at: now).all[Slot(entry.slot.workload)]

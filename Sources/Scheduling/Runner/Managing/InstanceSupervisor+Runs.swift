@@ -1,4 +1,4 @@
-// The tries of one run of a job: when the next one begins, and when its retries or its time are used up.
+// Tracks the attempts of one run of a job: when the next attempt begins, and when the retries or the time are used up.
 
 import Identity
 import Placement
@@ -7,14 +7,14 @@ import Workloads
 
 extension InstanceSupervisor {
     struct Run: Sendable {
-        /// The tries that have failed, on whichever host.
+        /// The number of failed attempts, on any host.
         var failures: UInt32 = 0
-        /// When all tries have to be over, and when the present one has to.
+        /// The deadline of the whole run, and the deadline of the current attempt.
         var endsAt: MonotonicTime?
         var tryEndsAt: MonotonicTime?
-        /// Whether the launch is being ended at its deadline.
+        /// Whether the launcher is being stopped because its deadline has passed.
         var isLate = false
-        /// Whether no try has begun here, so that the domain's record decides about one.
+        /// Whether no attempt has begun on this host, so that the domain's run record decides whether one starts.
         var followsDomain = true
         var wasEndedByShutdown = false
 
@@ -44,10 +44,10 @@ extension InstanceSupervisor {
         return orders
     }
 
-    /// Has an instance that hasn't begun here follow the domain's record of its run.
+    /// Applies the domain's run record to an instance that hasn't started on this host.
     ///
-    /// - Parameter age: the time since the run's first try.
-    /// - Returns: the end that the instance now shows, if that is new.
+    /// - Parameter age: the time since the run's first attempt.
+    /// - Returns: the result that the instance now shows, if it has changed.
     mutating func follow(
         _ record: RunRecord, in slot: Slot, age: MonotonicTime.Duration, at now: MonotonicTime
     ) -> ProcessEnd? {
@@ -77,7 +77,7 @@ extension InstanceSupervisor {
 }
 
 extension InstanceSupervisor.Kept {
-    /// When its run is ended, unless that is over by then.
+    /// When the job's run is aborted unless it has finished; nil if no deadline applies.
     var deadline: MonotonicTime? {
         switch phase {
         case .running: .earlier(run.endsAt, run.tryEndsAt)
@@ -92,13 +92,14 @@ extension InstanceSupervisor.Kept {
         run.tryEndsAt = spec.job.tryDeadline.map { now + $0 }
     }
 
-    /// Whether the job's limits allow another try after this failure. A launch that couldn't start the program uses none up.
+    /// Returns whether the job's limits allow another attempt after this failure. A launcher that couldn't start the program
+    /// doesn't use up a retry.
     func mayRetry(after end: ProcessEnd, at now: MonotonicTime) -> Bool {
         guard run.endsAt.map({ now < $0 }) ?? true else { return false }
         return !end.isOfProgram || spec.job.retries.map { run.failures < $0 } ?? true
     }
 
-    /// Counts the end, and returns when the next try begins.
+    /// Counts the exit against the retry limit, and returns when the next attempt begins, or nil if there is none.
     mutating func nextStart(after end: ProcessEnd, at now: MonotonicTime) -> MonotonicTime? {
         let startsAgain: Bool =
             switch spec.restart {
@@ -114,18 +115,19 @@ extension InstanceSupervisor.Kept {
             return now + WorkloadSpec.Restart.pause(after: UInt64(failures))
         }
         run.failures += 1
-        // Counted tries are spread out, since many jobs fail until another service is up.
+        // Limited retries use a longer backoff, because many jobs fail until another service is up.
         return now + WorkloadSpec.Restart.pause(after: UInt64(run.failures) + 3)
     }
 
-    /// The state of the run for the domain's record; nil where there is nothing to record.
+    /// The state of the run for the domain's run record; nil if there is nothing to record.
     var runState: RunRecord.State? {
         guard !run.followsDomain || lastEnd == .expired, !isExtra, !spec.schedule.isSet else { return nil }
         guard phase == .idle(due: nil), isWanted, let lastEnd else {
             return spec.job.isDeclared && !spec.runsAtMostOnce && starts > 0 ? .open : nil
         }
         if case .exited(0, _) = lastEnd { return .exited(code: 0) }
-        // A server that has crashed, or has got a signal from outside, may start again on another host.
+        // Record a final result only for jobs, because a server that crashed or was signalled from outside may start again on
+        // another host.
         guard spec.job.isDeclared, lastEnd.isOfProgram, spec.restart == .never || !lastEnd.isClean else {
             return nil
         }
@@ -139,7 +141,7 @@ extension InstanceSupervisor.Kept {
 }
 
 extension ProcessEnd {
-    /// Nil where the run may be started.
+    /// Converts a run record into its result. Fails if the run is still open and may be started.
     fileprivate init?(_ record: RunRecord) {
         switch record.state {
         case .open: return nil

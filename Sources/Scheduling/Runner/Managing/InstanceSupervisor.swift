@@ -1,15 +1,15 @@
-// Starts, watches and ends the instances that a placer has assigned to this host. Pure: time is an argument, and the things
-// to do come back as orders.
+// Starts, monitors and stops the instances that a placer has assigned to this host. Does no I/O: the time is an argument, and the
+// actions to perform are returned as `Order` values.
 //
 // Theory of operation
 //
-//   idle ── due ──► running ── asked to end ──► ending ── timeout over ──► SIGKILL
+//   idle ── due ──► running ── asked to stop ─► ending ── timeout ──► SIGKILL
 //    ▲                 │                           │
-//    └──── ended ──────┴───────────────────────────┘
+//    └──── exited ─────┴───────────────────────────┘
 //
-//   A program that ends by itself is started again after a pause, which doubles with each end in a row, so that one that always
-//   ends at once costs next to nothing. A run that lasts longer than the longest pause resets the pause. A program that was ended
-//   on purpose starts again without a pause, if at all.
+//   A program that exits by itself is restarted after a backoff that doubles with each consecutive exit, so that a crash
+//   loop costs almost nothing. A run that lasts longer than the maximum backoff resets it. A program that was stopped
+//   on purpose is restarted without backoff, if at all.
 
 import Identity
 import Orders
@@ -24,11 +24,11 @@ package struct InstanceSupervisor: Sendable {
         case remove(Slot)
         /// Run a check, and report its result with `checked`.
         case check(Slot, process: Int32, of: Question = .health)
-        /// The check that runs has taken too long.
+        /// Abort the running check, which has timed out.
         case abandonCheck(Slot, of: Question = .health)
-        /// Tell its sidecar whether callers are to find it.
+        /// Notify the instance's sidecar whether the instance is ready for callers.
         case tell(Slot, process: Int32, isReady: Bool)
-        /// End this one of its programs, which its launch then starts again.
+        /// Stop one program of a multi-program instance. The launcher then restarts that program.
         case end(Slot, process: Int32, program: String)
     }
 
@@ -49,7 +49,7 @@ package struct InstanceSupervisor: Sendable {
         }
     }
 
-    /// The placer's decision by which a slot is here.
+    /// The placer's decision that assigned a slot to this host.
     package struct Placement: Hashable, Sendable {
         package var scope: OrderScope
         package var epoch: UInt64
@@ -66,20 +66,20 @@ package struct InstanceSupervisor: Sendable {
         package internal(set) var slot: Slot
         @Boxed package internal(set) var spec: WorkloadSpec
         package fileprivate(set) var placement: Placement
-        /// False once somebody has stopped it.
+        /// Whether the instance should run; false once it has been stopped.
         package fileprivate(set) var isWanted: Bool
         package internal(set) var phase: Phase
         package internal(set) var lastEnd: ProcessEnd?
         /// The checks of the running process.
         package fileprivate(set) var watches: [Question: HealthWatch] = [:]
         package fileprivate(set) var isForgotten = false
-        /// The instance has a schedule, and runs once more without waiting for it.
+        /// Whether a scheduled instance should run once more without waiting for its schedule.
         var runsAgain = false
-        /// Why the runner has ended it by itself; nil where it hasn't.
+        /// The failed check's message if the runner is stopping the instance as unhealthy; otherwise nil.
         var endsUnhealthy: String?
-        /// Replaces the spec's timeout for the end that the current order asks for.
+        /// Overrides the spec's stop timeout for the stop that the current deployment order requests.
         var orderedStopTimeout: MonotonicTime.Duration?
-        /// Ends in a row that nobody asked for.
+        /// The number of consecutive unrequested exits.
         package internal(set) var failures = 0
         var run = Run()
         var starts: UInt64 = 0
@@ -87,13 +87,13 @@ package struct InstanceSupervisor: Sendable {
     }
 
     package internal(set) var kept: [Slot: Kept] = [:]
-    /// Launches whose program is known to run, and since when.
+    /// When each launcher's program was first seen running, by the launcher's process ID.
     package var begun: [Int32: MonotonicTime] = [:]
-    /// Launches whose program was still there after `Limits.startedDuration`.
+    /// The launchers whose program was still running after `Limits.startedDuration`.
     var lasting: Set<Int32> = []
-    /// Slots that aren't started now, since their needs aren't met.
+    /// The slots that may not start now, because their prerequisites aren't met.
     package var held: Set<Slot> = []
-    /// Whether nothing is started any more, since the host ends.
+    /// Whether the host is shutting down, so that no more instances are started.
     private var isClosing = false
 
     package init() {}
@@ -104,7 +104,7 @@ package struct InstanceSupervisor: Sendable {
 
     // MARK: Specs
 
-    /// Runs an instance by this spec. A program that runs by an earlier one is started again.
+    /// Runs an instance with this spec. A program that is running with an earlier spec is restarted.
     package mutating func keep(
         _ spec: WorkloadSpec, as number: UInt32 = 0, by placement: Placement, at now: MonotonicTime
     ) -> [Order] {
@@ -115,7 +115,7 @@ package struct InstanceSupervisor: Sendable {
                 phase: .idle(due: spec.schedule.isSet ? nil : now), changedAt: now)
             return []
         }
-        // A scheduled run goes on by the spec that it began with.
+        // A scheduled run in progress continues with the spec that it began with.
         let goesOn = spec.schedule.isSet && entry.spec.schedule.isSet && entry.isRunning
         entry.spec = spec
         entry.placement = placement
@@ -127,7 +127,7 @@ package struct InstanceSupervisor: Sendable {
         return []
     }
 
-    /// Has an instance follow a spec that needs no new start.
+    /// Applies a spec change that needs no restart to an instance.
     package mutating func update(
         _ slot: Slot, to spec: WorkloadSpec, by placement: Placement, at now: MonotonicTime
     ) -> [Order] {
@@ -146,12 +146,12 @@ package struct InstanceSupervisor: Sendable {
         return hadReadiness && spec.readiness == nil ? [.tell(slot, process: process, isReady: true)] : []
     }
 
-    /// An instance of an earlier runner.
+    /// Adopts an instance from a previous runner.
     ///
     /// - Parameters:
-    ///   - process: the launch that runs since then.
-    ///   - since: when that launch began.
-    ///   - end: of its last run, where it isn't started again after that.
+    ///   - process: the instance's launcher, if it is still running.
+    ///   - since: when that launcher started.
+    ///   - end: the result of the last run, if the instance isn't to be restarted after it.
     package mutating func recall(
         _ spec: WorkloadSpec, as number: UInt32 = 0, by placement: Placement, isWanted: Bool, process: Int32?,
         since: MonotonicTime? = nil, end: ProcessEnd? = nil, at now: MonotonicTime
@@ -190,7 +190,7 @@ package struct InstanceSupervisor: Sendable {
         return change(entry, at: now)
     }
 
-    /// Notes the stop timeout of a new order for the instances that this order ends, and shortens the ends that are under way.
+    /// Applies a new deployment order's stop timeout to the instances that the order stops, including stops already in progress.
     package mutating func takeStopTimeout(
         of order: PlacementOrder, in scope: OrderScope, at now: MonotonicTime
     ) {
@@ -234,9 +234,9 @@ package struct InstanceSupervisor: Sendable {
         }
     }
 
-    /// Ends all that runs, and changes nothing of what is wanted: the next runner starts it again.
+    /// Stops all instances without changing their desired state, so that the next runner starts them again.
     ///
-    /// - Parameter spared: a workload that runs on until a later call.
+    /// - Parameter spared: a workload that keeps running until a later call.
     package mutating func close(sparing spared: WorkloadName? = nil, at now: MonotonicTime) -> [Order] {
         isClosing = true
         return kept.values.filter { $0.slot.workload != spared }.sorted { $0.slot < $1.slot }
@@ -258,7 +258,7 @@ package struct InstanceSupervisor: Sendable {
         kept[name] = entry
     }
 
-    /// A launch has ended, or couldn't be started.
+    /// Records that a launcher has exited or couldn't be started, and schedules the restart, if any.
     package mutating func ended(_ name: Slot, _ end: ProcessEnd, at now: MonotonicTime) -> [Order] {
         guard var entry = kept[name] else { return [] }
         entry.run.isLate = false
@@ -324,9 +324,9 @@ package struct InstanceSupervisor: Sendable {
         return [.signal(name, process: process, isLast: false)]
     }
 
-    // MARK: Time
+    // MARK: Timers
 
-    /// The orders that are due. After an order to start, the caller must call `started` or `ended` before asking again.
+    /// Returns the actions that are due. After a start action, the caller must call `started` or `ended` before calling this again.
     package mutating func orders(at now: MonotonicTime) -> [Order] {
         var orders: [Order] = endLateRuns(at: now)
         for name in kept.keys.sorted() {
@@ -358,7 +358,7 @@ package struct InstanceSupervisor: Sendable {
         return [.check(name, process: process, of: question)]
     }
 
-    /// When `orders` is next due.
+    /// When `orders` must next be called.
     package var next: MonotonicTime? {
         kept.values.reduce(kept.values.compactMap(\.deadline).min()) { next, entry in
             switch entry.phase {
@@ -375,7 +375,7 @@ package struct InstanceSupervisor: Sendable {
 extension InstanceSupervisor.Kept {
     var isRunning: Bool { if case .running = phase { true } else { false } }
 
-    /// The instance's state, for display.
+    /// Returns the instance's state, for display.
     package func report(at now: MonotonicTime) -> ManagedWorkload {
         var duration = now - changedAt
         let state: ManagedWorkload.State

@@ -1,24 +1,24 @@
 import Primitives
 import Workloads
 
-/// How a launch ended, as far as that can be known.
+/// How an instance's launcher exited, as far as is known.
 package enum ProcessEnd: Hashable, Sendable {
-    /// `said`: the last line that it wrote, where it may say why.
+    /// The program exited with `code`. `said` is its last line of output, which may explain why.
     case exited(code: Int32, said: String)
     case killed(signal: Int32)
-    /// The launch ended while no runner was there to see it.
+    /// The launcher's exit status is unknown, because the runner that started it was no longer running.
     case unseen
     case notStarted(String)
-    /// The runner ended the launch because it was unhealthy.
+    /// The runner stopped the instance because it was unhealthy.
     case unhealthy(String)
     /// The kernel killed the program because it exceeded its limit.
     case exceeded(String)
-    /// The runner ended a job at its deadline.
+    /// The runner stopped a job at its deadline.
     case expired
-    /// A job had begun on this host, which hasn't reported its end.
+    /// A job had started on `host`, which hasn't reported the result.
     case lost(host: String)
 
-    /// - Parameter waitStatus: of wait(2), whose macros can't be seen from Swift.
+    /// - Parameter waitStatus: the status from wait(2). It is decoded here because Swift can't import the C macros.
     package init(waitStatus: Int32, said: String) {
         let signal = waitStatus & 0x7F
         if signal == 9 || signal == 0 && waitStatus != 0,
@@ -30,7 +30,8 @@ package enum ProcessEnd: Hashable, Sendable {
         self = signal == 0 ? .exited(code: waitStatus >> 8 & 0xFF, said: said) : .killed(signal: signal)
     }
 
-    /// Whether the program has run. A launch that can't start it ends with 125 to 127, and another host may do better.
+    /// Whether the result is the program's own. A launcher that can't start the program exits with 125 to 127, and another host
+    /// may do better.
     var isOfProgram: Bool {
         switch self {
         case .exited(let code, _): !(125...127).contains(code)
@@ -39,7 +40,7 @@ package enum ProcessEnd: Hashable, Sendable {
         }
     }
 
-    /// Whether the program finished its work, or was asked to end: SIGHUP, SIGINT, SIGPIPE, SIGTERM.
+    /// Whether the program exited with 0, or was asked to stop by SIGHUP, SIGINT, SIGPIPE or SIGTERM.
     package var isClean: Bool {
         switch self {
         case .exited(let code, _): code == 0
@@ -48,7 +49,7 @@ package enum ProcessEnd: Hashable, Sendable {
         }
     }
 
-    /// As a shell would report the end; nil if it is unknown.
+    /// The exit code as a shell would report it; nil if it is unknown.
     var exitCode: Int32? {
         switch self {
         case .exited(let code, _): code

@@ -1,4 +1,4 @@
-// When workloads that have a schedule are started next. Pure: clocks and zones are arguments.
+// Tracks when each scheduled workload starts next. Does no I/O: the time and the time zone are arguments.
 
 import Identity
 import Primitives
@@ -18,8 +18,10 @@ package struct Timetable: Sendable {
 
     package init() {}
 
-    /// - Parameter last: up to when an earlier runner has followed them.
-    /// - Returns: whether these times are other ones than before.
+    /// Sets or clears a workload's schedule.
+    ///
+    /// - Parameter last: the time up to which a previous runner followed the schedule.
+    /// - Returns: whether a new or different schedule was set.
     @discardableResult
     package mutating func take(
         _ schedule: Schedule, of name: WorkloadName, last: WallTime? = nil, at now: WallTime,
@@ -37,10 +39,10 @@ package struct Timetable: Sendable {
 
     package func next(of name: WorkloadName) -> WallTime? { entries[name]?.next }
 
-    /// The earliest next time of all workloads.
+    /// The earliest upcoming start time of all workloads.
     package var next: WallTime? { entries.values.compactMap(\.next).min() }
 
-    /// The times up to this one were followed by another host.
+    /// Skips a workload's scheduled times up to `time`, because another host has handled them.
     package mutating func skip(
         _ name: WorkloadName, until time: WallTime, at now: WallTime, _ offset: Schedule.ZoneOffset
     ) {
@@ -49,7 +51,7 @@ package struct Timetable: Sendable {
         entries[name]?.next = entry.schedule.next(after: time, offset)
     }
 
-    /// The workloads that have become due since the last call.
+    /// Returns the workloads that have become due since the last call.
     ///
     /// - Parameter waiting: workloads that stay due for a later call.
     package mutating func due(
@@ -67,13 +69,13 @@ package struct Timetable: Sendable {
     }
 }
 
-// MARK: - Starting them
+// MARK: - Starting scheduled runs
 
 extension InstanceSupervisor {
-    /// How many extra runs may run beside each other.
+    /// The maximum number of extra instances (overlapping runs or predecessors) of one workload.
     private static let extrasMaximum: UInt32 = 16
 
-    /// A free slot beyond all numbers that a placer gives out.
+    /// Returns a free slot for an extra instance, above all numbers that a placer assigns.
     func freeExtra(of name: WorkloadName) -> Slot? {
         let first = UInt32(Limits.instancesMaximum)
         return (first..<first + InstanceSupervisor.extrasMaximum).map { Slot(name, $0) }.first {
@@ -81,9 +83,9 @@ extension InstanceSupervisor {
         }
     }
 
-    /// The workload's time has come, by its schedule.
+    /// Starts a workload's run at its scheduled time, according to its overlap policy.
     ///
-    /// - Returns: also whether it is left out, since the workload still runs.
+    /// - Returns: the actions to perform, and whether the run was skipped because the workload is still running.
     package mutating func timeCame(
         for name: WorkloadName, at now: MonotonicTime
     ) -> (orders: [Order], isLeftOut: Bool) {
@@ -119,7 +121,8 @@ extension InstanceSupervisor {
 }
 
 extension InstanceSupervisor.Kept {
-    /// Whether the instance runs beside others, as a predecessor or an overlapping scheduled run. It is removed when it ends.
+    /// Whether the instance runs in addition to the assigned ones, as a predecessor or an overlapping scheduled run. Such an
+    /// instance is removed when it exits.
     package var isExtra: Bool { UInt64(slot.number) >= Limits.instancesMaximum }
 
     var startsAtOnce: Bool { isWanted && (!spec.schedule.isSet || runsAgain) }

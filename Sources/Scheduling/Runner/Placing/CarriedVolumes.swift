@@ -1,5 +1,5 @@
-// Writes the files embedded in an order to this host's volumes. Frozen files never replace data
-// (`GeneratedVolume`).
+// Writes the files embedded in a deployment order to this host's volumes. Frozen files (a snapshot of a volume's files in the
+// order, see `GeneratedVolume`) never replace existing data.
 
 import Glibc
 import Identity
@@ -35,7 +35,8 @@ final class CarriedVolumes {
         volumes.formUnion(spec.generatedVolumes.map(spec.title(ofVolume:)))
     }
 
-    /// Finds the volumes that a previous runner wrote. Only a runner gives such names to regular files.
+    /// Finds the volumes that a previous runner wrote from orders. They are recognized by name, because only a runner gives such
+    /// names to regular files.
     func load(_ supervisor: InstanceSupervisor) {
         let directory: String = paths.volumesDirectory
         let left: [String] = FileBytes.names(in: directory).flatMap { namespace in
@@ -53,7 +54,7 @@ final class CarriedVolumes {
     /// Deletes unreferenced volumes, so that old secrets don't stay on disk. A reapplied order brings its
     /// files again.
     func removeUnused(_ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?) {
-        // A program that is ending may still read its former files.
+        // Wait while an instance is stopping, because its program may still read its old files.
         guard !volumes.isEmpty, !supervisor.kept.values.contains(where: \.phase.isEnding) else {
             return
         }
@@ -72,12 +73,14 @@ final class CarriedVolumes {
         volumes.subtract(unused)
     }
 
-    /// Writes a volume's file that came with an order, as it was on the applying host.
+    /// Writes a file embedded in a deployment order to its volume, with the content, mode and (as root) owner that it had on the
+    /// applying host.
     private func put(_ file: CarriedFile, of workload: WorkloadName) throws(RunnerFailure) {
         let path = paths.volumeDirectory(file.name, of: workload.namespace)
         let (mode, isRoot): (mode_t, Bool) = (mode_t(file.mode & 0o777), geteuid() == 0)
         if FileBytes.read(path, limit: file.content.count, followsLink: false) == file.content {
-            // A power failure under an earlier release may have lost the mode and the owner.
+            // The content is unchanged, but repair the mode and the owner, which a power failure under an earlier release may
+            // have lost.
             var status = stat()
             guard lstat(path, &status) == 0,
                 status.st_mode & 0o777 != mode
@@ -89,7 +92,7 @@ final class CarriedVolumes {
         }
         var directory = paths.volumeDirectory("", of: workload.namespace)
         try makeOwnDirectory(directory)
-        // Any user of an image may enter a volume's directories.
+        // Use mode 0755, so that any user of an image may enter the volume's directories.
         for part in file.name.split(separator: "/").dropLast() {
             directory += part + "/"
             if mkdir(directory, 0o755) == 0 { Durable.syncName(String(directory.dropLast())) }

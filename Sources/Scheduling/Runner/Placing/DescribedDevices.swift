@@ -1,15 +1,16 @@
-// Whether this host has the devices that specs name by CDI. `mesh` reads the files, and is asked again when they change.
+// Checks whether this host has the devices that specs name through CDI (Container Device Interface). `mesh` parses the CDI files,
+// and is run again when they change.
 
 import Glibc
 import SystemIO
 import Workloads
 
 final class DescribedDevices {
-    /// The files' names, sizes and times, when the answers were given.
+    /// The names, sizes and change times of the CDI files when `answers` was cached.
     private var files: [String] = []
     private var answers: [String: DeviceEdits] = [:]
 
-    /// Why a device is unavailable here; nil if it is available.
+    /// Returns why a device is unavailable on this host, or nil if it is available.
     func obstacle(to name: String, _ paths: MeshPaths) -> String? {
         let now = paths.deviceDirectories.flatMap { directory in
             FileBytes.names(in: directory).sorted().map { file -> String in

@@ -1,7 +1,8 @@
-// Detects that this machine was removed, replaced or cloned. The runner then stops its workloads, sites,
-// backups and alerts. Volumes and orders stay on disk.
+// Detects that this machine was removed, replaced or cloned. The runner then stops its workloads, sites, backups and alerts.
+// Volumes and orders stay on disk.
 //
-// The reason is read from the disk each time, so it outlasts a boot, and ends when `mesh join` gives the machine another key.
+// The reason is read from disk at each check, so it survives a reboot, and no longer applies once `mesh join` gives the machine
+// another key.
 
 import Glibc
 import Identity
@@ -25,7 +26,7 @@ final class DismissalWatch {
         trust = TrustOnDisk(paths)
     }
 
-    /// Updates `current`, and returns the reason if the host has just been dismissed.
+    /// Updates `current`, and returns the reason if the host has just been found to be removed, replaced or cloned.
     func check(_ placing: Placing?, isUrgent: Bool, at now: MonotonicTime) -> HostDismissal? {
         guard isUrgent || nextCheckAt <= now else { return nil }
         nextCheckAt = now + Limits.dismissalCheckInterval
@@ -45,7 +46,7 @@ final class DismissalWatch {
         return HostDismissal(of: issuer, trust, cloned: cloned, paths)
     }
 
-    /// Persists a dismissal received through the domain's store. Removals are persisted by the node.
+    /// Saves a replacement or clone that was detected through the domain's shared store. A host's removal is saved by the node instead.
     private func saveReceivedDismissal(_ placing: Placing?) -> HostDismissal? {
         if let replacement = placing?.duplicates.replacement {
             save(replacement.encoded, to: paths.replacedFile)

@@ -39,9 +39,9 @@ extension CloneWatch {
 final class DuplicateHostWatch {
     private let host: String
     private let paths: MeshPaths
-    /// The record of a copy of this host that was restored from its backup, and has taken its place.
+    /// The restoration record of another machine that was restored from this host's backup and has replaced this host.
     private(set) var replacement: HostRestoration?
-    /// Nil in the host scope, or if this user can't read the host's key.
+    /// The clone detector; nil in the host scope, or if this user can't read the host's key.
     private var clones: CloneWatch?
 
     init(host: String, paths: MeshPaths, clones: CloneWatch?) {
@@ -51,7 +51,7 @@ final class DuplicateHostWatch {
     }
 
     var isClone: Bool { clones?.isClone == true }
-    /// Identifies this runner in its heartbeats.
+    /// The marker that identifies this runner process in its heartbeats.
     var ownMark: RunMark? { clones?.own }
 
     /// Handles a heartbeat that carries this host's name, and returns whether to answer with a broadcast.

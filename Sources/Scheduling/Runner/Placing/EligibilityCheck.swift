@@ -55,7 +55,8 @@ struct EligibilityCheck {
         return nil
     }
 
-    /// Keeps a workload on the host of its untied volumes, unless it might be unable to run there.
+    /// Returns a reason not to run the workload here if the volumes that it uses without being pinned to them (untied volumes)
+    /// are on one other host, unless it might be unable to run there.
     private func obstacle(ofUntied spec: WorkloadSpec) -> String? {
         guard spec.placement.home.isEmpty, spec.placement.conditions.isEmpty,
             spec.placement.count != .eachHost,
@@ -66,7 +67,7 @@ struct EligibilityCheck {
         return "\(homes.keys.sorted().joined(separator: ", ")) is on \(home)"
     }
 
-    /// Why this host can't run a spec because of its mounts.
+    /// Returns why a spec's mounts prevent it from running on this host, or nil if they don't.
     private func obstacle(ofMounts spec: WorkloadSpec) -> String? {
         for mount in spec.mounts {
             guard let origin = mount.origin else { continue }
@@ -80,7 +81,8 @@ struct EligibilityCheck {
                 return "\(origin.path) does not exist"
             }
         }
-        // An earlier release drops the roles from an order that it signs, and the config's paths may lack the data by now.
+        // Refuse an order without mounts: an earlier release drops the mount roles when it signs an order, and the config's paths
+        // may no longer hold the data.
         guard spec.mounts.isEmpty, !spec.volumes.isEmpty, let named = spec.typed?.namedVolumes(),
             spec.volumes.contains(where: {
                 !named.contains($0) && placing.facts.details.lineages?[$0]?.location.isEmpty != false
@@ -108,7 +110,8 @@ struct EligibilityCheck {
         {
             return true
         }
-        // The removal may come later than the order, and a new label or duty replaces it.
+        // Also compare with the time of joining, because the removal may be later than the order, and a new label or duty
+        // replaces the removal order.
         let file = FileBytes.read(
             paths.withDomain.knownHostsFile, limit: Limits.hostsFileBytesMaximum, followsLink: false)
         guard let joined = file.flatMap({ try? KnownHosts(canonical: $0) })?.hosts[host]?.firstSeen else {

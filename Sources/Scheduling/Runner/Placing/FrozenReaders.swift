@@ -1,5 +1,7 @@
-// A workload with an untied volume may run on another host than that volume's home. It reads frozen files there
-// (`GeneratedVolume`), goes to the data at its next start, and its directory never counts as the volume.
+// Tracks instances that read a frozen snapshot of a volume's files (`GeneratedVolume`) instead of the volume.
+//
+// A workload that isn't pinned to a volume (an untied volume) may run on a host other than the volume's home host. It reads
+// frozen files there, and moves to the real data at its next start. Its directory is never treated as the volume.
 
 import Glibc
 import Identity
@@ -10,10 +12,11 @@ import SystemIO
 import Workloads
 
 final class FrozenReaders {
-    /// Instances that read frozen files here, with the volume that those stand for.
+    /// The instances that read frozen files on this host, each with the volume that those files substitute for.
     private var volumes: [Slot: String] = [:]
 
-    /// Marks the directories that such workloads read here. The status leaves those out, and the agent sets them aside.
+    /// Marks the directories that hold frozen files instead of a real volume. The host status omits them, and the host agent sets
+    /// them aside.
     func markDirectories(_ supervisor: InstanceSupervisor, _ placing: Placing) {
         volumes = volumes.filter { supervisor.kept[$0.key] != nil }
         for entry in supervisor.kept.values where entry.isWanted && entry.placement.scope == .domain {
@@ -27,7 +30,7 @@ final class FrozenReaders {
         }
     }
 
-    /// Removes the readers whose real volume has moved to this host, and calls `body` for each.
+    /// Stops tracking the instances whose real volume has moved to this host, and calls `body` for each.
     func removeOutdated(_ placing: Placing, _ body: (Slot, _ volume: String) -> Void) {
         for (slot, volume) in volumes where placing.facts.details.record(of: volume) != nil {
             volumes[slot] = nil

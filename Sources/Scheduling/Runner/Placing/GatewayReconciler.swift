@@ -1,6 +1,6 @@
 // Keeps this host's gateway in sync with the published ports of all local and domain orders.
 //
-// The runner gives itself an order for `mesh/gateway`, which is then kept and reloaded like any other workload.
+// The runner issues a local deployment order for `mesh/gateway`, which is then supervised and reloaded like any other workload.
 
 import Glibc
 import Identity
@@ -18,7 +18,7 @@ final class GatewayReconciler {
     private var ending: Set<WorkloadName> = []
     /// When to check the ports again, or nil if all are open.
     private(set) var nextCheckAt: MonotonicTime?
-    /// The gateway's last seen version and launch, and when they last changed.
+    /// The gateway's last seen version and launcher process, and when they last changed.
     private var seen: (version: UInt64?, process: Int32?)?
     private var seenAt = MonotonicTime(nanoseconds: 0)
 
@@ -67,7 +67,7 @@ final class GatewayReconciler {
         _ = try? own.accept(removal.unsigned(), at: now)
     }
 
-    /// Puts the gateway's ports into this host's status, by which `mesh apply` on any host knows whether they are open.
+    /// Adds the state of the gateway's ports to this host's status, so that `mesh apply` on any host can see whether they are open.
     func reportPorts(_ supervisor: InstanceSupervisor, _ domain: Placing, at now: MonotonicTime) {
         let entry = supervisor.kept[Slot(.gateway)]
         let seen = (entry?.placement.version, entry?.phase.process)
@@ -95,7 +95,7 @@ final class GatewayReconciler {
 }
 
 extension InstanceSearch {
-    /// Whether the process is a launch without a program, and its sidecar takes requests.
+    /// Returns whether the process is a gateway's launcher, which has no program, and its sidecar accepts requests.
     func isOpenGateway(_ process: pid_t) -> Bool {
         guard let socket = path(MeshPaths.adminSocketName, of: process) else { return false }
         return access(socket, F_OK) == 0 && configuration(of: process)?.isGateway == true

@@ -1,4 +1,4 @@
-// The usage of autoscaled instances, as a host's heartbeat carries it. Hosts of earlier versions ignore it.
+// Encodes the CPU and memory usage of autoscaled instances for a host's heartbeat. Hosts of earlier versions ignore it.
 
 import Placement
 import Primitives

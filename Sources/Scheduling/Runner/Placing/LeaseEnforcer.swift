@@ -1,5 +1,4 @@
-// Lets programs that depend on a lease run only while this host holds it, and passes the deadline to each
-// launch.
+// Lets programs that depend on a lease run only while this host holds it, and passes the lease's deadline to each launcher.
 
 import Glibc
 import Orders
@@ -13,7 +12,7 @@ final class LeaseEnforcer {
 
     private let paths: MeshPaths
     private let log: (String) -> Void
-    /// The last deadline written for each launch with a lease.
+    /// The last deadline written for each instance that runs under a lease.
     private var leaseDeadlines: [Slot: MonotonicTime] = [:]
 
     init(paths: MeshPaths, log: @escaping (String) -> Void) {
@@ -21,7 +20,7 @@ final class LeaseEnforcer {
         self.log = log
     }
 
-    /// Renews the leases, hands their deadlines to the launches, and kills those whose lease is lost.
+    /// Renews the leases, passes their deadlines to the launchers, and kills the launchers whose lease is lost.
     func enforce(
         _ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime, restart: Restart
     ) {
@@ -36,7 +35,7 @@ final class LeaseEnforcer {
         }
     }
 
-    /// The slots that may not start now.
+    /// Returns the slots that may not start now, because their lease isn't held or is about to expire.
     func blockedSlots(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime) -> [Slot]
     {
         guard let leases = placing?.leases, !leases.needed.isEmpty else { return [] }
@@ -46,7 +45,7 @@ final class LeaseEnforcer {
         }
     }
 
-    /// Writes the lease file, and returns the environment variables that point the launch to it.
+    /// Writes the lease file, and returns the environment variables that point the launcher to it.
     func prepareLaunch(of slot: Slot, _ placing: Placing?) throws(RunnerFailure) -> [String] {
         let path = paths.leaseFile(of: slot)
         guard let leases = placing?.leases, leases.needed[slot.workload] != nil else {
@@ -59,7 +58,7 @@ final class LeaseEnforcer {
         return ["\(LeaseFile.variableName)=\(path)"]
     }
 
-    /// Writes the files again after the runtime directory was cleaned. Without them no lease could be extended.
+    /// Recreates the lease files after the runtime directory was cleaned, because no lease could be extended without them.
     func restoreLeaseFiles() {
         for (slot, deadline) in leaseDeadlines {
             try? FileBytes.replace(
@@ -83,7 +82,7 @@ final class LeaseEnforcer {
         let slot = entry.slot
         let name = entry.slot.workload
         guard let needed = placing.leases.needed[name] else {
-            // `takeover` was switched off, or the workload was removed and has its usual time to end.
+            // The lease is no longer needed: `takeover` was switched off, or the workload was removed and gets its usual time to stop.
             if placing.leases.isOutdated, placing.order(of: name) != nil, leaseDeadline(of: slot) != nil {
                 writeDeadline(slot, deadline: LeaseFile.never)
             }
@@ -94,7 +93,8 @@ final class LeaseEnforcer {
             return restart(slot, "it was started without a lease", now)
         }
         let successor = needed.compactMap { placing.works[$0]?.home }.first { $0 != placing.host }
-        // A later deadline might reach the launcher too late.
+        // Kill the instance if another host has taken over, or if the deadline is so close that an extension might reach the
+        // launcher too late.
         if written <= now + LeaseFile.readingDuration || successor != nil {
             restart(
                 slot, successor.map { "\($0) has taken over" } ?? "its lease expired", now)
@@ -106,8 +106,7 @@ final class LeaseEnforcer {
         }
     }
 
-    /// The launch's deadline, if any. Falls back to the file, because a previous runner may have started the
-    /// launch.
+    /// Returns the instance's lease deadline, if any. Falls back to the file, because a previous runner may have started the instance.
     private func leaseDeadline(of slot: Slot) -> MonotonicTime? {
         leaseDeadlines[slot]
             ?? FileBytes.read(paths.leaseFile(of: slot), limit: LeaseFile.bytes, followsLink: false)
@@ -115,7 +114,7 @@ final class LeaseEnforcer {
                 LeaseFile.deadline)
     }
 
-    /// Rewrites the file in place, which needs no room on a full disk.
+    /// Rewrites the lease file in place, which works even on a full disk.
     private func writeDeadline(_ slot: Slot, deadline: MonotonicTime) {
         let file = open(paths.leaseFile(of: slot), O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
         guard file >= 0 else { return }

@@ -1,6 +1,6 @@
-// This host's part in the leases of all services with `takeover`: their records on the disk, and their messages.
+// This host's state for the leases of all services with `takeover` (automatic failover): the on-disk records and the message queues.
 //
-// Messages travel on the channel of the heartbeats, where hosts of earlier releases pass over them.
+// Lease messages are sent on the heartbeat channel, where hosts of earlier releases ignore them.
 
 import Glibc
 import Identity
@@ -11,17 +11,17 @@ import SystemIO
 import Workloads
 
 struct Leases {
-    /// Marks a lease message, at the position of a heartbeat's host name.
+    /// The tag that identifies a lease message. It takes the position that the host name has in a heartbeat.
     private static let tag = CBOR.unsigned(80)
 
     private let paths: MeshPaths
     private let run = UInt64.random(in: 0 ... .max)
     private(set) var all: [WorkloadName: Lease] = [:]
-    /// For each workload, the leases without which it doesn't run: those of all services that it shares volumes with.
+    /// The leases that each workload needs in order to run: those of all services with which it shares volumes.
     private(set) var needed: [WorkloadName: Set<WorkloadName>] = [:]
     /// Whether orders have changed since the leases were last renewed.
     var isOutdated = false
-    /// Volumes that are blocked here. This host stays out of their leases, so that another host takes over.
+    /// The volumes whose use is blocked on this host. This host doesn't take part in their leases, so that another host takes over.
     var heldVolumes: Set<String> = []
     /// When to try again after a record couldn't be written.
     private var savesAt = MonotonicTime(nanoseconds: 0)
@@ -34,7 +34,7 @@ struct Leases {
 
     var next: MonotonicTime? { all.values.map { max($0.next, savesAt) }.min() }
 
-    /// The moment until which a workload may run here; nil if one of its leases isn't held.
+    /// Returns the time until which a workload may run on this host, or nil if one of its leases isn't held.
     func deadline(of name: WorkloadName) -> MonotonicTime? {
         let deadlines = (needed[name] ?? []).map { all[$0]?.deadline }
         return deadlines.contains(nil) ? nil : deadlines.compactMap { $0 }.min()
@@ -145,7 +145,8 @@ extension Placing {
         }
         for voter in record.voters.hosts where voter != host {
             if let status = others.first(where: { $0.host == voter }) {
-                // A first home of an earlier release never votes. The placer waits until its programs have ended.
+                // Treat an initial home host that runs an earlier release as off, because it never votes. The placer waits until
+                // that host's programs have exited.
                 if record.voters.version == 0, !status.details.copiesVolumes { facts.off.insert(voter) }
             } else if case .host(_, PlacementOrder.removedDuty, _)? =
                 orders[PlacementOrder.key(ofHost: voter)]?.order.subject

@@ -1,4 +1,4 @@
-// Tells this host's node the zone from the host's labels. The node passes it on to the sidecars.
+// Notifies this host's node of the zone in the host's labels. The node passes it on to the sidecars.
 
 import Glibc
 import Primitives
@@ -7,10 +7,11 @@ import SystemIO
 import Workloads
 
 struct NodeNotice {
-    /// Nil before the node was told of one, or of none.
+    /// The zone last sent to the node: `nil` if nothing was sent yet, `.some(nil)` if "no zone" was sent.
     private var told: Zone??
 
-    /// Does nothing if the node knows the zone. An absent node is told at the next decision; a node keeps what it is told.
+    /// Sends the zone to the node unless it was already sent; the node retains it. If the node isn't running, the next call tries
+    /// again.
     mutating func tell(_ zone: Zone?, _ paths: MeshPaths) {
         guard told != .some(zone) else { return }
         guard let socket = Socket.connected(to: paths.topicsSocket, isBlocking: false) else { return }

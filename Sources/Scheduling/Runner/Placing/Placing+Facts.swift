@@ -1,4 +1,4 @@
-// The facts that a host of a domain tells the others: its volumes and keys, and why it can't run a workload.
+// Collects the facts that a host reports to the other hosts of its domain: its volumes and keys, and why it can't run a workload.
 
 import Glibc
 import Identity
@@ -30,8 +30,7 @@ extension Placing {
         let running = supervisor.kept.values.filter { $0.phase.process != nil }
         facts.details.volumeTimes = uses.times(
             of: facts.volumes, inUse: Set(running.flatMap(\.spec.volumes)))
-        // A new host reports its instances at once, but decides nothing until it has the other hosts'
-        // statuses.
+        // A new host reports its instances immediately, but makes no placement decisions until it has the other hosts' statuses.
         facts.isNewcomer = !isSynced(at: now)
         return facts
     }
@@ -75,7 +74,7 @@ extension Placing {
         }
     }
 
-    /// Names that an operator's key on this host may place.
+    /// Returns the patterns of the workload names that an operator key on this host may deploy.
     private static func operatedNames(_ paths: MeshPaths) -> [String] {
         if access(paths.rootKeyFile, F_OK) == 0 {
             return [IdentityPattern(namespace: .any, name: .any).description]
@@ -89,8 +88,8 @@ extension Placing {
         return certificate.contents.names.map(\.description)
     }
 
-    /// Reads this host's lineage records into its status. A home host that is waiting for its data releases
-    /// its lease.
+    /// Reads this host's lineage records (the ancestry of its volumes' data) into its status. A volume's home host that is
+    /// waiting for the data releases its lease.
     func refreshLineages() {
         let lineages: [String: LineageRecord] = VolumeUses.lineages(paths)
         guard lineages != facts.details.lineages else { return }
@@ -100,7 +99,8 @@ extension Placing {
         if held != leases.heldVolumes { (leases.heldVolumes, leases.isOutdated) = (held, true) }
     }
 
-    /// The homes of a spec's untied volumes, as other orders name them.
+    /// Returns the home hosts of the volumes that a spec uses without being pinned to them (untied volumes), according to other
+    /// workloads' orders.
     func homes(ofUntied spec: WorkloadSpec) -> [String: Set<String>] {
         let owners = works.values.filter {
             !$0.home.isEmpty && $0.workload.namespace == spec.workload.namespace
@@ -116,14 +116,15 @@ extension Placing {
         return homes
     }
 
-    /// Whether the order is about a removed host that had this host's name.
+    /// Returns whether the order refers to a removed host that had the same name as this host.
     func isAboutPredecessor(_ order: PlacementOrder) -> Bool {
         Placing.issuerCertificate(paths).map { order.isAboutPredecessor(of: $0.signingKey.keyID) } ?? false
     }
 
     // MARK: Project files, which the agent fetches (`ProjectTransfer`)
 
-    /// Whether this host mounts the user's own directory. After its removal the applied content serves here too.
+    /// Returns whether this host mounts the user's original project directory. Once that directory is removed, this host too uses
+    /// the files captured by `mesh apply`.
     func hasLive(_ files: ProjectDirectory) -> Bool {
         files.host == host && !FileBytes.names(in: files.path).isEmpty
     }
@@ -136,7 +137,7 @@ extension Placing {
         }
     }
 
-    /// The namespaces whose most recently applied files are on this host.
+    /// Returns the namespaces whose most recently applied project files are on this host.
     func namespacesWithFiles(_ specs: [WorkloadSpec]) -> Set<String> {
         Set(
             AppliedSource.latest(of: specs).filter {

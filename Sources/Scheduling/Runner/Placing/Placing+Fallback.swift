@@ -52,7 +52,7 @@ extension Placing {
 }
 
 extension InstanceSupervisor {
-    /// Nil unless an instance of this version has ended, or is unhealthy.
+    /// Returns the cause if an instance of this version has failed or is unhealthy, otherwise nil.
     fileprivate func failure(of name: WorkloadName, in scope: OrderScope, by version: UInt64) -> Setback
         .Cause?
     {

@@ -10,7 +10,7 @@ import Workloads
 extension Placing {
     func order(of name: WorkloadName) -> PlacementOrder? { orders[PlacementOrder.key(of: name)]?.order }
 
-    /// The next current or former order after `key`, sorted by their keys in the store.
+    /// Returns the current or previous order that follows `key`, in the sort order of the shared store's keys.
     func order(after key: String) -> (key: String, value: [UInt8])? {
         allKeys.filter { $0 > key }.min().flatMap { next in bytes(of: next).map { (next, $0) } }
     }
@@ -22,12 +22,12 @@ extension Placing {
         return formerOrders[String(key.dropFirst(PlacementOrder.formerPrefix.count))]
     }
 
-    // MARK: From mesh
+    // MARK: Orders from the mesh command
 
-    /// Checks an order, and returns it as it would be stored.
+    /// Validates a deployment order, and returns it in the form in which it would be stored.
     func admit(_ bytes: [UInt8]) throws(RunnerFailure) -> (order: PlacementOrder, bytes: [UInt8]) {
         var order = try readFullOrder(bytes)
-        // Local orders must survive a change of the host's name.
+        // Store a local host order without the host's name, so that it survives a rename of the host.
         if scope == .host, case .host(_, let duty, let labels) = order.subject {
             order.subject = .host("", duty: duty, labels: labels)
         }
@@ -37,14 +37,15 @@ extension Placing {
             throw RunnerFailure(
                 "another host made a conflicting change", fix: "check mesh ps --wide and try again")
         }
-        // With the same timestamp, a stop changes only one byte of the file.
+        // Reuse the stored timestamp if the spec is unchanged, so that a stop changes only one byte of the file.
         if let known, scope == .host, !isChange, !hasFallback(known.order) {
             order.issuedAt = known.order.issuedAt
         }
         return (order, scope == .host ? order.unsigned() : bytes)
     }
 
-    /// Writes the orders of a batch that start something. If one can't be written, the disk gets the current orders back.
+    /// Writes those orders of a batch that start a workload. If one can't be written, the files already written are reverted to
+    /// the current orders.
     func save(_ batch: [(order: PlacementOrder, bytes: [UInt8])], at now: MonotonicTime) throws(RunnerFailure)
     {
         var saved: [String] = []
@@ -83,12 +84,13 @@ extension Placing {
         return order
     }
 
-    /// Stores the previous order again, signed with another key.
+    /// Stores a workload's previous order again, after it was signed with another key.
     func acceptFormer(_ bytes: [UInt8], at now: MonotonicTime) throws(RunnerFailure) {
         storeFormer(bytes, of: try readFullOrder(bytes).key, at: now)
     }
 
-    /// Decodes an order, and rejects an outline: re-signed, it would replace the full spec.
+    /// Decodes an order, and rejects an outline (an order whose encrypted parts this host can't read), which would replace the
+    /// full spec if it were signed again.
     func readFullOrder(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
         let order = try read(bytes)
         guard let spec = order.spec, spec.isOutline else { return order }
@@ -100,7 +102,7 @@ extension Placing {
     func storeFormer(_ bytes: [UInt8], of key: String, at now: MonotonicTime) {
         formerOrders[key] = bytes
         refreshFallback(of: key)
-        // In a domain the store keeps it too.
+        // In a domain the file isn't synced, because the shared store also has the order.
         files.saveSoon(bytes, as: PlacementOrder.formerPrefix + key, isSynced: store == nil, at: now)
         store?.write(PlacementOrder.formerPrefix + key, bytes)
     }
@@ -124,14 +126,14 @@ extension Placing {
         files.remove(PlacementOrder.formerPrefix + key)
     }
 
-    // MARK: From the disk, and from other hosts
+    // MARK: Orders from the disk and from other hosts
 
     func loadOrders(_ log: (String) -> Void) {
         for (key, bytes) in files.load() {
             if scope == .domain, let other = PlacementOrder(accepted: bytes)?.domain,
                 let own = try? trust.current().bundle.id, other != own
             {
-                // An order of a domain that this host has left.
+                // Delete an order of a domain that this host has left.
                 files.remove(key)
             } else if key.hasPrefix(PlacementOrder.formerPrefix) {
                 formerOrders[String(key.dropFirst(PlacementOrder.formerPrefix.count))] = bytes
@@ -164,7 +166,7 @@ extension Placing {
         } catch { throw RunnerFailure(error) }
     }
 
-    /// Follows changes of the trust bundle and of the revocations.
+    /// Validates the stored orders again, to apply changes of the trust bundle and of the revocations.
     func revalidateOrders(at now: MonotonicTime) {
         guard store != nil, nextRevalidationAt <= now, let trust = try? trust.current() else { return }
         nextRevalidationAt = now + Limits.heartbeatInterval / 2
@@ -221,8 +223,10 @@ extension Placing {
         do throws(PlacementOrderError) { return try trust.read(bytes) } catch { throw RunnerFailure(error) }
     }
 
-    // MARK: To the placer
+    // MARK: Passing orders to the placer
 
+    /// Updates the placer's inputs from a deployment order.
+    ///
     /// - Parameter isNew: whether the order was submitted here, in which case this host places its instances.
     private func apply(_ order: PlacementOrder, isNew: Bool) {
         isOutdated = true
@@ -242,9 +246,9 @@ extension Placing {
             placed.ignoresDuty = scope == .host && IdentityPattern.meshOwn.matches(spec.workload)
             placer.take(placed, isNew: isNew)
             facts.obstacles[spec.workload] = scope == .domain ? obstacle(to: spec) : nil
-            // Until the next periodic check, a forecast would take this host's images for missing.
+            // Refresh the images now, because a placement forecast would otherwise treat them as missing until the next periodic check.
             if scope == .domain { refreshImages(of: spec) }
-            // The workload's volumes may have just been moved here.
+            // Rescan the volumes immediately, because the workload's volumes may have just been moved here.
             if !spec.volumes.isEmpty { store?.nextCheckAt = MonotonicTime.current() }
             changed.insert(spec.workload)
             if !IdentityPattern.meshOwn.matches(spec.workload),
@@ -275,7 +279,7 @@ extension Placing {
         case .host(let name, PlacementOrder.removedDuty, _):
             placer.forget(name, before: order.lastGivenUpRun)
         case .host(let name, _, _):
-            // The host's own status may have arrived before this order, and isn't sent again until it changes.
+            // Replay the readmitted host's status, which may have arrived before this order and isn't sent again until it changes.
             guard placer.readmit(name), let status = store?.statuses[name] else { return }
             placer.take(status, at: MonotonicTime.current())
         }
@@ -289,7 +293,7 @@ extension Placing {
         work.placement = spec.placement
         work.needs = spec.needs
         if isStopped || isReplaced(spec) { work.placement.count = .number(0) }
-        // A scheduled workload's next run begins where the last one did.
+        // Stop a scheduled workload before replacing it, so that its next run starts on the same host as the last.
         if spec.schedule.isSet { work.placement.endsFirst = true }
         if scope == .host {
             // A standalone host runs a multi-host file unchanged, and ignores conditions on labels that it
@@ -300,13 +304,13 @@ extension Placing {
         return work
     }
 
-    /// Whether the workload is meant to run, now or after a pause.
+    /// Returns whether the workload is meant to run, now or after a pause.
     func staysUp(_ name: WorkloadName) -> Bool {
         works[name]?.isWanted == true || order(of: name)?.isPause == true
     }
 
-    /// Whether the spec is a port relay that is ordered for hosts of earlier releases alone, since a gateway opens its ports
-    /// here.
+    /// Returns whether the spec is a port relay that only hosts of earlier releases need, because the gateway opens its ports on
+    /// this host.
     func isReplaced(_ spec: WorkloadSpec) -> Bool {
         IdentityPattern.meshOwn.matches(spec.workload)
             && orders.values.contains { order, _ in
@@ -314,7 +318,7 @@ extension Placing {
             }
     }
 
-    /// The orders whose ports are to be open.
+    /// The orders whose published ports should be open.
     var publishing: [PlacementOrder] {
         orders.values.map(\.order).filter { order in
             order.spec.map { !$0.published.isEmpty && staysUp($0.workload) } ?? false

@@ -1,4 +1,4 @@
-// Seals orders and statuses written to the domain's store, and opens those read from it.
+// The state for encrypting (sealing) orders and statuses written to the domain's shared store, and decrypting those read from it.
 
 import Glibc
 import Identity
@@ -13,17 +13,17 @@ struct SealWatch {
     var sealing = OrderSealing(seed: Sealer.random())
     /// When keys, trust and the hosts of earlier releases are checked next.
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
-    /// The workloads that each host was invited to run, as far as that is known. Only leases need them.
+    /// The workloads that each host was invited to run, as far as is known. Only leases need this.
     fileprivate(set) var invitations: [String: [IdentityPattern]] = [:]
     /// This host's keys by certificate path.
     fileprivate var keys: [String: ReaderKey] = [:]
-    /// The readers for which this host's status was sealed.
+    /// The certificates of the recipients for which this host's status was encrypted.
     fileprivate var readers: Set<Certificate> = []
 }
 
 extension Placing {
-    /// Dequeues and seals the pending writes. Orders stay queued until the store has been read and their
-    /// readers are known.
+    /// Dequeues the pending writes, and encrypts the orders among them. Orders stay queued until the store has been read and
+    /// their recipients are known.
     func takeUpdates() -> [(key: String, value: [UInt8])] {
         let isReached = store?.isReached == true
         let updates = store?.takeUpdates { isReached || OrderSealing.workload(of: $0) == nil } ?? []
@@ -34,7 +34,7 @@ extension Placing {
         }
     }
 
-    /// Unseals an order. Returns nil if the value is to be ignored.
+    /// Decrypts an order from the shared store. Returns nil if the value should be ignored.
     func opened(order value: [UInt8], under key: String) -> [UInt8]? {
         let name = OrderSealing.workload(of: key)
         guard let bytes = name == nil ? value : seals.sealing.open(value, under: key) else { return nil }
@@ -43,7 +43,8 @@ extension Placing {
         else { return bytes }
         guard let name, name == new.spec?.workload else { return nil }
         guard mayRead(name) else { return bytes }
-        // Any host can strip a seal. An outline never replaces an order that this host has whole.
+        // Prefer a complete order that this host already has to its outline (the order without its encrypted part), because any
+        // host can strip that part.
         let whole = [key, new.key, PlacementOrder.formerPrefix + new.key].compactMap(self.bytes).first {
             let known = PlacementOrder(accepted: $0)
             return known?.issuedAt == new.issuedAt && known?.spec?.isOutline == false
@@ -55,7 +56,7 @@ extension Placing {
         names.contains { $0.matches(name) } || seals.sealing.mayRead(name)
     }
 
-    /// Whether this host has just joined, and is waiting for other hosts to seal orders for it.
+    /// Returns whether this host has just joined, and is waiting for other hosts to encrypt orders for it.
     func awaitsKeys(at now: MonotonicTime) -> Bool {
         guard let syncedAt = store?.syncedAt, now < syncedAt + Limits.keyWaitDuration else { return false }
         return orders.values.contains { $0.order.spec.map { $0.isOutline && mayRead($0.workload) } == true }
@@ -79,7 +80,7 @@ extension Placing {
         return status
     }
 
-    // MARK: Review
+    // MARK: Refreshing keys
 
     func refreshSeals(at now: MonotonicTime) {
         guard store != nil else { return }
@@ -90,7 +91,7 @@ extension Placing {
             for (key, value) in seals.sealing.takeRecords() { store?.write(key, value) }
             if case let readers = seals.sealing.readerKeys, readers != seals.readers {
                 seals.readers = readers
-                // Otherwise each host that joins would have all others send their statuses again.
+                // Resend the status only if it has encrypted parts, or each joining host would make all others resend theirs.
                 if sealedStatus != placer.hostStatus.encoded() { placer.repeatStatus() }
                 isOutdated = true
             }
@@ -100,7 +101,7 @@ extension Placing {
         for key in keys { if let bytes = bytes(of: key) { store?.write(key, bytes) } }
     }
 
-    /// A key is read again once its certificate has changed.
+    /// Loads this host's decryption keys. A key is reloaded only if its certificate has changed.
     func readKeys() {
         guard let trust = try? trust.current() else { return }
         let paths = paths.withDomain
@@ -147,6 +148,6 @@ extension Sealer {
 }
 
 extension Limits {
-    /// How long after joining `mesh` waits for the orders that the host may read.
+    /// How long after joining `mesh` waits for the orders that the host is allowed to decrypt.
     static let keyWaitDuration = MonotonicTime.Duration.seconds(3)
 }

@@ -19,18 +19,20 @@ import Workloads
 struct SharedStore {
     fileprivate static let statusPrefix = "sheet:"
     static let beatKey = "beat"
-    /// Names this host and the recipients of the next message (`MessageRoutes`). A relay that passes it on says so by this key.
+    /// The key of a message that names this host and the recipients of the next message (`MessageRoutes`). A relay that supports
+    /// routes announces that by sending this key.
     static let routeKey = "route"
 
-    /// Marks a message that tells a host the start time of its latest known run.
+    /// The tag of a message that notifies a host of the start time of its latest known runner process.
     fileprivate static let laterRunTag: CBOR = .unsigned(81)
 
-    /// Whether values under this key are published, and not stored.
+    /// Returns whether values under this key are published as messages instead of being stored.
     static func isMessage(_ key: String) -> Bool { key == beatKey || key == routeKey }
 
-    /// When the whole store was read, and replicas have had a moment to meet; nil before.
+    /// The time from which this host is in sync: after the whole store was read and the replicas had a moment to connect. Nil
+    /// until the store was read.
     fileprivate(set) var syncedAt: MonotonicTime?
-    /// The last status of each other host, including hosts that were given up.
+    /// The last status of each other host, including hosts that were removed from the domain.
     fileprivate(set) var statuses: [String: HostStatus] = [:]
     /// When the host's programs and volumes are checked next.
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
@@ -45,10 +47,10 @@ struct SharedStore {
     fileprivate var missing: Set<String> = []
     fileprivate var updates: [(key: String, value: [UInt8])] = []
 
-    /// The last heartbeat and its route, until they are sent.
+    /// The latest heartbeat and its route message, until they are sent.
     fileprivate var heartbeat: [(key: String, value: [UInt8])] = []
 
-    /// A newer value replaces a waiting one, so that the queue is bounded by the number of keys.
+    /// Queues a write. A newer value replaces a pending one, so that the queue is bounded by the number of keys.
     mutating func write(_ key: String, _ value: [UInt8]) {
         if let index = updates.firstIndex(where: { $0.key == key }) {
             updates[index].value = value
@@ -57,10 +59,10 @@ struct SharedStore {
         }
     }
 
-    /// Whether the other hosts get messages from this one.
+    /// Whether the store has been read completely, so that this host's messages reach the other hosts.
     var isReached: Bool { syncedAt != nil }
 
-    /// Sends a message to the hosts that listen now. Like any message it may be lost, here if too many wait.
+    /// Queues a message for the hosts that are listening. Delivery isn't guaranteed: the message is dropped if too many are queued.
     mutating func publish(_ message: [UInt8]) {
         guard updates.count(where: { $0.key == SharedStore.beatKey }) < Limits.waitingMessagesMaximum else {
             return
@@ -68,7 +70,7 @@ struct SharedStore {
         updates.append((SharedStore.beatKey, message))
     }
 
-    /// - Parameter isDue: selects the keys to dequeue.
+    /// Dequeues the pending writes whose keys `isDue` selects, followed by the heartbeat.
     mutating func takeUpdates(where isDue: (String) -> Bool) -> [(key: String, value: [UInt8])] {
         defer {
             updates.removeAll { isDue($0.key) }
@@ -102,7 +104,9 @@ extension Placing {
         isOutdated = true
     }
 
-    /// - Parameter key: empty once all initial entries were delivered.
+    /// Handles an entry or a message from the shared store.
+    ///
+    /// - Parameter key: an empty key means that all initial entries were delivered.
     func receive(_ key: String, _ value: [UInt8], at now: MonotonicTime, _ log: (String) -> Void) {
         guard key != SharedStore.beatKey else { return receive(beat: value, at: now) }
         guard key != SharedStore.routeKey else {
@@ -145,7 +149,7 @@ extension Placing {
             placer.take(status, at: now)
             runs.ledger.hear(status)
             if status.host == host {
-                // An earlier runner has written it, or another machine of this name.
+                // Publish the status again, because the stored one is from an earlier runner or from another machine with this name.
                 store?.shown = nil
             } else {
                 store?.statuses[status.host] = status
@@ -183,7 +187,8 @@ extension Placing {
         if host != self.host { store?.otherHostHeardAt = now }
     }
 
-    /// A message that names the current run answers a late heartbeat of the previous run, and is ignored.
+    /// Handles a report that a later runner of this host is known. A report that names the current runner is ignored, because it
+    /// answers a late heartbeat of the previous one.
     private func receive(laterRun fields: CBORFields) {
         guard fields[1]?.asText == host, let later = fields[2]?.asCounter, later > placer.hostStatus.begun
         else { return }
@@ -216,7 +221,7 @@ extension Placing {
         store?.heartbeat = hasRoutes ? [route, message] : [message]
     }
 
-    /// Whether the status has changed since it was written.
+    /// Whether this host's status has changed since it was last written to the shared store.
     var hasUnpublishedStatus: Bool { store != nil && store?.shown != placer.hostStatus }
 
     func publishStatus(at now: MonotonicTime) {
@@ -235,7 +240,7 @@ extension Placing {
 
 extension Limits {
     static let waitingMessagesMaximum = 64
-    /// How long the runner waits for its relay to take updates that exceed the socket's buffer.
+    /// How long the runner waits for its store relay to read updates that exceed the socket's buffer.
     static let relayWaitMilliseconds = 3_000
     /// How long a new replica has to find its peers before its content is trusted.
     static let meetingDuration = MonotonicTime.Duration.seconds(1)

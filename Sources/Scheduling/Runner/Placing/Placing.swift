@@ -1,4 +1,4 @@
-// A placer, with its orders and the facts about this host.
+// The scheduling state of one scope: a placer (the scheduler), its deployment orders, and the facts about this host.
 //
 // Theory of operation
 //
@@ -21,18 +21,18 @@ final class Placing {
     let scope: OrderScope
     let host: String
     let paths: MeshPaths
-    /// The workloads that this host's issuer may name.
+    /// The patterns of the workload names for which this host's issuer may issue certificates.
     var names: [IdentityPattern]
     var placer: HostPlacer
     var facts = HostPlacer.Facts()
 
     /// The current orders by key.
     var orders: OrderDisputes.Held = [:]
-    /// The orders that held before the last change of each spec, for `mesh rollback`.
+    /// The order that applied before the last change of each spec, for `mesh rollback`.
     var formerOrders: [String: [UInt8]] = [:]
     /// The part of each order that the placer uses.
     var works: [WorkloadName: PlacedList.Work] = [:] { didSet { leases.isOutdated = true } }
-    /// The fallbacks of orders whose versions have yet to prove themselves.
+    /// The rollback orders of new versions that haven't passed their trial yet.
     var fallbacks: [WorkloadName: PlacementOrder] = [:]
     var files: OrderFiles
     lazy var leases = Leases(paths)
@@ -56,21 +56,21 @@ final class Placing {
 
     /// Whether the host reports itself as drained, regardless of its configured duty.
     var isShuttingDown = false { didSet { isOutdated = true } }
-    /// See `StrandedChanges.claimMarked`.
+    /// When this host stops claiming the instances that it ran before a reboot. See `StrandedChanges.claimMarked`.
     var claimDeadline: MonotonicTime?
 
     /// Whether any input has changed since the last decision.
     var isOutdated = true
     private var decidedOn: [Slot: HostPlacer.Launch] = [:]
-    /// When the next decision is due, whatever the placer says.
+    /// When the next decision is due, regardless of the placer's own timers.
     private var decidesAt: MonotonicTime?
-    /// When `decide` is due, besides the placer's own times.
+    /// When `decide` must next be called, in addition to the placer's own timers.
     private var wakesAt: MonotonicTime?
     var next: MonotonicTime? { store?.isReached == false ? wakesAt : .earlier(wakesAt, placer.next) }
-    /// When a decision last had changed inputs.
+    /// When `decide` last ran with changed inputs.
     private(set) var changedAt = MonotonicTime(nanoseconds: 0)
 
-    /// Makes the placer for the orders of this host alone, which may not have an issuer yet.
+    /// Creates the placer for this host's local orders. The host may not have an issuer certificate yet.
     convenience init(own paths: MeshPaths, log: (String) -> Void) {
         let machine = HostUsage.machineName
         self.init(.host, Placing.issuer(paths)?.host ?? WorkloadName.hostLabel(machine), [], paths, log)
@@ -134,15 +134,16 @@ final class Placing {
         return store.syncedAt.map { $0 <= now } ?? false
     }
 
-    /// This host's zone, by the labels that an operator gave it.
+    /// This host's zone, according to the labels that an operator gave it.
     var zone: Zone? { Zone(labels: facts.labels) }
 
-    /// The reason, other than capacity, why this host can't run the spec.
+    /// Returns the reason, other than capacity, why this host can't run the spec.
     func obstacle(to spec: WorkloadSpec) -> String? { EligibilityCheck(self, devices).obstacle(to: spec) }
 
     // MARK: Decisions
 
-    /// Returns no orders if nothing has changed, so heartbeats alone cost next to nothing.
+    /// Runs the placer, and returns the instances to start and stop. The placer is skipped if nothing has changed, so heartbeats
+    /// alone cost almost nothing.
     func decide(
         _ launches: InstanceSupervisor.Launches, _ supervisor: InstanceSupervisor, _ uses: VolumeUses,
         at now: MonotonicTime
@@ -166,7 +167,7 @@ final class Placing {
             orders = placer.decide(
                 launches.all, store == nil ? facts : domainFacts(supervisor, uses, at: now), at: now)
             decidesAt = store?.decidesAt(after: now)
-            // Repeat the orders later, in case the runner can't carry them out.
+            // Decide again soon, in case the runner can't carry out these actions.
             if !orders.isEmpty { decidesAt = .earlier(decidesAt, now + Limits.heartbeatInterval) }
         }
         publishStatus(at: now)
@@ -177,8 +178,7 @@ final class Placing {
         return orders
     }
 
-    /// Marks a workload as unable to run here. In a domain another host gets it, until the next eligibility
-    /// check.
+    /// Marks a workload as unable to run here until the next eligibility check. In a domain, another host then runs it.
     func refuse(_ workload: WorkloadName, because why: String) {
         guard facts.obstacles.updateValue(why, forKey: workload) != why else { return }
         isOutdated = true
@@ -193,7 +193,7 @@ final class Placing {
         }
     }
 
-    // MARK: Answers to mesh
+    // MARK: Responses to the mesh command
 
     func placed(at now: MonotonicTime) -> PlacedList {
         var list = PlacedList()

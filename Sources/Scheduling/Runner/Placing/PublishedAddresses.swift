@@ -1,5 +1,5 @@
-// Whether this host has the addresses at which a workload of mesh's own is to open ports: only the host that has an address opens
-// its ports.
+// Checks whether this host has the IP addresses at which one of mesh's own workloads publishes ports. Only the host that has an
+// address opens its ports.
 
 import Glibc
 import Identity
@@ -8,7 +8,7 @@ import SystemIO
 import Workloads
 
 enum PublishedAddresses {
-    /// The first address that this host doesn't have.
+    /// Returns the first published address that this host doesn't have.
     static func missing(for spec: WorkloadSpec) -> IPAddress? {
         guard IdentityPattern.meshOwn.matches(spec.workload),
             let configuration = try? WorkloadConfiguration(canonical: spec.compiled)

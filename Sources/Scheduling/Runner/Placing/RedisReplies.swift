@@ -1,4 +1,4 @@
-// Replies and messages of a server that speaks Redis's protocol (RESP2), as they come in pieces. Pure.
+// An incremental parser for the replies and messages of a server that speaks Redis's protocol (RESP2). Does no I/O.
 
 struct RedisReplies {
     enum Reply: Equatable {
@@ -24,7 +24,7 @@ struct RedisReplies {
         bytes += piece
     }
 
-    /// Nil if the next reply is incomplete.
+    /// Returns the next reply, or nil if it is incomplete.
     mutating func next() throws(Malformed) -> Reply? {
         var place = start
         guard let reply = try read(&place, depth: 0) else {
@@ -65,7 +65,7 @@ struct RedisReplies {
         return .list(items)
     }
 
-    /// A command as the protocol has it.
+    /// Encodes a command as a RESP array of bulk strings.
     static func command(_ words: [[UInt8]]) -> [UInt8] {
         words.reduce(into: Array("*\(words.count)\r\n".utf8)) { out, word in
             out += Array("$\(word.count)\r\n".utf8) + word + [13, 10]

@@ -15,7 +15,7 @@ final class ResourceProbe {
     /// Makes the next measurement due.
     func expire(at now: MonotonicTime) { measuresAt = now }
 
-    /// Reads the pressure, and notices changes of the volumes' records.
+    /// Samples memory and disk pressure and detects changes to the volumes, if a measurement is due.
     func measure(_ placing: Placing, at now: MonotonicTime) {
         guard placing.store != nil, measuresAt <= now else { return }
         measuresAt = now + Limits.heartbeatInterval / 2

@@ -1,4 +1,4 @@
-// Joining a domain, leaving it, and being dismissed from it.
+// Handles joining a domain, leaving it, and being removed or replaced in it.
 
 import Identity
 import Orders
@@ -41,6 +41,8 @@ extension Runner {
         }
     }
 
+    /// Checks whether this host was removed, replaced or cloned, and stops its workloads if so.
+    ///
     /// - Parameter isUrgent: bypasses the rate limit, because an instance may be about to start.
     func checkDismissal(isUrgent: Bool) {
         let now = MonotonicTime.current()

@@ -13,7 +13,7 @@ extension Runner {
     func converge() {
         checkDismissal(isUrgent: placing?.isOutdated == true)
         supervisor.lasting.formIntersection(supervisor.begun.keys)
-        // The loop is bounded, because an order that can't be executed is repeated.
+        // The loop is bounded, because an action that can't be executed would be repeated endlessly.
         for _ in 0..<4 {
             let now = MonotonicTime.current()
             for entry in supervisor.kept.values {
@@ -39,7 +39,7 @@ extension Runner {
                 }
             }
             let moment = MonotonicTime.current()
-            // A job that has just moved here may already have run.
+            // Consult the run ledger before starting anything, because a job that has just moved here may already have run.
             if hasActed { syncRuns(at: moment) }
             supervisor.held = own.placer.held.union(placing?.placer.held ?? [])
             supervisor.held.formUnion(startupHold.blockedSlots(supervisor, placing, at: now))
@@ -98,7 +98,7 @@ extension Runner {
         return !orders.isEmpty
     }
 
-    /// Records when a launch's program starts, as opposed to preparation such as pulling an image.
+    /// Records when a launcher's program starts, as opposed to preparation such as pulling an image.
     private func detectProgramStart(_ process: pid_t) {
         guard supervisor.begun[process] == nil,
             PreparationRun.hasBegun(below: process) || instances.isOpenGateway(process),
@@ -107,8 +107,8 @@ extension Runner {
         supervisor.begun[process] = MonotonicTime.current()
     }
 
-    /// Confirms that a program has stayed up. On a busy host a launcher outlives its program by seconds,
-    /// which must not count.
+    /// Confirms that a program has stayed up. The program itself is checked, because on a busy host a launcher outlives its
+    /// program by seconds.
     ///
     /// - Returns: true once, when the start is confirmed.
     private func confirmProgramStart(_ process: pid_t, since: MonotonicTime, at now: MonotonicTime) -> Bool {
@@ -127,7 +127,8 @@ extension Runner {
         return supervisor.lasting.insert(process).inserted
     }
 
-    /// A program keeps its mounted directory even after the real volume has moved to this host.
+    /// Restarts instances that read a volume's frozen files after the real volume has moved to this host, because a running
+    /// program keeps its old mount.
     private func restartFrozenReaders(_ placing: Placing, at now: MonotonicTime) {
         placing.frozenReaders.removeOutdated(placing) { slot, volume in
             guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
@@ -136,7 +137,7 @@ extension Runner {
         }
     }
 
-    // MARK: Starts
+    // MARK: Starting instances
 
     private func assign(
         _ slot: Slot, _ placement: InstanceSupervisor.Placement, _ placing: Placing, at now: MonotonicTime
@@ -180,7 +181,7 @@ extension Runner {
             else { continue }
             var placement = entry.placement
             placement.version = version
-            // Reload before storing the spec: if the runner is killed in between, the next one does it.
+            // Reload before storing the spec, so that the next runner repeats the reload if this one is killed in between.
             let follows = reloads.reload(entry, to: spec)
             do throws(RunnerFailure) { try store(spec, as: entry.slot.number, by: placement) } catch {
                 log("cannot save the change to \(entry.slot): \(error)")
@@ -202,7 +203,7 @@ extension Runner {
         CompiledFile.keep(spec, files.at(number))
     }
 
-    // MARK: Stops
+    // MARK: Stopping instances
 
     private func stop(_ slot: Slot, because why: String, _ placing: Placing, at now: MonotonicTime) {
         guard let entry = supervisor.kept[slot], entry.isWanted, entry.placement.scope == placing.scope else {
@@ -264,7 +265,8 @@ extension Runner {
 }
 
 extension InstanceSupervisor.Kept {
-    /// Whether no `mesh restart` lies between its version and an order of this turn.
+    /// Returns whether the instance's version matches the restart counter `turn`, which means that no `mesh restart` has happened
+    /// since.
     fileprivate func isOfTurn(_ turn: UInt64) -> Bool { spec.version(turn: turn) == placement.version }
 }
 
@@ -280,6 +282,6 @@ extension ProcessEnd {
 }
 
 extension Limits {
-    /// The most instances shown in one host's status. For further ones, other hosts know only the assignments.
+    /// The maximum number of instances described in a host's status. For the rest, other hosts know only the assignments.
     static let shownInstancesMaximum = 500
 }

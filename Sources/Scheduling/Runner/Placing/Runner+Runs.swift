@@ -1,4 +1,4 @@
-// Keeps this host's jobs and the domain's `RunLedger` in step, and the ledger on the disk.
+// Synchronizes this host's jobs with the domain's `RunLedger`, and stores the ledger on disk.
 
 import Identity
 import Orders
@@ -14,7 +14,7 @@ struct DomainRuns {
     private let file: String
 
     init(_ paths: MeshPaths, _ scope: OrderScope) {
-        // `mesh run` has the directory STATE/runs.
+        // The file isn't called `runs`, because `mesh run` uses the directory STATE/runs.
         file = paths.state + "/job-runs"
         let bytes: [UInt8]? =
             scope == .domain
@@ -23,7 +23,7 @@ struct DomainRuns {
             bytes.flatMap { try? [Slot: RunRecord](runs: CBOR(canonical: $0).asArray ?? []) } ?? [:])
     }
 
-    /// Ignores errors: with a full disk, the other hosts still receive the records.
+    /// Writes the ledger to disk. Errors are ignored, because the other hosts still receive the records if the disk is full.
     fileprivate func save(isDurable: Bool) {
         try? FileBytes.replace(file, with: ledger.records.item.encoded(), isDurable: isDurable)
     }
@@ -37,7 +37,7 @@ extension Placing {
         if run != nil { for status in placer.others { runs.ledger.hear(status) } }
     }
 
-    /// Puts changed records on the disk and into the status.
+    /// Writes changed run records to disk and into the host status.
     fileprivate func publishRuns() {
         let shown: [Slot: RunRecord] = facts.details.runs
         guard runs.ledger.records != shown else { return }
@@ -47,7 +47,7 @@ extension Placing {
         isOutdated = true
     }
 
-    /// Whether the instance has the ordered version. Other versions don't count toward the run.
+    /// Returns whether the instance has the currently deployed version. Other versions don't count toward the job's run.
     fileprivate func isCurrent(_ entry: InstanceSupervisor.Kept) -> Bool {
         entry.placement.scope == .domain && works[entry.slot.workload]?.version == entry.placement.version
     }
@@ -86,7 +86,7 @@ extension Runner {
         guard let placing, let entry = supervisor.kept[slot], entry.placement.scope == .domain,
             entry.spec.restart != .always
         else { return }
-        // A server that the host's shutdown asks to end exits with 0, as a job does.
+        // Note the shutdown, because a server that the host's shutdown stops exits with 0 and would look like a completed job.
         if !entry.spec.job.isDeclared, entry.isRunning, end.isClean, HostShutdown.isNear {
             supervisor.kept[slot]?.run.wasEndedByShutdown = true
         }
@@ -120,7 +120,7 @@ extension Runner {
         let isBehind: Bool =
             !entries.isEmpty && !(placing.isSynced(at: now) && placing.placer.hasCaughtUp(at: now))
         placing.runs.waitsSince = isBehind ? placing.runs.waitsSince ?? now : nil
-        // A host that stays isolated runs its schedules anyway.
+        // Limit the wait, so that a host that stays isolated still runs its schedules.
         guard let since = placing.runs.waitsSince, now - since < Limits.scheduleWaitMaximum else { return [] }
         return Set(entries.map(\.slot.workload))
     }

@@ -14,7 +14,7 @@ import Workloads
 private enum ShutdownStep: Equatable {
     /// `mesh` checks whether the containers that could be handed over hold data outside their mounts.
     case marking(process: pid_t, until: MonotonicTime)
-    /// The domain's store keeps running, since the last copies need it.
+    /// The workloads are being stopped. The domain's store keeps running, because the final volume copies need it.
     case endingPrograms
     case copying(process: pid_t, until: MonotonicTime)
     case done
@@ -31,7 +31,7 @@ final class ShutdownSequence {
     private let log: (String) -> Void
     /// The deadline for other hosts to take over, or nil if the host isn't shutting down.
     private var handoverDeadline: MonotonicTime?
-    /// Nil before the shutdown and during the handover.
+    /// The current step; nil before the shutdown and during the handover.
     private var step: ShutdownStep?
     private var announcement: ShutdownAnnouncement?
 
@@ -58,7 +58,7 @@ final class ShutdownSequence {
         step = .marking(process: process, until: now + Limits.markingDuration)
     }
 
-    /// The single instances of images that any host may run.
+    /// Returns the running single-instance container workloads that have no home host, and so could move.
     private func movableContainers(_ supervisor: InstanceSupervisor) -> [WorkloadName] {
         supervisor.kept.values.filter { entry in
             let placement: PlacementSettings = entry.spec.placement
@@ -67,7 +67,8 @@ final class ShutdownSequence {
         }.map(\.slot.workload)
     }
 
-    /// When `advance` is due. A host that isn't connected to its store gets no heartbeats to wake it.
+    /// Returns when `advance` must next be called. A timer is needed because a host that isn't connected to its store gets no
+    /// heartbeats to wake it.
     func next(at now: MonotonicTime) -> MonotonicTime? { isActive ? now + .milliseconds(250) : nil }
 
     func advance(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime) -> Action? {
@@ -143,7 +144,7 @@ final class ShutdownSequence {
             lastHeartbeat: placing.store?.otherHostHeardAt, at: now)
     }
 
-    /// Whether no other host will take anything more.
+    /// Returns whether the handover is over, because no other host will accept any remaining instance or the deadline has passed.
     private func isHandedOver(_ placing: Placing?, at now: MonotonicTime) -> Bool {
         guard let placing, placing.isSynced(at: now), let until = handoverDeadline, now < until else {
             return true
@@ -158,10 +159,12 @@ final class ShutdownSequence {
 }
 
 extension Limits {
-    /// With the time that programs have to end, this is within the stop timeout of the runner's unit.
+    /// The time limit of the handover. Together with the programs' time to stop, it fits within the stop timeout of the runner's
+    /// systemd unit.
     static let handOverDuration = MonotonicTime.Duration.seconds(45)
     static let markingDuration: MonotonicTime.Duration = .seconds(10)
     static let lastCopiesDuration: MonotonicTime.Duration = .seconds(45)
-    /// Counts from the latest end of the hand-over, and ends ten seconds before that stop timeout.
+    /// The time limit for the final volume copies, counted from the handover's deadline. It expires ten seconds before the
+    /// systemd unit's stop timeout.
     static let closingDuration: MonotonicTime.Duration = .seconds(65)
 }

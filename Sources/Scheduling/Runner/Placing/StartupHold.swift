@@ -8,12 +8,12 @@ import Primitives
 import Workloads
 
 struct StartupHold {
-    /// The instances that the runner found on its disk; nil before the first decision.
+    /// The held instances, which the runner found on disk at startup; nil before the first decision.
     private var slots: [Slot]?
     /// When the hold ends; nil afterwards.
     private(set) var end: MonotonicTime?
 
-    /// A host that can't reach the domain starts with the orders that it has.
+    /// The maximum delay, after which a host that can't reach the domain starts with the orders that it has.
     private static let waitMaximum: MonotonicTime.Duration = .seconds(10)
 
     mutating func blockedSlots(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime)
@@ -27,7 +27,7 @@ struct StartupHold {
             end = slots == [] ? nil : now + StartupHold.waitMaximum
         }
         guard let due = end else { return [] }
-        // Orders and heartbeats travel apart, so the orders get a moment after the first heartbeat.
+        // Wait a moment after the first heartbeat, because orders travel separately and may arrive later.
         if let placing, placing.isSynced(at: now), !placing.placer.hasHeardNobody {
             end = min(due, placing.placer.others.isEmpty ? now : now + Limits.meetingDuration)
         }

@@ -2,11 +2,11 @@
 //
 // Theory of operation
 //
-//   Other replicas refuse changes from the future, and a replica's time never goes back, so they would refuse all its later changes
-//   too. The runner therefore begins a new replica. The other hosts fill it, and the runner writes its status and its orders again.
+//   Other replicas reject changes from the future, and a replica's time never goes back, so they would reject all its later changes
+//   too. The runner therefore starts an empty replica. The other hosts fill it, and the runner rewrites its status and its orders.
 //
-//   A clock that is behind looks the same from here. The runner waits until it hears another host, whose certificate it has
-//   accepted by the present clock.
+//   A clock that is now behind looks the same locally. So the runner first waits for a heartbeat from another host, whose
+//   certificate it has accepted according to the current clock.
 
 import Identity
 import Placement
@@ -15,14 +15,15 @@ import SystemIO
 import Workloads
 
 struct StoreClock {
-    /// Replicas follow a lead of five minutes. The rest allows for the note's age, and for the lead of this host's clock.
+    /// How far `latest` may be ahead of the clock. Replicas tolerate five minutes; the difference allows for the age of `latest`
+    /// and for this host's clock being ahead.
     private static let leadSeconds: Int64 = 180
     private static let noteIntervalSeconds: Int64 = 60
 
     private let path: String
     /// The latest time at which the replica was started or written to, in seconds since 1970.
     private var latest: Int64
-    /// Whether the replica's next start is to be without its data.
+    /// Whether the replica's data is deleted before its next start.
     var startsEmpty = false
 
     init(_ paths: MeshPaths) {

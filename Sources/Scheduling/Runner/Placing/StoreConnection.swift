@@ -34,7 +34,7 @@ final class StoreConnection {
     func flush(_ placing: Placing, at now: MonotonicTime) {
         guard let token, case .client(let client)? = poller.sources[token] else { return }
         if placing.isSynced(at: now) { nodeNotice.tell(placing.zone, paths) }
-        // While the relay is behind, updates wait here, where newer ones replace them.
+        // While the relay's socket is full, updates stay queued in the runner, where newer ones replace them.
         isBacklogged = placing.store?.hasUpdates == true && !client.hasRoom
         guard !isBacklogged else { return }
         let updates = placing.takeUpdates()

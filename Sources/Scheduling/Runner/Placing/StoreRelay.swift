@@ -1,10 +1,10 @@
-// `mesh-runner place SOCKET`: the program of the workload whose state all hosts share. It tells its host's runner the state's
-// entries, and writes those that the runner sends. It understands none of it.
+// `mesh-runner place SOCKET`: the program of the workload whose state all hosts share. It forwards that state's entries to its
+// host's runner, and writes the entries that the runner sends, without interpreting them.
 //
 // Theory of operation
 //
-//   One connection hears of changes, by keyspace notifications, and another reads and writes. First all that is there is read,
-//   and then what changes. This program exits when any of its three connections ends, and its runner restarts it.
+//   One Redis connection receives keyspace notifications, and another reads and writes. All existing keys are read first, and
+//   then each key that changes. The program exits when any of its three connections closes, and the runner restarts it.
 
 import Glibc
 import Identity
@@ -14,7 +14,7 @@ import SystemIO
 import Workloads
 
 struct StoreRelay {
-    /// The subject of a reply on the reading connection, in the order of the requests.
+    /// The kind of reply that is expected on the command connection. Replies arrive in the order of the requests.
     private enum Expected {
         case nothing
         case value(key: [UInt8])
@@ -29,9 +29,9 @@ struct StoreRelay {
     private var messages = RedisReplies()
     private var incoming: [UInt8] = []
     private var expected: [Expected] = []
-    /// The keys that are being read, and whether each has changed again since. One more read then serves for all its changes.
+    /// The keys that are being read, and whether each has changed again since. One further read then covers all of its changes.
     private var reads: [[UInt8]: Bool] = [:]
-    /// The output of one turn, which leaves in one write to each side.
+    /// The buffered output of one loop iteration, which is sent in a single write to each side.
     private var toRunner: [UInt8] = []
     private var toState: [UInt8] = []
 
@@ -75,7 +75,7 @@ struct StoreRelay {
                 messages.add(piece[...])
                 while let message = try? messages.next() {
                     guard hear(message) else { return 1 }
-                    // From here on every change is told, so that nothing falls between reading and listening.
+                    // List the keys only once the subscription is confirmed, so that no change is missed between reading and listening.
                     if !isListening, ServiceCall.isConfirmation(message, of: "subscribe") {
                         isListening = true
                         ask(["KEYS", "*"], .keys)
@@ -91,7 +91,7 @@ struct StoreRelay {
         return 1
     }
 
-    // MARK: From the state
+    // MARK: Input from the shared state
 
     private mutating func take(_ reply: RedisReplies.Reply) -> Bool {
         guard !expected.isEmpty else { return false }
@@ -135,7 +135,7 @@ struct StoreRelay {
         toState += RedisReplies.command(words.map { Array($0.utf8) })
     }
 
-    // MARK: From the runner
+    // MARK: Input from the runner
 
     private mutating func takeOrders() throws -> Bool {
         while let body = try LengthPrefix.takeFrame(from: &incoming, atMost: Limits.runnerFrameBytesMaximum) {
@@ -154,7 +154,7 @@ struct StoreRelay {
         return send(commands, toState) && send(runner, toRunner)
     }
 
-    /// A new relay has the whole state read again, so a runner that is only slow gets much time.
+    /// Sends `bytes` with a long timeout to tolerate a slow runner, because a restarted relay has to read the whole state again.
     private func send(_ socket: Int32, _ bytes: [UInt8]) -> Bool {
         bytes.isEmpty || Socket.send(bytes, to: socket, waiting: 120_000)
     }

@@ -1,4 +1,4 @@
-// The trust bundle and the revocations that orders are judged by, as this host's node keeps them. It has verified both.
+// Loads the trust bundle and the revocations against which orders are verified. This host's node has verified and stored both.
 
 import CLinuxShims
 import Glibc
@@ -16,7 +16,7 @@ struct TrustOnDisk {
 
     init(_ paths: MeshPaths) { self.paths = paths }
 
-    /// The files are read again once they have changed.
+    /// Returns the current trust bundle and revocations, rereading the files if they have changed.
     mutating func current() throws(RunnerFailure) -> OrderTrust {
         let paths = paths.withDomain
         let found = ([paths.trustBundleFile] + paths.policyFiles).map(ChangeStamp.init)
@@ -41,7 +41,8 @@ struct TrustOnDisk {
 }
 
 extension MeshPaths {
-    /// These paths with the domain's current directory: a node for all users may come and go while a runner lives.
+    /// These paths with the domain directory resolved again, because a system-wide node may be installed or removed while a
+    /// runner is running.
     var withDomain: MeshPaths {
         var paths = self
         if SharedDirectory.isReached(MeshPaths.systemNodeDirectory, by: nodeDirectory) {
