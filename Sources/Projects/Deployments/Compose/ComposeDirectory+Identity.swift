@@ -1,4 +1,4 @@
-// Gathers the facts for `ProjectChoice` from the project's path.
+// Identifies a compose project from its path, by collecting the facts that `ProjectChoice` needs.
 
 import Applications
 import HostSupport
@@ -8,13 +8,15 @@ import Workloads
 
 extension ComposeDirectory {
     struct Identified {
-        /// The files as the project's identity wants them read.
+        /// The project's files, with symbolic links resolved if the project's identity requires that.
         let files: ComposeDirectory
         let project: KnownProject
         let hasExplicitName: Bool
     }
 
-    /// - Parameter name: reads the project's name from some files, with or without the variables that earlier releases ignored.
+    /// Determines which project these files belong to.
+    ///
+    /// - Parameter name: reads the project's name from the given files, with or without the variables that earlier releases ignored.
     func identified(
         _ options: ComposeSelection, _ paths: MeshPaths,
         name: (ComposeDirectory, _ followsVariables: Bool) throws -> ComposeProject.GivenName
@@ -33,7 +35,7 @@ extension ComposeDirectory {
                 (choice.otherReleases, choice.linkTarget) = (releases(beside: real.directory), real.directory)
             }
         }
-        // A separate value keeps the files of this reading out of the project's inputs.
+        // Read the name from a separate `ComposeDirectory`, so that the files it opens aren't recorded as the project's inputs.
         if usesLaterVariables(options), let earlier = try? name(followingLinks(options), false),
             earlier.text != choice.resolved?.name ?? typed.text
         {
@@ -52,11 +54,12 @@ extension ComposeDirectory {
             || ComposeEnvironment.firstDirectory(options) != directory
     }
 
-    /// Capistrano and similar tools move the link `current` from one directory in `releases` to the next.
+    /// Returns the unlinked release directories next to `target`, if `target` is in a `releases` directory. Capistrano and
+    /// similar tools move the symbolic link `current` from one such directory to the next.
     private func releases(beside target: String) -> [ProjectChoice.Reading] {
         let top: String = FilePath.resolved(FilePath.directory(of: directory))
         guard FilePath.directory(of: target) == top + "/releases" else { return [] }
-        // A release that another link leads to belongs to that link's project.
+        // Skip release directories that a symbolic link points to, because each belongs to that link's project.
         let linked = Set(FileBytes.names(in: top).map { FilePath.resolved("\(top)/\($0)") })
         return FileBytes.names(in: top + "/releases").compactMap { name in
             let path: String = "\(top)/releases/\(name)"

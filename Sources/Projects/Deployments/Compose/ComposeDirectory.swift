@@ -1,4 +1,5 @@
-// Which files are a compose project, and what its reader gets of the host: other files, variables, the user's home.
+// Finds the files of a compose project, and supplies the compose reader with its inputs from the host: other files, environment
+// variables and the user's home directory.
 
 import Applications
 import ConfigFiles
@@ -7,20 +8,21 @@ import Primitives
 import Workloads
 
 package struct ComposeDirectory {
-    /// As compose looks for them.
+    /// The default names of compose files, in docker compose's search order.
     static let names = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"]
 
-    /// Whole paths.
+    /// The absolute paths of the project's compose files.
     let files: [String]
     let directory: String
     let inputs = ComposeInputs()
     private let given: [String]
-    /// Whether the command named no file.
+    /// Whether the files were found by searching, because the command line named none.
     private let isSearched: Bool
 
     /// - Parameters:
-    ///   - files: whole paths, with their links.
-    ///   - followsLinks: reads the paths as releases up to 0.4 did. Those also added the override to a file of `COMPOSE_FILE`.
+    ///   - files: absolute paths, with symbolic links unresolved.
+    ///   - followsLinks: resolves symbolic links, as releases up to 0.4 did. Those releases also added the override file to a
+    ///     file listed in `COMPOSE_FILE`.
     init(_ files: [String], _ options: ComposeSelection, isSearched: Bool, followsLinks: Bool = false) {
         func place(_ path: String) -> String { followsLinks ? FilePath.resolved(path) : path }
         (given, self.isSearched) = (files, isSearched)
@@ -45,13 +47,13 @@ package struct ComposeDirectory {
         }
     }
 
-    /// Whether compose would find a file of this name by itself.
+    /// Returns whether `name` is a default name of a compose file or override file, which docker compose finds automatically.
     package static func isNamed(_ name: String) -> Bool {
         names.contains(name) || name.contains("compose.override.y")
     }
 
-    /// The files to apply: those that are named, or those of `COMPOSE_FILE`, or the project of the current directory, or of the
-    /// nearest one above it.
+    /// Returns the files to apply: those on the command line, or else those in `COMPOSE_FILE`, or else the compose file in the
+    /// current directory or its nearest ancestor that has one.
     package static func named(_ paths: [String], _ options: ComposeSelection?) throws(CommandError)
         -> [String]
     {
@@ -75,14 +77,14 @@ package struct ComposeDirectory {
             exitCode: 64)
     }
 
-    /// The files of `COMPOSE_FILE`.
+    /// Returns the files listed in the `COMPOSE_FILE` variable.
     private static func listed(_ options: ComposeSelection) -> [String] {
         let variables: [String: String] = ComposeEnvironment.ofCommand(options)
         let separator: String = variables["COMPOSE_PATH_SEPARATOR"].flatMap { $0.isEmpty ? nil : $0 } ?? ":"
         return (variables["COMPOSE_FILE"] ?? "").split(separator: separator).map(String.init)
     }
 
-    /// `compose.override.yaml` beside `compose.yaml`, in any of the spellings of both.
+    /// Returns the override file (such as `compose.override.yaml`) next to `path`, if it exists and `path` has a default name.
     private static func override(of path: String) -> [String] {
         guard names.contains(where: { path.hasSuffix("/" + $0) }) else { return [] }
         let base = path[...(path.lastIndex(of: "/") ?? path.startIndex)]
@@ -92,7 +94,7 @@ package struct ComposeDirectory {
         return paths.first { FileStatus($0) != nil }.map { [$0] } ?? []
     }
 
-    /// The first line that isn't a comment; nil if there is none.
+    /// Returns the first line that is neither blank nor a comment, or nil if there is none.
     private static func firstLine(_ bytes: [UInt8]) -> String? {
         let lines: [ArraySlice<UInt8>] = ((try? SavedText.utf8(bytes)) ?? bytes).split(
             separator: UInt8(ascii: "\n"))
@@ -101,17 +103,18 @@ package struct ComposeDirectory {
         }.map { String(decoding: $0, as: UTF8.self) }
     }
 
-    /// Whether a file has nothing but comments. Scripts pass such a file, or `/dev/null`, for an override that they don't need.
+    /// Returns whether a file contains only comments and blank lines. Scripts pass such a file, or `/dev/null`, in place of an
+    /// override file that they don't need.
     package static func isEmpty(_ bytes: [UInt8]) -> Bool { firstLine(bytes) == nil }
 
-    /// Whether a file without services begins as a compose file does, and so can override another one.
+    /// Returns whether a file without services starts with a compose top-level key, so that it can serve as an override file.
     package static func isOverride(_ bytes: [UInt8]) -> Bool {
         let keys: [String] = ["name:", "version:", "volumes:", "networks:", "secrets:", "configs:", "x-"]
         return firstLine(bytes).map { keys.contains(where: $0.hasPrefix) } == true
             && !bytes.contains("\nmesh:".utf8)
     }
 
-    /// Whether a file is a compose file, judged by its keys, or by its name if it can't be read.
+    /// Returns whether a file is a compose file, judging by its top-level keys, or by its name if it can't be parsed.
     package static func isOne(_ bytes: [UInt8], path: String) -> Bool {
         let source = ComposeSource(path: path, directory: "/")
         guard let text = try? SavedText.utf8(bytes) else { return false }
@@ -119,7 +122,7 @@ package struct ComposeDirectory {
         guard words.contains(where: { text.contains(Array($0.utf8)) }) else {
             return names.contains { path.hasSuffix("/" + $0) }
         }
-        // A long file isn't parsed twice where its lines say enough.
+        // Check the line prefixes first, to avoid parsing a long file twice.
         let lines = text.split(separator: UInt8(ascii: "\n"))
         let has = { (word: String) in lines.contains { $0.starts(with: word.utf8) } }
         if has("services:"), !has("mesh:"), !has("apiVersion:") { return true }
@@ -129,9 +132,11 @@ package struct ComposeDirectory {
         return root["mesh"] == nil && root["apiVersion"] == nil && words.contains { root[$0] != nil }
     }
 
-    // MARK: Surroundings
+    // MARK: Environment and reader context
 
-    /// - Parameter followsVariables: see `ComposeEnvironment`.
+    /// Returns the sources of the project's environment variables.
+    ///
+    /// - Parameter followsVariables: false to choose the env files as releases up to 0.4 did; see `ComposeEnvironment`.
     func environment(
         _ options: ComposeSelection, followsVariables: Bool = true, read: ComposeEnvironment.Reader
     )
@@ -210,7 +215,7 @@ package struct ComposeDirectory {
         }
     }
 
-    /// The text of a file of variables; nil where there is none.
+    /// Returns the text of an env file, or nil if the file doesn't exist.
     package static func text(_ path: String) throws(FileNote) -> String? {
         guard FileStatus(path)?.isDirectory == false else { return nil }
         let bytes: [UInt8]

@@ -1,11 +1,11 @@
-// From the bytes of a compose file to the values that its reader takes.
+// Parses the bytes of a compose file into the `ComposeValue` trees that the compose reader consumes.
 //
 // Theory of operation
 //
-//   Real compose files are full of anchors, so that these are resolved here, merge keys (`<<`) too. Yams shares what an
-//   alias stands for; the values made of it are counted, so that a small file can't become a huge one. A mapping's keys
-//   are hashed by Yams before anybody could count, which grows without bounds where a key is an alias or a collection:
-//   a file with many anchors may have none such.
+//   Real compose files use many YAML anchors, so anchors and merge keys (`<<`) are resolved here. Yams shares the node that
+//   an alias refers to. The expanded values are counted and limited, so that a small file can't expand to a huge one.
+//   However, Yams hashes a mapping's keys before they can be counted, and that work is unbounded if a key is an alias or a
+//   collection. A file with many anchors therefore must not have such keys.
 
 import Applications
 import ConfigFiles
@@ -18,7 +18,7 @@ struct ComposeDocument {
     private let source: ComposeSource
     private var count = 0
 
-    /// The documents of a compose file that aren't empty; at least one.
+    /// Returns the non-empty YAML documents of a compose file. The result has at least one element.
     ///
     /// - Throws: `FileNote` with the file's path.
     static func read(_ bytes: [UInt8], _ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
@@ -32,7 +32,7 @@ struct ComposeDocument {
         return found
     }
 
-    /// All documents of a file, as Kubernetes' manifests have them.
+    /// Returns all YAML documents of a file. Kubernetes manifests often contain several.
     static func readAll(_ bytes: [UInt8], _ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
         do throws(ConfigurationProblem) {
             return try compose(bytes, source)
@@ -85,7 +85,7 @@ struct ComposeDocument {
         }
     }
 
-    /// Many anchors, and a key that is an alias or a collection.
+    /// Rejects a potential YAML bomb: a file with many anchors and aliases, and a key that is an alias or a collection.
     private static func refuseBombs(_ bytes: [UInt8]) throws(ConfigurationProblem) {
         guard bytes.contains(UInt8(ascii: "*")) else { return }
         var anchors = 0
@@ -121,7 +121,7 @@ struct ComposeDocument {
             "complex keys are not allowed in a file with many anchors", fix: "use a plain string as the key")
     }
 
-    /// `{*a, *b}`: a collection whose keys have no values.
+    /// Returns whether `index` is inside a flow mapping such as `{*a, *b}`, whose entries are keys without values.
     private static func isInBraces(_ index: Int, _ bytes: [UInt8]) -> Bool {
         let line = bytes[..<index].reversed().prefix { $0 != UInt8(ascii: "\n") }
         return line.first { "{[:".utf8.contains($0) } == UInt8(ascii: "{")
@@ -201,7 +201,7 @@ struct ComposeDocument {
         return merged.filter { seen.insert($0.key).inserted } + own
     }
 
-    /// The entries that `<<: *common` or `<<: [*a, *b]` merges in.
+    /// Returns the entries that the YAML merge key adds for `<<: *common` or `<<: [*a, *b]`.
     private func merged(
         _ value: ComposeValue, _ line: Int
     ) throws(ConfigurationProblem) -> [ComposeValue.Entry] {

@@ -1,6 +1,6 @@
-// The variables of a compose project, from the shell and from its files of variables.
+// The environment variables of a compose project, from the shell and from the project's env files.
 //
-// docker compose reads those files twice: in the directory of the command to find the project, and then in the project's directory.
+// docker compose reads env files twice: in the command's directory to find the project, and then in the project's directory.
 
 import Applications
 import HostSupport
@@ -11,7 +11,7 @@ package struct ComposeEnvironment {
 
     static let disablingVariable: String = "COMPOSE_DISABLE_ENV_FILE"
 
-    /// These variables take precedence over those of the files.
+    /// The shell's variables, which take precedence over those in env files.
     var shell: [String: String]
     let directory: String
     /// The files of `--env-file` or `COMPOSE_ENV_FILES`, which replace `.env`.
@@ -42,7 +42,7 @@ package struct ComposeEnvironment {
         readsDefaultFile = !isDisabled
     }
 
-    /// Parses a value as docker does; nil if it is neither true nor false.
+    /// Parses a Boolean value as docker does. Returns nil if the text is neither true nor false.
     package static func flag(_ text: String) -> Bool? {
         ["1", "t", "true"].contains(text.lowercased())
             ? true : ["0", "f", "false"].contains(text.lowercased()) ? false : nil
@@ -54,16 +54,19 @@ package struct ComposeEnvironment {
             ?? options.file.first.map { FilePath.directory(of: TypedPath.whole($0)) } ?? TypedPath.whole(".")
     }
 
-    /// The variables that choose the project and the command's defaults. The project's reader reports the errors in their files.
+    /// Returns the variables that select the project and the command's defaults. Errors in env files are ignored here, because
+    /// the compose reader reports them later.
     package static func ofCommand(_ options: ComposeSelection) -> [String: String] {
         let environment: ComposeEnvironment? = try? ComposeEnvironment(options, in: firstDirectory(options))
         return (try? environment?.variables(read: ComposeDirectory.text)) ?? environment?.shell
             ?? ProcessEnvironment.environment()
     }
 
+    /// Returns the shell's variables merged with those of the env files.
+    ///
     /// - Parameters:
-    ///   - used: hears the name of each variable of the shell that a file refers to.
-    ///   - missed: hears of each variable that a file refers to, and that isn't set.
+    ///   - used: called with the name of each shell variable that a file refers to.
+    ///   - missed: called for each unset variable that a file refers to.
     func variables(
         read: Reader, used: @escaping (String) -> Void = { _ in },
         missed: @escaping (FileNote) -> Void = { _ in }

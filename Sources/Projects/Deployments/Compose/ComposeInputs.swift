@@ -6,24 +6,24 @@ import Volumes
 
 /// `@unchecked Sendable`: a project is read on one thread.
 final class ComposeInputs: @unchecked Sendable {
-    /// In an exported project: the namespace that it was exported from.
+    /// The variable that holds, in an exported project, the namespace that the project was exported from.
     static let exportVariable = "MESH_EXPORT_OF"
 
     var files: Set<String> = []
-    /// The files that replace `.env`.
+    /// The env files that are read instead of `.env`.
     var envFiles: [String] = []
-    /// The parsed files, which are read once for the project's name and once for the rest.
+    /// A cache of parsed files, because each file is needed once for the project's name and once for the rest.
     var trees: [String: [ComposeValue]] = [:]
     var usedNames: Set<String> = []
-    /// The variables of the shell, and those of an export that stand in for them.
+    /// The shell's variables, plus those that an exported project supplies in their place.
     var shell: [String: String] = [:]
     var profiles: Set<String> = []
-    /// The files that options have chosen, by docker compose's variables for them.
+    /// The files selected by command-line options, each list with the docker compose variable that would select the same files.
     var choices: [(variable: String, paths: [String], separator: String)] = []
 
     var usesWorkingDirectory: Bool { usedNames.contains("PWD") }
 
-    /// Without `PWD`, which is to follow the checkout.
+    /// Returns the shell variables that the project uses. `PWD` is omitted, because it must follow the checkout's location.
     func usedVariables(usesHome: Bool) -> [String: String] {
         var used: [String: String] = shell.filter {
             usedNames.contains($0.key) && $0.key != "PWD" || usesHome && $0.key == "HOME"
@@ -32,7 +32,7 @@ final class ComposeInputs: @unchecked Sendable {
         return used
     }
 
-    /// The shell's variables, over those that `mesh config export` has written into a directory.
+    /// Returns the shell's variables, with those that `mesh config export` has written to `directory` as defaults.
     static func shell(in directory: String, received: ReceivedProject? = nil) throws(FileNote) -> [String:
         String]
     {
@@ -43,7 +43,8 @@ final class ComposeInputs: @unchecked Sendable {
         let path: String = "\(directory)/\(FileArchive.exportedVariablesName)"
         guard let text = try ComposeDirectory.text(path) else { return variables }
         do throws(FileNote) {
-            // Below another home directory, a bind would be other data.
+            // The exported `HOME` overrides the shell's, because under another home directory a bind mount would refer to
+            // different data.
             for variable in try DotEnv.read(text, outer: { _ in nil })
             where variables[variable.name] == nil || variable.name == "HOME" {
                 variables[variable.name] = variable.value

@@ -1,4 +1,4 @@
-// The two formats of `mesh compose config`. A `$` is doubled in both, so that the output can be read as a file again.
+// The JSON and YAML output of `mesh compose config`. Both escape `$` as `$$`, so that the output is valid as a compose file.
 
 import Applications
 import HostSupport
@@ -27,7 +27,7 @@ extension ComposeModel {
         }
     }
 
-    /// A text that would be read as another type gets quotes.
+    /// Returns a YAML string node, quoted if the text would otherwise be parsed as another type.
     private static func string(_ text: String) -> Node {
         Node(
             text, .implicit,

@@ -6,12 +6,13 @@ package struct ComposeSelection {
     package var profile: [String]
     package var envFile: [String]
     package var projectName: String?
-    /// Nil for the directory of the first file.
+    /// The project's directory, or nil to use the directory of the first file.
     package var projectDirectory: String?
     package var overrides = ComposeOverrides()
-    /// Set behind mesh's links. After `mesh eject` the user expects docker there, and mesh's data is outdated.
+    /// Whether to reject an ejected project. True when mesh is invoked through its `docker` symbolic links, because after `mesh
+    /// eject` the user expects the real docker, and mesh's data is outdated.
     package var refusesEjected: Bool = false
-    /// Set if another machine has sent the files.
+    /// The project as received from another machine, or nil if the files are local.
     package var received: ReceivedProject?
 
     package init(

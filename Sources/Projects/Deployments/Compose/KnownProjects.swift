@@ -15,18 +15,18 @@ import Volumes
 import Workloads
 
 package struct KnownProjects {
-    /// The facts that only the applying host has.
+    /// The project's metadata that is stored only on the host that applied it.
     package struct LocalNotes: Equatable {
         package var typedDirectory: String?
         package var isEjected: Bool = false
-        /// docker's names of the volumes, by mesh's names.
+        /// Maps mesh's volume names to docker's.
         package var volumeNames: [String: String] = [:]
         /// The directory from which each service was last applied. Over ssh it is a directory of the sending machine.
         package var serviceDirectories: [String: String] = [:]
     }
 
-    /// Set if the command acts on another machine. Returns nil if that machine's release can't list its projects.
-    /// Only the main thread uses this value.
+    /// Lists the projects of the remote machine, if the command acts on one. The closure returns nil if that machine's release
+    /// can't list its projects. Only the main thread uses this value.
     nonisolated(unsafe) package static var ofOtherMachine: (() throws -> [KnownProject]?)?
 
     private let paths: MeshPaths
@@ -39,7 +39,7 @@ package struct KnownProjects {
             guard let remote = try ask() else { return KnownProject(choice.earlierIdentity, .namespace) }
             known = remote
         } else if case let settled = identities().values.filter(choice.isSettled), settled.count == 1 {
-            // The usual command needn't read all orders, or ask the runner.
+            // Fast path: exactly one recorded project matches, so there is no need to read all deployment orders or query the runner.
             known = [withNotes(KnownProject(settled[0], .recorded))]
         } else {
             known = try all()
@@ -51,7 +51,8 @@ package struct KnownProjects {
         known.removeAll { $0.identity.namespace != identity.namespace }
         var project: KnownProject = known.first ?? KnownProject(identity, .recorded)
         project.identity = identity
-        // Once the link has moved on, only this record may tell which project it has meant.
+        // Record the typed directory, because after the symbolic link is retargeted, this record may be the only way to tell
+        // which project the link referred to.
         if identity.isAlias, KnownProjects.ofOtherMachine == nil, project.typedDirectory == nil,
             choice.linkTarget != nil
         {
@@ -128,7 +129,8 @@ package struct KnownProjects {
         return notes
     }
 
-    /// Writes nothing if the record is current, so that a command with a full disk gets as far as it can.
+    /// Stores the project's identity and local metadata. Unchanged files aren't rewritten, so that a command gets as far as
+    /// possible on a full disk.
     package func record(_ identity: ProjectIdentity, _ notes: LocalNotes) throws(CommandError) {
         let volumes: [JSON] = notes.volumeNames.sorted { $0.key < $1.key }.map {
             .object(["mesh": .text($0.key), "docker": .text($0.value)])
@@ -152,7 +154,7 @@ package struct KnownProjects {
 }
 
 extension KnownProject {
-    /// For a client on another machine, to which this host's paths mean nothing.
+    /// The encoding sent to a client on another machine. Local paths are omitted, because they are meaningless there.
     package var item: CBOR {
         .array([identity.item, .text(evidence.rawValue), .bool(isInUse), .bool(isEjected)])
     }

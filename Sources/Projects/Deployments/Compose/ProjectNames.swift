@@ -1,6 +1,7 @@
-// The names that the compose project of the current directory defines, under any profile.
+// The service and volume names that the compose project in the current directory defines, under any profile.
 //
-// Stopping a service has to work beside a broken file, so this reads as much as it can, and never decrypts or runs anything.
+// Stopping a service must work even if the compose file is broken, so this type reads as much as it can, and never decrypts or
+// runs anything.
 
 import Applications
 import ConfigFiles
@@ -15,18 +16,19 @@ import Workloads
 package struct ProjectNames {
     package let identity: ProjectIdentity
     package var namespace: String { identity.namespace }
-    /// The directory of the first file; nil if only `COMPOSE_PROJECT_NAME` names the project. Every bare name is the project's then.
+    /// The directory of the first compose file. Nil if only `COMPOSE_PROJECT_NAME` names the project, in which case unqualified
+    /// names are assumed to belong to the project.
     package private(set) var checkout: String?
     private var services: Set<String>?
     private var volumes: Set<String>?
-    /// The project's directory, and the sources of its writable binds.
+    /// The project's directory, and the host paths of its writable bind mounts.
     private var binds: (directory: String, paths: [String]) = ("/", [])
-    /// Stored names are read only for a name that the files lack.
+    /// Locates the stored deployment orders, which are consulted only for a name that isn't in the compose files.
     private let paths: MeshPaths
 
-    /// Nil outside a project.
+    /// Returns nil if the current directory is not in a compose project.
     ///
-    /// - Throws: if the project is ambiguous, or if the machine that has it can't be asked.
+    /// - Throws: if the project is ambiguous, or if the machine that has it can't be queried.
     package init?(_ paths: MeshPaths) throws {
         self.paths = paths
         let options = ComposeSelection()
@@ -59,7 +61,7 @@ package struct ProjectNames {
         (services, volumes) = (Set(keys.map { ProgramName.label($0) }), Set(keys))
     }
 
-    /// `NAMESPACE/NAME` for a bare name of one of the project's services or instances; nil for any other text.
+    /// Returns `NAMESPACE/NAME` if `text` is the unqualified name of one of the project's services or instances, otherwise nil.
     package func workload(called text: String) -> String? {
         guard !text.isEmpty, !text.contains(where: "/*?".contains) else { return nil }
         let bare: String = InstanceName(text).workload
@@ -68,7 +70,7 @@ package struct ProjectNames {
             return bare == namespace || FileStatus(text) != nil || !WorkloadName.isLabel(bare)
                 ? nil : "\(namespace)/\(text)"
         }
-        // A service that was taken out of the file may still run.
+        // Also check the stored deployment orders, because a service that was removed from the file may still be running.
         let isOwn: Bool =
             services.contains(label)
             || (try? WorkloadName(namespace: namespace, name: label)).flatMap {
@@ -77,7 +79,7 @@ package struct ProjectNames {
         return isOwn ? "\(namespace)/\(label)\(text.dropFirst(bare.count))" : nil
     }
 
-    /// The same for a volume.
+    /// Returns `NAMESPACE/NAME` if `text` is the unqualified name of one of the project's volumes, otherwise nil.
     package func volume(called text: String) -> String? {
         guard !text.isEmpty, !text.contains("/") else { return nil }
         let isOwn: Bool =
@@ -87,7 +89,8 @@ package struct ProjectNames {
         return isOwn ? "\(namespace)/\(text)" : nil
     }
 
-    /// The volume that a writable bind will have once the project is applied; nil for other paths, and for nested binds.
+    /// Returns the name of the volume that a writable bind mount will use once the project is applied. Returns nil for other
+    /// paths, and for nested bind mounts.
     package func volume(ofBind text: String) -> String? {
         let path: String = MountRoles.whole(TypedPath.whole(text), in: "/")
         guard binds.paths.contains(path),
@@ -96,7 +99,7 @@ package struct ProjectNames {
         return "\(namespace)/\(MountRoles.volumeName(ofBind: path, in: binds.directory))"
     }
 
-    /// The directory of the writable bind that will have this volume.
+    /// Returns the host directory of the writable bind mount that will use the volume `name`.
     package func directory(ofBind name: String) -> String? {
         binds.paths.first { volume(ofBind: $0) == name }
     }
@@ -137,7 +140,7 @@ package struct ProjectNames {
             }, read: { text($0) })
     }
 
-    /// Guesses the project's name if its files can't be parsed.
+    /// Returns the project's name, or a guess if the compose files can't be parsed.
     private static func name(
         of directory: ComposeDirectory, _ context: ComposeProject.ReaderContext, _ paths: MeshPaths
     ) -> ComposeProject.GivenName {
@@ -163,7 +166,7 @@ package struct ProjectNames {
             directory.directory.split(separator: "/").last.map(String.init) ?? "default", isExplicit: false)
     }
 
-    /// The words of a line that a colon follows.
+    /// Returns the words in `line` that are followed by a colon, as an approximation of its YAML keys.
     private static func keys(in line: Substring) -> [String] {
         line.split(separator: ":", omittingEmptySubsequences: false).dropLast().compactMap { part in
             part.split { $0.isWhitespace || "\"'{,".contains($0) }.last.map(String.init)

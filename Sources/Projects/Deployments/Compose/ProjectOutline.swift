@@ -1,4 +1,5 @@
-// The part of a compose project that the commands about its existing services need. It travels by ssh in place of the files.
+// A summary of a compose project, with the data that commands on its existing services need. The summary is sent over ssh instead
+// of the files.
 
 import Applications
 import HostClient
@@ -9,12 +10,12 @@ import Workloads
 
 package struct ProjectOutline {
     package struct Service {
-        /// As the file has it.
+        /// The service's name as spelled in the compose file.
         package let name: String
         package let workload: WorkloadName
-        /// Set for a service that shares another one's network, and so its workload.
+        /// The service's program name, if it shares another service's network and therefore runs in that service's workload.
         package var program: String?
-        /// False if its profiles aren't chosen, or if the file no longer names it.
+        /// False if none of the service's profiles is selected, or if the service is no longer in the compose file.
         package var isActive: Bool = true
         package var isOrphan: Bool = false
         package var containerName: String?
@@ -25,25 +26,25 @@ package struct ProjectOutline {
         package var volumes: [String] = []
         package var anonymousVolumes: [String] = []
         package var hasState: Bool = false
-        /// False if the file asks for none.
+        /// False if the compose file requests zero replicas.
         package var hasReplicas: Bool = true
         package var image: String = ""
-        /// Whether the image is built, and named after the service.
+        /// Whether the service has `build` but no `image`, so that its image is named after the service.
         package var hasUnnamedImage: Bool = false
         package var isAttached: Bool = true
         /// The labels in the file, as `NAME=value`.
         package var labels: [String] = []
     }
 
-    /// As docker compose has it.
+    /// The project's name as docker compose spells it.
     package let name: String
     package let namespace: String
-    /// Nil if no file was read.
+    /// The path of the compose file, or nil if no file was read.
     package private(set) var source: String?
     /// Whether a command covers all existing services of the project, whatever the file and the profiles say.
     package private(set) var isChosenByName: Bool = false
     package private(set) var services: [Service] = []
-    /// docker's names of the volumes, by `NAMESPACE/NAME`.
+    /// Maps each volume's `NAMESPACE/NAME` to its name in docker.
     private var volumeNames: [String: String] = [:]
 
     package init(_ identity: ProjectIdentity) {
@@ -98,7 +99,8 @@ package struct ProjectOutline {
         }
     }
 
-    /// A declared volume may have the name that an anonymous one would get, as `web_data` at `/data` has.
+    /// Returns the service's anonymous volumes. Declared volumes are excluded, because their names can equal those generated for
+    /// anonymous volumes, such as `web_data` mounted at `/data`.
     private static func anonymousVolumes(
         of service: ComposeWorkload, in whole: AppliedWorkload, besides declared: Set<String>
     ) -> [String] {
@@ -115,14 +117,14 @@ package struct ProjectOutline {
         for index in services.indices { services[index].isActive = true }
     }
 
-    /// Adds the workloads that were applied as services of this project, and that its files don't name.
+    /// Adds the workloads that were applied as services of this project but aren't in its compose files.
     package mutating func addExisting(_ specs: [WorkloadName: WorkloadSpec]) {
         let known = Set(services.map(\.workload))
         for (name, spec) in specs.sorted(by: { $0.key < $1.key })
         where name.namespace == namespace && !known.contains(name)
             && (spec.isOfCompose || spec.source == source)
         {
-            // A workload's name has lost its capitals and underscores, but the aliases have the file's spelling.
+            // Recover the service's original spelling from its network aliases, because workload names have no capitals or underscores.
             let written: String? = spec.networks.first?.aliases.first { ProgramName.label($0) == name.name }
             let earlier = ComposeOrigin.Service(name: written ?? name.name, containerName: nil)
             for applied in spec.composeOrigin?.services ?? [earlier] {
@@ -139,7 +141,7 @@ package struct ProjectOutline {
         }
     }
 
-    // MARK: Selections
+    // MARK: Selecting services
 
     /// The named services, or the active ones if no name is given. A name may be `NAMESPACE/NAME`.
     package func selected(_ names: [String]) throws(CommandError) -> [Service] {
@@ -155,7 +157,8 @@ package struct ProjectOutline {
         }
     }
 
-    /// If the project is chosen by name, only the host knows its services, so any name is accepted.
+    /// Returns the service with this name. If the project was selected by name, any valid name is accepted, because only the host
+    /// knows the project's services.
     package func service(called name: String) -> Service? {
         let found: Service? = services.first {
             !$0.isOrphan && [$0.name, "\(namespace)/\(ProgramName.label($0.name))"].contains(name)
@@ -170,7 +173,7 @@ package struct ProjectOutline {
         closure(of: chosen) { found, other in found.needs.contains(other.workload) }
     }
 
-    /// Adds the active services that restart with these.
+    /// Returns `chosen` plus the active services that must restart when those restart.
     package func withFollowers(_ chosen: [Service]) -> [Service] {
         closure(of: chosen) { found, other in other.isActive && other.follows.contains(found.workload) }
     }
@@ -203,7 +206,7 @@ extension [ProjectOutline.Service] {
 }
 
 extension WorkloadSpec {
-    /// Earlier releases noted no networks, so the name of the file counts too.
+    /// Whether the spec came from a compose file. The source file's name is checked too, because earlier releases recorded no networks.
     package var isOfCompose: Bool {
         composeOrigin != nil || !networks.isEmpty
             || ComposeDirectory.isNamed(String(source.split(separator: "/").last ?? ""))

@@ -2,9 +2,10 @@ import Applications
 import Glibc
 import HostSupport
 
-/// Paths as docker compose reads them: with the links that the user has typed, or has passed to `cd`.
+/// Resolves paths as docker compose does, preserving the symbolic links that the user typed or passed to `cd`.
 package enum TypedPath {
-    /// Returns the absolute path without `.` and `..`. A `..` after a link leads to the link's directory, unless nothing is there.
+    /// Returns the absolute path without `.` and `..`. A `..` after a symbolic link is resolved lexically, unless the resulting
+    /// path doesn't exist.
     package static func whole(_ path: String) -> String {
         let typed: String = MountRoles.whole(path, in: workingDirectory)
         guard path.split(separator: "/").contains(".."), FileStatus(typed) == nil, FileStatus(path) != nil
@@ -14,7 +15,8 @@ package enum TypedPath {
         return FilePath.resolved(path)
     }
 
-    /// `PWD` counts only while it names the current directory, since a program may have changed that without the shell.
+    /// The working directory with symbolic links preserved. `PWD` is used only if it resolves to the current directory, because a
+    /// program may have changed directory without updating it.
     private static var workingDirectory: String {
         let real: String = FilePath.resolved(".")
         guard let shell = getenv("PWD").map({ MountRoles.whole(String(cString: $0), in: "/") }),

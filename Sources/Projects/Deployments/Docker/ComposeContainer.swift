@@ -29,7 +29,8 @@ extension ComposeContainer {
         }
     }
 
-    /// The running ones come first, and otherwise the oldest, which others may depend on.
+    /// Returns the project's containers, running ones first. Within each group the oldest come first, because newer containers
+    /// may depend on them.
     package static func all(of project: String, _ docker: DockerClient) throws(CommandError)
         -> [ComposeContainer]
     {

@@ -1,4 +1,4 @@
-// The program `docker`, and with it whichever engine the user's own settings lead to.
+// Runs the `docker` CLI, which talks to whichever engine the user's own settings select.
 
 import Glibc
 import HostClient
@@ -12,9 +12,10 @@ import Workloads
 package struct DockerClient {
     private let command: [String]
 
-    /// Runs no command, so the engine may still turn out to be unreachable.
+    /// Creates a client without running any command, so the engine may still turn out to be unreachable.
     package init(unchecked line: String) throws(CommandError) {
-        // `docker` may be one of mesh's links, also after `sudo`, which drops the variable that turns them off.
+        // Find the real `docker` binary, because the name may be a symbolic link to mesh. This also applies after `sudo`, which
+        // drops the variable that bypasses those links.
         let words: [String] = Spelling.words(line).map { $0 == "docker" ? RealDocker.program($0) ?? $0 : $0 }
         let path = getenv("PATH").map { String(cString: $0) } ?? ""
         guard let program = words.first, program != "docker",
@@ -27,7 +28,7 @@ package struct DockerClient {
         command = ["env", RealDocker.bypass] + words
     }
 
-    /// Fails unless the engine answers.
+    /// Creates a client, and throws if the docker engine doesn't respond.
     package init(_ line: String) throws(CommandError) {
         try self.init(unchecked: line)
         let run = try ToolRun.run(command + ["version"], hasStalled: DockerClient.timeout())
@@ -39,13 +40,13 @@ package struct DockerClient {
         }
     }
 
-    /// Returns a check of whether a question to the engine has taken too long. The time allows for a password of sudo.
+    /// Returns a closure that reports whether a request to the engine has timed out. The default leaves time to type a sudo password.
     private static func timeout(seconds: Int = 60) -> () -> Bool {
         let deadline: Int = MonotonicTime.awakeMilliseconds() + seconds * 1_000
         return { MonotonicTime.awakeMilliseconds() > deadline }
     }
 
-    /// Describes an image. Returns null if the engine lacks it or isn't running, and nil if the engine doesn't answer in time.
+    /// Returns the output of `docker image inspect`: JSON null if the engine lacks the image or isn't running, and nil on a timeout.
     package func image(_ name: String) throws(CommandError) -> JSON? {
         let isLate: () -> Bool = DockerClient.timeout(seconds: 10)
         let run = try ToolRun.run(command + ["image", "inspect", name], hasStalled: isLate)
@@ -53,7 +54,7 @@ package struct DockerClient {
         return JSON(parsing: run.output)?.list.first ?? .null
     }
 
-    /// The lines that a command lists; nil if the engine doesn't answer in time.
+    /// Returns the output lines of a docker command, or nil if the command fails or times out.
     package func lists(_ words: [String]) -> [String]? {
         guard let run = try? ToolRun.run(command + words, hasStalled: DockerClient.timeout(seconds: 10)),
             run.hasSucceeded
@@ -61,7 +62,7 @@ package struct DockerClient {
         return String(decoding: run.output, as: UTF8.self).split(separator: "\n").map(String.init)
     }
 
-    /// - Returns: the lines of its output.
+    /// Runs a docker command, and returns its output lines.
     @discardableResult
     package func run(_ words: [String], through pipe: ToolRun.Pipe? = nil) throws(CommandError) -> [String] {
         let run = try ToolRun.run(command + words, through: pipe)
@@ -73,7 +74,7 @@ package struct DockerClient {
         return String(decoding: run.output, as: UTF8.self).split(separator: "\n").map(String.init)
     }
 
-    /// Runs docker on the output of another program, without a file between them. Both have to succeed.
+    /// Runs docker with another program's output piped to its standard input. Throws if either program fails.
     func feed(_ words: [String], from source: Source) throws(CommandError) {
         let pipe = ToolRun.Pipe(STDOUT_FILENO) { (output: Int32) throws(CommandError) in
             try run(words, through: ToolRun.Pipe(STDIN_FILENO) { DockerClient.pass(output, to: $0) })
@@ -112,9 +113,9 @@ package struct DockerClient {
         return hash.finalize().hex
     }
 
-    /// Gives mesh one of docker's images.
+    /// Copies an image from docker into mesh's image store.
     ///
-    /// - Parameter replaces: whether the image gets the name even if the name leads to another image already.
+    /// - Parameter replaces: whether to assign `name` to the image even if it already refers to another image.
     package func saveImage(_ id: String, as name: ImageName, in store: ImageStore, replaces: Bool = false)
         throws -> StoredImage
     {
@@ -134,17 +135,19 @@ package struct DockerClient {
     }
 
     package enum Source {
-        /// Options of tar, which sees the owners that files have inside their images.
+        /// A tar archive created with these options. tar sees the file owners as they appear inside the images.
         case files([String])
         case docker([String])
     }
 
-    /// Until either side ends; its exit code tells why.
+    /// Copies bytes from `output` to `input` until either side closes. The programs' exit codes report any failure.
     private static func pass(_ output: Int32, to input: Int32) {
         read(output) { FileBytes.write($0, to: input) }
     }
 
-    /// - Parameter take: returns false to stop reading.
+    /// Reads a descriptor in chunks until end of file.
+    ///
+    /// - Parameter take: receives each chunk, and returns false to stop reading.
     private static func read(_ output: Int32, take: ([UInt8]) -> Bool) {
         var buffer = [UInt8](repeating: 0, count: 1 << 16)
         while true {

@@ -1,4 +1,4 @@
-// An image of mesh, handed to docker as the archive that `docker save` would write. Its layers are read where they lie.
+// Loads an image from mesh's store into docker, as the archive that `docker save` would write. The layers are read in place.
 
 import Glibc
 import HostSupport
@@ -9,16 +9,16 @@ import Workloads
 
 package struct DockerImage {
     package let name: ImageName
-    /// The digest that the project runs; nil for whichever has the name.
+    /// The digest that the project runs, or nil to use whichever image currently has the name.
     package let digest: String?
-    /// The names by which docker compose looks for it.
+    /// The tags under which docker compose looks for the image.
     package var tags: [String]
 
     package init(name: ImageName, digest: String?, tags: [String]) {
         (self.name, self.digest, self.tags) = (name, digest, tags)
     }
 
-    /// Fetches the image from another host if this one has never run it. Nil if no host has it.
+    /// Returns the stored image, fetching it from another host if this host lacks it. Returns nil if no host has the image.
     package func stored(in paths: MeshPaths) -> StoredImage? {
         let store = ImageStore(paths: paths)
         guard let digest else { return store.image(name) }
@@ -29,7 +29,9 @@ package struct DockerImage {
         return try? store.bring(source, as: name, takesName: store.image(name) == nil)
     }
 
-    /// - Parameter scratch: an empty directory for two small files, which is left empty.
+    /// Loads the image into docker with `docker load`.
+    ///
+    /// - Parameter scratch: an empty directory for two small temporary files, which are deleted afterwards.
     package func load(_ image: StoredImage, by docker: DockerClient, scratch: String, _ paths: MeshPaths)
         throws(CommandError)
     {
@@ -40,14 +42,14 @@ package struct DockerImage {
                 _ = try? removeTree(path)
             }
         }
-        // Docker reads zstd from version 23 on.
+        // Convert zstd layers to gzip, because Docker supports zstd only from version 23.
         if try ImageDocument(in: layout).hasZstdLayers {
             try ImageSource(reference: "oci:\(layout):image", title: image.title).copy(
                 into: converted, options: ["--dest-compress-format", "gzip", "--dest-compress-level", "1"])
             layout = converted
         }
         let document = try ImageDocument(in: layout)
-        // The manifest and the configuration come first.
+        // Skip the first two blobs, which are the manifest and the configuration.
         let layers = ImageDocument.blobs(in: layout).dropFirst(2).map {
             String($0.dropFirst("sha256:".count))
         }
@@ -69,7 +71,8 @@ package struct DockerImage {
                     + Set(layers).sorted()))
     }
 
-    /// With the parts that only docker's format has: the health check, and the list of volumes that Compose 1 reads.
+    /// Returns the image configuration plus the fields specific to docker's format: the health check, and the list of volumes
+    /// that Compose 1 reads.
     private static func completed(_ configuration: JSON, _ image: StoredImage) -> JSON {
         var config = configuration["config"]
         if let check = image.healthCheck, case .command(let words) = check.test {

@@ -1,4 +1,4 @@
-// The settings of docker's client that decide where a command acts, and what its containers get.
+// The docker client's settings that determine which engine a command uses, and which variables its containers receive.
 // docs/reference/docker-settings.md lists all settings.
 
 import HostSupport
@@ -10,7 +10,7 @@ package struct DockerSettings {
     package struct Endpoint: Equatable {
         /// `unix:///var/run/docker.sock`, `ssh://USER@MACHINE`, or another of docker's addresses.
         package let address: String
-        /// The setting that has chosen the address, for messages.
+        /// The name of the setting that the address came from, for use in messages.
         package let source: String
 
         package var socket: String? {
@@ -38,7 +38,7 @@ package struct DockerSettings {
         let bytes: [UInt8] = (FileBytes.read(directory + "/config.json", limit: 16 << 20) ?? [])
         let content: [UInt8] = Array(bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0))
         let parsed: JSON? = JSON(parsing: content)
-        // A file that can't be parsed matters only if it may choose another machine.
+        // An unparsable `config.json` is an error only if it mentions `currentContext`, which may select another machine.
         (file, isFileBroken) = (parsed ?? .null, parsed == nil && content.contains("currentContext".utf8))
     }
 
@@ -66,7 +66,7 @@ package struct DockerSettings {
         return Endpoint(address: address, source: "docker's context \(context)")
     }
 
-    /// The variables, as `NAME=value`, that docker gives to containers and builds for the key `proxies`.
+    /// Returns the `NAME=value` variables that docker passes to containers and builds, from the `proxies` key of `config.json`.
     package func proxyVariables(for endpoint: Endpoint) -> [String] {
         let own: JSON = file["proxies"][endpoint.address]
         let proxies: JSON = own == .null ? file["proxies"]["default"] : own
@@ -76,9 +76,9 @@ package struct DockerSettings {
         }
     }
 
-    /// Refuses the settings that would make docker choose other images than mesh does.
+    /// Throws if a docker setting would make docker choose different images than mesh does.
     ///
-    /// - Parameter architecture: that of the machine that runs the command; nil if that is another one.
+    /// - Parameter architecture: the CPU architecture of the machine that runs the command, or nil if that machine is remote.
     package func refuseImageSettings(architecture: String?) throws(CommandError) {
         if let text = variables["DOCKER_CONTENT_TRUST"], ComposeEnvironment.flag(text) != false {
             throw CommandError(

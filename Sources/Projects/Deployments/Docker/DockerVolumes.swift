@@ -1,11 +1,11 @@
-// Copies of mesh's volumes in a docker engine, and of its volumes in mesh.
+// Copies volumes from mesh to a docker engine, and from docker to mesh.
 //
 // Theory of operation
 //
-//   The files travel as a tar stream into a container that never runs, so the engine gives them their owners, wherever it runs
-//   and whichever ids it has. A copy is labelled with a hash of the original's listing: while that is unchanged, the copy is left
-//   alone, whatever docker's programs have written since. An empty volume `mesh-unfinished.NAME` exists for as long as NAME is
-//   being filled, so that a later run never takes half a copy for a whole one.
+//   The files are streamed as a tar archive into a container that never runs, so that the engine sets their owners, wherever
+//   it runs and whichever ids it uses. A copy is labelled with a hash of the original's file listing. While that hash is
+//   unchanged, the copy is not replaced, even if docker's containers have written to it. An empty marker volume
+//   `mesh-unfinished.NAME` exists while NAME is being filled, so that a later run never mistakes a partial copy for a whole one.
 
 import AgentLogic
 import Applications
@@ -21,7 +21,7 @@ package struct DockerVolumes {
     package enum State { case missing, current, other }
 
     package let docker: DockerClient
-    /// As docker compose calls it.
+    /// The project's name in docker compose.
     package let project: String
 
     private static let unfinished = "mesh-unfinished."
@@ -36,7 +36,7 @@ package struct DockerVolumes {
         try docker.run(["volume", "ls", "--quiet"] + (label.map { ["--filter", "label=\($0)"] } ?? []))
     }
 
-    /// The named volumes that docker compose has made for the project.
+    /// Returns the named volumes that docker compose has created for the project.
     package func volumesOfProject() throws(CommandError) -> [String] {
         try volumes(labelled: "\(DockerVolumes.composeLabel)project=\(project)")
     }
@@ -45,7 +45,7 @@ package struct DockerVolumes {
         try docker.run(["ps", "--all", "--format", "{{.Names}}"] + filters.flatMap { ["--filter", $0] })
     }
 
-    // MARK: Looking
+    // MARK: Inspecting volumes
 
     package func state(of volume: EjectedVolume) throws(CommandError) -> State {
         let all = try volumes()
@@ -67,7 +67,8 @@ package struct DockerVolumes {
         return "mesh.content=" + String(decoding: run.output.prefix(64), as: UTF8.self)
     }
 
-    /// Fails where docker would use another volume than the copy, or wouldn't give up the one that it has.
+    /// Throws if a container would keep docker from using the copy or from releasing the existing volume, or if the volume to be
+    /// replaced has a driver or options.
     package func refuseObstacles(to volume: EjectedVolume, isReplaced: Bool) throws(CommandError) {
         var users = isReplaced ? try containers("volume=\(volume.name)") : []
         if let mount = volume.unnamed { users += try containers(of: mount) }
@@ -100,7 +101,7 @@ package struct DockerVolumes {
             ]))
     }
 
-    /// Gives the files of docker's volume another name.
+    /// Renames a docker volume, by copying its files to the new volume `other` and removing the original.
     package func setAside(_ name: String, as other: String) throws(CommandError) {
         try fill(
             other, labels: [], from: .docker(["cp", try holder(of: name, labels: []) + ":/volume", "-"]))
@@ -121,13 +122,14 @@ package struct DockerVolumes {
                 "the docker volume \(name) was created in the meantime", fix: "rerun the command")
         }
         try docker.run(["volume", "create", "--label", ownLabel, DockerVolumes.unfinished + name])
-        // Unpacked anywhere but at the root, links that lead upwards would be refused.
+        // Unpack at the container's root, because anywhere else docker would reject symbolic links that point upwards.
         try docker.feed(["cp", "-", try holder(of: name, labels: labels) + ":/"], from: source)
         try docker.run(["volume", "rm", DockerVolumes.unfinished + name])
         try clean()
     }
 
-    /// A container without a program that has the volume at `/volume`, and makes it if need be.
+    /// Creates a container that never runs and that mounts the volume at `/volume`, and returns its id. The volume is created if
+    /// it doesn't exist.
     private func holder(of name: String, labels: [String]) throws(CommandError) -> String {
         if try docker.run(["images", "--quiet", DockerVolumes.emptyImage]).isEmpty {
             try docker.feed(
@@ -142,7 +144,7 @@ package struct DockerVolumes {
         "type=volume,source=\(name),target=\(target),volume-nocopy"
     }
 
-    /// Removes the helpers and the half copies of this run, and of one that was killed.
+    /// Removes the temporary containers and partial copies left by this run, or by an earlier run that was killed.
     package func clean() throws(CommandError) {
         for container in try containers("label=\(ownLabel)") { try docker.run(["rm", container]) }
         for mark in try volumes(labelled: ownLabel) where mark.hasPrefix(DockerVolumes.unfinished) {
@@ -151,13 +153,13 @@ package struct DockerVolumes {
             ])
             try docker.run(["volume", "rm", mark])
         }
-        // Another project's run may be using it.
+        // Ignore a failure to remove the image, because a run for another project may be using it.
         _ = try? docker.run(["rmi", DockerVolumes.emptyImage])
     }
 
     // MARK: Copying to mesh
 
-    /// A copy of files that change would be of no single moment.
+    /// Throws if a running container that isn't in `own` uses the volume, because a copy of changing files would be inconsistent.
     package func refuseWriters(to name: String, besides own: [String]) throws(CommandError) {
         let running: [String] = try docker.run([
             "ps", "--no-trunc", "--format", "{{.ID}} {{.Names}}", "--filter", "volume=\(name)",
@@ -185,14 +187,15 @@ package struct DockerVolumes {
         sync -f "$1"
         """
 
-    /// Makes a volume of docker's the content of mesh's, with its owners. A former content is kept aside.
+    /// Copies a docker volume into a mesh volume, preserving file owners. The mesh volume's previous content is kept under
+    /// another name.
     ///
     /// - Returns: the digest of the copied files.
     package func copy(_ name: String, to volume: ManagedVolume, _ paths: MeshPaths) throws -> String {
         try volume.refuseMounted()
         let home: String = FilePath.directory(of: volume.directory)
         try PrivateDirectory.make(home, in: paths)
-        // No volume's name begins so.
+        // The leading dot prevents a collision, because no volume name starts with one.
         let draft = "\(home)/.\(volume.name).coming"
         defer { _ = try? UserNamespaceRun.removeTrees([draft]) }
         let source: [String] = ["cp", try holder(of: name, labels: []) + ":/volume", "-"]
@@ -218,23 +221,23 @@ package struct DockerVolumes {
         return try docker.digest(of: ["cp", try holder(of: name, labels: []) + ":/volume", "-"])
     }
 
-    /// The ids of the containers that have a volume, whether they run or not.
+    /// Returns the ids of the containers that mount the volume, whether running or stopped.
     package func users(of name: String) throws(CommandError) -> [String] {
         try docker.run(["ps", "--all", "--quiet", "--no-trunc", "--filter", "volume=\(name)"])
     }
 
-    /// The directories outside its mounts in which a container seems to keep data.
+    /// Returns the directories outside a container's mounts that appear to hold its data.
     package func ownData(of container: ComposeContainer) throws(CommandError) -> [String] {
         let changed: [String] = try docker.run(["diff", container.id]).filter { !$0.hasPrefix("D") }.map {
             String($0.dropFirst(2))
         }
-        // The list has directories too, and those that docker has created for the mounts.
+        // Filter out directories, including mount points that docker created, because `docker diff` lists them along with files.
         let directories = Set(changed.map(FilePath.directory(of:)) + container.mounts.map(\.target))
         return DataGuess.directories(of: changed.filter { !directories.contains($0) }.map { ($0, 1) }).map(
             \.directory)
     }
 
-    // MARK: Volumes without a name
+    // MARK: Anonymous volumes
 
     private var placeholderFilter: String { "label=\(DockerVolumes.composeLabel)config-hash=mesh-eject" }
 
@@ -245,7 +248,8 @@ package struct DockerVolumes {
             "\(label)container-number=\(mount.instance)")
     }
 
-    /// docker compose finds such volumes only at the container that it replaces. So each instance gets one that never runs.
+    /// Creates a placeholder container, which never runs, for each instance with anonymous volumes. docker compose reuses
+    /// anonymous volumes only from the container that it replaces.
     package func addPlaceholders(for volumes: [EjectedVolume]) throws(CommandError) {
         for first in volumes.compactMap(\.unnamed) {
             guard try containers(of: first).isEmpty else { continue }

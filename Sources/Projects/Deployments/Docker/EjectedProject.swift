@@ -1,4 +1,5 @@
-// All that mesh has of a compose project: its services, their images and their volumes, and the things that docker won't get.
+// Collects what `mesh eject` hands over to docker for a compose project (its services, images and volumes), along with notes on
+// what can't be transferred.
 
 import AgentLogic
 import Applications
@@ -15,10 +16,10 @@ import Volumes
 import Workloads
 
 package struct EjectedVolume {
-    /// Where an instance has a volume that the file doesn't name.
+    /// The location at which an instance mounts an anonymous volume.
     package struct Mount {
         package let service: String
-        /// From 1 on.
+        /// The instance number, starting at 1.
         package let instance: Int
         package let image: String
         package let target: String
@@ -28,20 +29,21 @@ package struct EjectedVolume {
     package let directory: String
     /// The volume's name in docker.
     package let name: String
-    /// Below `volumes:`, where docker compose would have made it.
+    /// The volume's key under `volumes:` in the compose file, if docker compose would have created the volume.
     package var key: String?
     var unnamed: Mount?
-    /// The group that has to come from another host first.
+    /// The volume group that must first be moved here from another host, if any.
     package var move: VolumeGroup?
 }
 
 package struct EjectedProject {
     package let name: String
     package private(set) var volumes: [EjectedVolume] = []
-    /// Binds whose data isn't at the path that docker will mount, with the group that has to come from another host first.
+    /// The bind mounts whose data isn't at the path that docker will mount. `move` is the volume group that must first be moved
+    /// here from another host.
     package private(set) var binds: [(volume: ManagedVolume, path: String, move: VolumeGroup?)] = []
     package private(set) var images: [DockerImage] = []
-    /// Whether any of the `services` isn't paused.
+    /// Whether at least one workload in `services` is running rather than paused.
     package private(set) var isRunning: Bool = false
     /// The workloads that are running, or that an interrupted command has left paused.
     package private(set) var services: [(hosts: DomainHosts, names: [WorkloadName])] = []
@@ -53,7 +55,7 @@ package struct EjectedProject {
     private let isLocal: Bool
     private var groups: [VolumeGroup] = []
 
-    /// - Parameter isLocal: volumes of other hosts stay there.
+    /// - Parameter isLocal: whether to leave volumes of other hosts where they are, instead of moving them here.
     package init(_ compose: AppliedCompose, _ directories: MeshDirectories, isLocal: Bool) throws {
         plan = compose.plan
         name = compose.plan.project.dockerName
@@ -87,7 +89,7 @@ package struct EjectedProject {
     }
 
     private mutating func addWork(_ hosts: DomainHosts, _ compose: AppliedCompose) throws(CommandError) {
-        // Services of other profiles count, and so do those that the file has lost.
+        // Include services of unselected profiles, and services that have been removed from the compose file.
         let known = (plan.project.root["services"]?.entries ?? []).map { ProgramName.label($0.key) }
         let works: [PlacedList.Work] = try hosts.placed().works.filter {
             $0.workload.namespace == plan.namespace
@@ -139,7 +141,8 @@ package struct EjectedProject {
         groups.first { $0.volumes.contains(title) && $0.home != ImageHost.ownName(paths) }
     }
 
-    /// False where the volume is to stay on its home.
+    /// Returns whether the volume should be moved to this host, or false if it stays on its home host. Throws if a needed move is
+    /// impossible.
     private mutating func mayGather(_ title: String, _ group: VolumeGroup) throws -> Bool {
         guard let domain, !isLocal else {
             notes.append("\(title) stays on \(group.home)")
@@ -157,7 +160,7 @@ package struct EjectedProject {
         return true
     }
 
-    /// The standing order's mounts of a service whose data has a volume.
+    /// Returns the service's mounts that the current deployment order redirects to a volume.
     private func redirectedMounts(of service: ComposeWorkload, in workload: ComposeWorkload) -> [Mount] {
         let name: WorkloadName = workload.configuration.workload
         let program: String =
@@ -167,7 +170,8 @@ package struct EjectedProject {
         } ?? []
     }
 
-    /// After `mesh down` no order says where the data of a bind is, but its directory's marker does.
+    /// Adds the bind mounts whose host directory is outdated. After `mesh down` no deployment order records where their data is,
+    /// so the directory's marker is read instead.
     private mutating func addStaleBinds(of service: ComposeWorkload) throws {
         guard let view = try domain?.volumeView() else { return }
         for case .path(let path) in service.configuration.image.volumes.map(\.source) {
@@ -243,7 +247,7 @@ package struct EjectedProject {
                 try add(named.volume, as: "\(name)_\(meshName)", unnamed: mount(1))
                 continue
             }
-            // Each instance has its own, among the changes to its image.
+            // Each instance has its own anonymous volume, stored in the directory that holds its changes to the image.
             let changes = paths.managedChangesDirectory(workload.configuration.workload)
             let program = owner == workload.configuration.workload ? "" : "/programs/\(owner.name)"
             let directories = FileBytes.names(in: changes).compactMap { Int($0) }.sorted()
@@ -274,14 +278,14 @@ package struct EjectedProject {
         let image = DockerImage(
             name: name, digest: StoredOrders.spec(of: workload, in: paths)?.images[name],
             tags: built.isEmpty ? [name.familiar] : built)
-        // Only a registry can give docker an image by its digest.
+        // Don't export an image that is referenced by digest, because docker can get such an image only from a registry.
         guard name.digest == nil else { return image }
         guard let index = images.firstIndex(where: { $0.name == name }) else {
             images.append(image)
             return image
         }
         guard images[index].digest != image.digest, image.digest != nil else { return image }
-        // An older program may be unable to read the files of a newer one.
+        // Prefer the most recently stored image, because an older program may be unable to read the files of a newer one.
         func arrival(_ image: DockerImage) -> UInt64 {
             image.digest.flatMap { ImageStore(paths: paths).image(name, digest: $0)?.arrived } ?? 0
         }
@@ -294,7 +298,7 @@ package struct EjectedProject {
         return image
     }
 
-    // MARK: Notes
+    // MARK: Notes on what is not transferred
 
     private mutating func noteLosses(
         of service: ComposeWorkload, runningOn others: [String], besides moved: [String]
@@ -321,7 +325,8 @@ package struct EjectedProject {
         }
     }
 
-    /// 65534 stands for the host's other users.
+    /// Returns whether any file within three levels of `path` is owned by a subordinate uid. The uid 65534 is excluded, because
+    /// the host's other users map to it.
     private static func hasSubordinateOwners(_ path: String) -> Bool {
         let words = [
             "find", path, "-xdev", "-maxdepth", "3", "!", "-uid", "0", "!", "-uid", "65534", "-print",

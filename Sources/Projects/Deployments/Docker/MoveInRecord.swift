@@ -1,4 +1,4 @@
-// The progress of a project's move from docker, on the disk.
+// An on-disk record of the progress of a project's import from docker.
 
 import Glibc
 import HostClient
@@ -9,17 +9,18 @@ import Workloads
 
 package struct MoveInRecord {
     private let file: String
-    /// The containers that the move has stopped, with their restart policies and whether they ran; empty once it is over.
+    /// The containers that the import has stopped, with their restart policies and whether they were running. Empty once the
+    /// import is complete.
     private var stopped: [(id: String, restart: String, wasRunning: Bool)] = []
-    /// The volumes that a move has made and that nobody has used, which the next try may replace.
+    /// The volumes that the import has created and that haven't been used yet, so a retry may replace them.
     package private(set) var volumes: [String] = []
-    /// The last run of each container when the copies were whole; nil before.
+    /// The id and start time of each container at the time the copies were completed, or nil if they aren't complete yet.
     package private(set) var runs: [String]?
-    /// docker's volumes that were copied. Earlier releases kept no such list.
+    /// The docker volumes that were copied. Records written by earlier releases lack this list.
     package private(set) var imports: [ImportedVolume] = []
-    /// The names of the imported containers that docker may still have. Earlier releases kept no such list.
+    /// The names of the imported containers that may still exist in docker. Records written by earlier releases lack this list.
     package private(set) var containerNames: [String] = []
-    /// docker's name of the project; nil in a record of an earlier release.
+    /// The project's name in docker, or nil if an earlier release wrote the record.
     package private(set) var project: String?
 
     package var isUnfinished: Bool { !stopped.isEmpty || !volumes.isEmpty && runs != nil }
@@ -28,7 +29,10 @@ package struct MoveInRecord {
         "\(paths.state)/moves-in/\(namespace)"
     }
 
-    /// - Parameter locks: whether to wait for another move of the project. The lock lasts as long as this process.
+    /// Loads the import record of a namespace.
+    ///
+    /// - Parameter locks: whether to take the project's import lock, waiting for any other import. The lock is held until this
+    ///   process exits.
     package init(of namespace: String, _ paths: MeshPaths, locks: Bool) throws(CommandError) {
         file = MoveInRecord.file(of: namespace, paths)
         if locks {
@@ -49,10 +53,11 @@ package struct MoveInRecord {
         }
     }
 
-    /// The project has gone back to docker.
+    /// Deletes the record, after the project has been moved back to docker.
     package static func forget(_ namespace: String, _ paths: MeshPaths) { unlink(file(of: namespace, paths)) }
 
-    /// A try that broke off knows better how the containers were.
+    /// Records the containers' state before the import. Entries from an interrupted attempt are preserved, because they hold the
+    /// original state.
     package mutating func begin(_ containers: [ComposeContainer], volumes: [String]) throws(CommandError) {
         let known = Set(stopped.map(\.id))
         stopped += containers.filter { !known.contains($0.id) }.map { ($0.id, $0.restart, $0.isRunning) }
@@ -75,7 +80,7 @@ package struct MoveInRecord {
         try save()
     }
 
-    /// Forgets the names of all other containers, so that docker's commands can use those names again.
+    /// Removes all container names except `names` from the record, so that docker commands can use the removed names again.
     package mutating func keepContainerNames(_ names: [String]) throws(CommandError) {
         containerNames.removeAll { !names.contains($0) }
         try save()
@@ -86,7 +91,7 @@ package struct MoveInRecord {
         try save()
     }
 
-    /// Puts the containers back as they were.
+    /// Restores the restart policies of the stopped containers, and restarts those that were running.
     package mutating func undo(by docker: DockerClient, among containers: [ComposeContainer])
         throws(CommandError)
     {

@@ -1,13 +1,13 @@
-// Finds docker's own programs behind the links that give their names to mesh.
+// Finds the real docker executables, which mesh's symbolic links of the same names may shadow.
 
 import Glibc
 import HostSupport
 
 package enum RealDocker {
-    /// With the value `off`, mesh's links run the programs that they hide.
+    /// The environment variable that, when set to `off`, makes mesh's symbolic links run the real docker programs.
     package static let linksVariable: String = "MESH_LINKS"
     package static let bypass: String = linksVariable + "=off"
-    /// The command that means docker's own compose, whichever links are installed.
+    /// The command line that runs the real docker compose, even if mesh's symbolic links are installed.
     package static let compose: String = bypass + " docker compose"
 
     package static var areLinksOff: Bool { ProcessEnvironment.environment()[linksVariable] == "off" }
@@ -17,7 +17,7 @@ package enum RealDocker {
 
     package static var composePlugin: String? { plugins.first { !isMesh($0) } }
 
-    /// Whether `docker compose` leads to mesh.
+    /// Whether `docker compose` resolves to mesh through a symbolic link.
     package static var isComposeLinked: Bool {
         [onPath("docker").first, plugins.first].contains { $0.map(isMesh) == true }
     }
@@ -29,7 +29,7 @@ package enum RealDocker {
         }
     }
 
-    /// In the order in which docker's client looks for them.
+    /// The paths of the installed compose plugins, in the docker client's search order.
     private static var plugins: [String] {
         let settings = DockerSettings()
         let directories: [String] =

@@ -1,4 +1,4 @@
-// Reads the files that travel in orders from this host's disk.
+// Reads from this host's disk the small files that are embedded in deployment orders.
 
 import CLinuxShims
 import Glibc
@@ -10,7 +10,8 @@ import SystemIO
 import Workloads
 
 extension CarriedFile {
-    /// A file that a service mounts; nil if it is one of mesh's own, or a link leads out of the confinement.
+    /// Reads a file that a service mounts. Returns nil if the file belongs to mesh itself, or if a symbolic link points outside
+    /// `confinement`.
     init?(at path: String, confinement: String?, _ paths: MeshPaths) {
         self.init(at: path, as: "") { real in
             ![paths.state, paths.runtime, paths.domain].contains {
@@ -20,7 +21,7 @@ extension CarriedFile {
         }
     }
 
-    /// The files of a volume, which is given as `NAMESPACE/NAME`; empty unless all of them can travel.
+    /// Returns the files of the volume `NAMESPACE/NAME`, or an empty array unless all of them can be embedded in a deployment order.
     static func all(ofVolume title: String, _ paths: MeshPaths) -> [CarriedFile] {
         var room: Int = Limits.carriedBytesMaximum
         let name = String(title.drop { $0 != "/" }.dropFirst())
@@ -44,9 +45,10 @@ extension CarriedFile {
         return found.isEmpty ? nil : found
     }
 
-    /// - Parameter isAllowed: gets the real path of the open file, since a workload may change a link before the read.
+    /// - Parameter isAllowed: validates the real path of the opened file. The check follows the open, because a workload may
+    ///   change a symbolic link before the read.
     private init?(at path: String, as name: String, if isAllowed: (String) -> Bool) {
-        // Opening a device or a pipe for reading could have an effect, or block.
+        // Open with `O_PATH` first, because opening a device or a pipe for reading could block or have side effects.
         let handle: Int32 = open(path, Int32(MESH_PLACE_ONLY) | O_CLOEXEC)
         guard handle >= 0 else { return nil }
         defer { close(handle) }

@@ -1,4 +1,4 @@
-// A plan as `mesh apply --diff` prints it.
+// Formats a change plan for `mesh apply --diff`.
 
 import AgentLogic
 import HostSupport
@@ -8,7 +8,7 @@ import Planning
 import Workloads
 
 extension ChangePlan {
-    /// A line for each applied workload. The JSON form also lists the operations, without their secrets.
+    /// The plan's preview, with one line per applied workload. The JSON form also lists the operations, without their secrets.
     package var preview: ManagedOutcomes {
         var outcomes = ManagedOutcomes()
         for case .awaitState(let state) in flattened {
@@ -18,7 +18,7 @@ extension ChangePlan {
         return outcomes
     }
 
-    /// A line for each operation that changes something, for `--dry-run`.
+    /// The output of `--dry-run`: one line per operation that changes something.
     package var changes: String {
         let kinds: Set<String> = ["run", "stop", "remove", "remove-data", "discard-data", "end-runs"]
         return flattened.flatMap(\.rows).flatMap { row -> [String] in

@@ -1,4 +1,4 @@
-// Has other hosts give up a project's data.
+// Requests other hosts to discard a project's data.
 
 import AgentLogic
 import HostClient
@@ -7,7 +7,7 @@ import Placement
 import Volumes
 
 extension DomainHosts {
-    /// - Returns: a line for each change.
+    /// Requests `host` to discard `data`, and returns one line of text per change.
     func discard(_ data: DataDiscard, on host: String) throws(CommandError) -> [String] {
         try CommandError.at(host) {
             let link = try HostLink(to: host, runner.paths)
@@ -18,7 +18,7 @@ extension DomainHosts {
         }
     }
 
-    /// The next `up` chooses homes by the hosts' statuses, which mustn't list the former volumes.
+    /// Waits until no host status lists these volumes, because the next `up` chooses the volumes' home hosts from those statuses.
     func waitUntilUnlisted(_ volumes: [String]) throws(CommandError) {
         try waitForStatuses { $0.volumes.isDisjoint(with: volumes) && $0.details.copies(of: volumes).isEmpty }
     }

@@ -1,4 +1,4 @@
-// The planner's questions that other hosts have to answer.
+// The planner's queries that need information from other hosts.
 
 import AgentLogic
 import Glibc
@@ -14,10 +14,10 @@ import SystemIO
 import Workloads
 
 extension DomainHosts {
-    /// Replicas of the hosts' state find each other sooner.
+    /// How long to wait for other reachable hosts to appear in the replicated host state. Replicas normally connect sooner.
     private static let meetingMilliseconds: Int = 3_000
 
-    /// Whether this host would know of it if the domain ran something.
+    /// Returns whether this host's view of the domain is complete enough to include any workload that the domain runs.
     func knowsDomain() throws(CommandError) -> Bool {
         let begin: Int = MonotonicTime.awakeMilliseconds()
         return try runner.wait(recheck: RunnerClient.clockRecheck) { () throws(CommandError) -> Bool? in
@@ -25,25 +25,25 @@ extension DomainHosts {
             if try placed().isHeard, all.count > 1 { return all.isMajorityAlive }
             let others: [KnownHost] = ((try? NodeQuery.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
             guard others.contains(where: \.isHere) else { return false }
-            // The other hosts are up, and take no part in deciding what runs.
+            // Other hosts are up. If they still haven't appeared after the timeout, assume that they don't take part in scheduling.
             return MonotonicTime.awakeMilliseconds() - begin > DomainHosts.meetingMilliseconds ? true : nil
         }
     }
 
-    /// The names that the domain has, for a host that has just joined it; nil if that can't be known yet.
+    /// Returns the workload names in use in the domain that this host has just joined, or nil if they can't be determined yet.
     package static func takenNames(_ runner: RunnerClient) throws -> Set<WorkloadName>? {
         guard let hosts = try DomainHosts(runner) else { return [] }
         try hosts.waitUntilHeard()
         try hosts.waitForNewHosts()
         guard try hosts.knowsDomain() else { return nil }
-        // A status may come ahead of the orders.
+        // Include the hosts' assignments, because a host status may arrive before the deployment orders do.
         let assigned: [WorkloadName] = try hosts.all().flatMap {
             $0.hostStatus.assignments.keys.map(\.workload)
         }
         return Set(try hosts.placed().works.map(\.workload) + assigned)
     }
 
-    /// Whether this host or its domain is to run any of these workloads.
+    /// Returns whether any of these workloads is ordered to run, on this host or in its domain.
     package static func runsAny(of names: Set<WorkloadName>, _ directories: MeshDirectories) throws -> Bool {
         guard let runner = try RunnerClient.connectIfWorkloadsExist(directories) else { return false }
         let domain: DomainHosts? = try DomainHosts(runner)
@@ -55,10 +55,10 @@ extension DomainHosts {
 }
 
 extension PathOwners {
-    /// The agent of a host that has just joined may take so long to start.
+    /// The query timeout, which allows for the agent of a newly joined host to start.
     private static let timeoutMilliseconds: Int = 10_000
 
-    /// Asks each other host which of the paths it has.
+    /// Queries each other host for which of the paths exist there.
     init(of asked: [String], _ domain: DomainHosts) throws(CommandError) {
         self.init()
         let deadline: Int = MonotonicTime.awakeMilliseconds() + PathOwners.timeoutMilliseconds

@@ -1,4 +1,4 @@
-// Explains why the edits of a bind can't be delivered, and what the user can do.
+// Explains why local edits of a bind mount's directory can't be delivered to its service, and what the user can do.
 
 import AgentLogic
 import Glibc
@@ -8,7 +8,7 @@ import Workloads
 
 package struct EditAdvice {
     private let bind: MovedBind
-    /// Nil if no service has the bind yet.
+    /// The service's mount for the directory, or nil if no service mounts it yet.
     private let mount: Mount?
     private let here: String
 
@@ -19,7 +19,7 @@ package struct EditAdvice {
 
     private var command: String { "mesh volume edits \(bind.volume) \(ShellWord.quoted(bind.directory))" }
 
-    /// The command that puts the data at the user's path again; nil if that path is in another checkout.
+    /// The command that moves the data back to the user's directory, or nil if that directory is in another checkout.
     private var moveBack: String? {
         guard !bind.home.isEmpty, let origin = mount?.origin, origin.host == here, !origin.isOptional else {
             return nil

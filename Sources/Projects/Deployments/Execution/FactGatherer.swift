@@ -1,4 +1,5 @@
-// Reads the orders and statuses for the planner from this host's runner, and answers the planner's questions.
+// Collects the planner's input (deployment orders and host statuses) from this host's runner, and answers the planner's follow-up
+// queries.
 
 import AgentLogic
 import Applications
@@ -19,10 +20,10 @@ import Workloads
 struct FactGatherer {
     private let directories: MeshDirectories
     private let source: (any ProjectSource)?
-    /// Nil if no workload is managed yet.
+    /// The connection to this host's runner, or nil if no workload is managed yet.
     private let runner: RunnerClient?
     private let domain: DomainHosts?
-    /// All questions about young programs share this deadline.
+    /// The deadline shared by all waits to see whether a newly started program keeps running.
     private let startDeadline: Int = MonotonicTime.awakeMilliseconds() + 10_000
     /// The archives of directories, by their digests.
     private(set) var archives: [String: [UInt8]] = [:]
@@ -38,7 +39,8 @@ struct FactGatherer {
     func facts(for intent: Intent) throws -> DomainFacts {
         let trust: TrustFiles? = try TrustFiles(paths)
         let issued: [IdentityPattern]? = trust?.issuer?.contents.names
-        // The root's key places everything, and only hosts that came by an invitation know of others' work.
+        // Only an invited host is limited to its issuer's names: the root key may deploy anything, and only invited hosts know of
+        // other hosts' workloads.
         let invited: [IdentityPattern]? =
             trust?.hasRootKey == false && issued?.contains(.meshOwn) == true ? issued : nil
         try awaitDomain(for: intent, isInvited: invited != nil)
@@ -49,7 +51,7 @@ struct FactGatherer {
             entropy: try KeyFiles.random().withUnsafeBytes { Array($0) })
         facts.couldJoin = domain == nil && DomainHosts.couldTakePart(paths)
         facts.operatorNames = domain?.key?.certificate.contents.names
-        // A host that has yet to take part is asked once it knows its domain's workloads.
+        // Defer the check of the invited names on a host that has yet to join the scheduling, until it knows its domain's workloads.
         facts.invitedNames = facts.couldJoin && (try? OperatorKey.own(paths)) != nil ? nil : invited
         facts.isRoot = geteuid() == 0
         facts.mayRunGateway =
@@ -58,7 +60,8 @@ struct FactGatherer {
         return facts
     }
 
-    /// A runner that has just started doesn't know the domain's orders yet. This host's own orders don't wait for that.
+    /// Waits until the runner has received the domain's deployment orders, which it lacks just after starting. Commands that
+    /// affect only this host's own orders don't wait.
     private func awaitDomain(for intent: Intent, isInvited: Bool) throws {
         guard let domain else { return }
         switch intent {
@@ -110,7 +113,7 @@ struct FactGatherer {
         scope == .domain ? domain : runner.map(DomainHosts.init(own:))
     }
 
-    // MARK: Questions
+    // MARK: Planner queries
 
     mutating func answer(_ question: PlanQuestion) throws -> PlanAnswer {
         switch question {
@@ -122,7 +125,7 @@ struct FactGatherer {
         case .pathOwners(let asked):
             return .pathOwners(try domain.map { try PathOwners(of: asked, $0) } ?? PathOwners())
         case .file(let path, let confinement):
-            // A sent file can't lead out of a bind of this host before it is installed.
+            // Skip the confinement for a received file that isn't installed yet, because it can't escape a bind mount of this host.
             let place: String = location(of: path)
             let file: CarriedFile? = CarriedFile(
                 at: place, confinement: place == path ? confinement : nil, paths)
@@ -168,7 +171,7 @@ struct FactGatherer {
                     && FileStatus(parent)?.isDirectory == true
                     && access(parent, W_OK | X_OK) == 0)
         }
-        // The files of an image's user may be out of sight.
+        // Don't treat an unreadable directory as empty, because it may hold files of a container image's user.
         let isClosed: Bool = status.permissions & 0o005 == 0 && status.owner != geteuid()
         return status.isDirectory && !isClosed && FileBytes.names(in: path).isEmpty
             ? .emptyDirectory : .filled
@@ -187,7 +190,8 @@ struct FactGatherer {
         return DirectoryArchive(digest: digest, isEmpty: archive.entries.isEmpty)
     }
 
-    /// An instance that has just started, or that a new runner has just taken over, shows within seconds whether it lasts.
+    /// Returns whether a workload keeps running. Waits for a few seconds if an instance has just started or was just adopted by a
+    /// new runner.
     private func lasts(_ name: WorkloadName, in scope: OrderScope) throws(CommandError) -> Bool {
         guard let hosts = hosts(of: scope) else { return true }
         var lasts: Bool?

@@ -1,4 +1,4 @@
-// Waiting until the hosts' gateways have opened or closed the ports of an order.
+// Waits until the hosts' gateways have opened or closed the ports that a deployment order publishes.
 
 import AgentLogic
 import HostClient
@@ -11,15 +11,15 @@ import SystemIO
 import Workloads
 
 package struct GatewayWait {
-    /// A port that isn't open.
+    /// The state of a published port that isn't open.
     private enum Port {
-        /// The gateway has yet to hear of it, or to try.
+        /// The gateway hasn't learned of the port yet, or hasn't tried to open it.
         case underWay
         case refused(String, fix: String)
     }
 
     private static let timeoutMilliseconds = 30_000
-    /// A port that another launch has just given up is tried again within this time.
+    /// The time within which the gateway retries a port that another instance has just released.
     private static let retryMilliseconds = 1_500
 
     package let hosts: DomainHosts
@@ -28,7 +28,8 @@ package struct GatewayWait {
         self.hosts = hosts
     }
 
-    /// Nil once all of its ports listen on every living host. A domain's port on one host's address is that host's to open.
+    /// Waits for the spec's published ports, and returns nil once they listen on every live host, or else the failure. In a
+    /// domain, a port bound to one host's address has to open only on that host.
     package func failure(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
         guard !spec.published.isEmpty, spec.placement.count != .number(0) else { return nil }
         if let failure = try failureHere(of: spec) { return failure }
@@ -51,13 +52,13 @@ package struct GatewayWait {
             }
             guard let (host, port) = waiting.first else { return true }
             let isLate = now - begin > GatewayWait.timeoutMilliseconds
-            // An instance that ends there may still have the port.
+            // Postpone the failure while an instance is stopping on that host, because the instance may still hold the port.
             if case .refused(let what, let fix) = port,
                 isLate || !host.assignments.values.contains(where: { $0.standing == .ending })
             {
                 let since: Int = refusedSince ?? now
                 refusedSince = since
-                // That host looks each second.
+                // Wait twice the retry time, because the remote host checks its ports only once a second.
                 if isLate || now - since > 2 * GatewayWait.retryMilliseconds {
                     failure = .failed("runs, but " + what, fix: "on \(host.host): \(fix)")
                 }
@@ -85,7 +86,7 @@ package struct GatewayWait {
             guard let waiting = state(of: spec, in: published(by: gateway), on: "this host") else {
                 return true
             }
-            // The workload's former port relay or instance may still have the port.
+            // The conflict may be temporary, because the workload's previous port relay or instance may still hold the port.
             let isPassing = rows.contains {
                 $0.state == .ending || $0.workload == spec.workload.portRelay && $0.process != 0
             }
@@ -107,7 +108,7 @@ package struct GatewayWait {
         return failure
     }
 
-    /// Waits until the ports of workloads that have ended are free for others.
+    /// Waits until the ports of stopped workloads are free for reuse.
     package func untilClosed(_ names: [WorkloadName]) throws(CommandError) {
         let deadline = MonotonicTime.awakeMilliseconds() + 2 * GatewayWait.retryMilliseconds
         try hosts.runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) {
@@ -120,7 +121,7 @@ package struct GatewayWait {
         }
     }
 
-    /// The gateway sidecar's list of ports; empty where none answers.
+    /// Returns the ports that the gateway sidecar reports, or an empty array if it doesn't respond.
     private func published(by gateway: ManagedWorkload?) -> [GatewayPort] {
         guard let gateway, gateway.state == .running,
             let directory = Instance.directory(ofLauncher: gateway.process, in: hosts.runner.paths),
@@ -138,7 +139,7 @@ package struct GatewayWait {
         }
     }
 
-    /// The state of the spec's first port that isn't open; nil where all are.
+    /// Returns the state of the spec's first port that isn't open, or nil if all are open.
     private func state(of spec: WorkloadSpec, in ports: [GatewayPort], on host: String) -> Port? {
         spec.gatewayLines.lazy.compactMap { state(of: $0, in: ports, on: host) }.first
     }

@@ -1,4 +1,4 @@
-// Restarts one instance of this host, as `mesh restart shop/web.2` asks.
+// Restarts a single instance on this host, for a command such as `mesh restart shop/web.2`.
 
 import HostClient
 import HostSupport
@@ -25,7 +25,8 @@ enum InstanceRestart {
         }
     }
 
-    /// - Returns: nil once the next launch runs its program, or has succeeded.
+    /// Waits for the restart. Returns nil once the new instance is running or has exited successfully, or else a description of
+    /// the failure.
     private static func wait(after before: ManagedWorkload, _ runner: RunnerClient) throws(CommandError)
         -> String?
     {

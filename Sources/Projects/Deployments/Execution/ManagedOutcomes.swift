@@ -8,10 +8,10 @@ import Placement
 import Workloads
 
 package struct ManagedOutcomes {
-    /// See `ReservedNamespace`.
+    /// User workloads that are in mesh's reserved namespace, and so aren't hidden from the output. See `ReservedNamespace`.
     package var intruders: Set<WorkloadName> = []
     private(set) var failed: Set<WorkloadName> = []
-    /// The operations of a plan that is only shown.
+    /// The operations of a plan that is previewed rather than executed.
     var operations: [JSON]?
     private var lines: [String] = []
     private var failures: [String] = []
@@ -25,7 +25,8 @@ package struct ManagedOutcomes {
         alerts = [JSON.Member(key: "alerts", value: .text(outcome))]
     }
 
-    /// mesh's own workloads belong to others, and are reported only where they fail.
+    /// Records a successful outcome. mesh's internal workloads are skipped, because they serve other workloads and are reported
+    /// only if they fail.
     package mutating func add(_ workload: WorkloadName, _ outcome: String, on hosts: [String] = []) {
         guard !workload.isHidden(besides: intruders) else { return }
         lines.append("\(workload): \(Table.visible(outcome))\n")

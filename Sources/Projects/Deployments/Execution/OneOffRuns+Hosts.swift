@@ -1,4 +1,4 @@
-// Lists and ends the one-off runs of a project on all hosts.
+// Lists and stops the one-off runs of a project on all hosts.
 
 import AgentLogic
 import HostClient
@@ -11,10 +11,10 @@ import SystemIO
 import Workloads
 
 extension OneOffRuns {
-    /// A busy host may miss the short timeout of a single call.
+    /// The total time for retrying the query, because a busy host may miss the short timeout of a single call.
     private static let timeoutMilliseconds: Int = 8_000
 
-    /// Hosts that are known to be unreachable, and hosts of earlier releases, aren't asked.
+    /// Collects the namespace's one-off runs from all hosts, except those that are known to be unreachable or run an earlier release.
     package init(in namespace: String, _ domain: DomainHosts?, _ paths: MeshPaths) throws {
         self.init()
         all = RunRecords(paths).runs(in: namespace)

@@ -1,9 +1,9 @@
-// Asks the planner for a command's operations, and runs them in their order. It decides nothing.
+// Gets a command's operations from the planner, and runs them in order. All decisions are made by the planner.
 //
 // Theory of operation
 //
-//   Each batch of orders names the orders that the planner saw. If another command has changed one of them, the runner refuses the
-//   whole batch, and the executor plans again with the new facts.
+//   Each batch of deployment orders names the orders that the planner saw. If another command has changed one of them, the
+//   runner rejects the whole batch, and the executor plans again with the new facts.
 
 import AgentLogic
 import Glibc
@@ -22,20 +22,22 @@ package struct PlanExecutor {
     private enum Progress {
         case done
         case needsNewPlan
-        /// A batch was refused, because another command had changed one of these workloads.
+        /// The runner rejected a batch of deployment orders, because another command had changed one of these workloads.
         case outdated([WorkloadName])
     }
 
     private static let conflictsMaximum: Int = 3
-    /// Files, domain, docker, invitation and sharing each need a new plan once.
+    /// The maximum number of replans after preparatory steps. Installing files, joining the domain, importing from docker,
+    /// inviting and sharing each need one.
     private static let preparationsMaximum: Int = 8
-    /// A volume that was just restored or moved is reported within a second.
+    /// How long to retry a refusal that may be caused by an outdated host status. A restored or moved volume is reported within a
+    /// second.
     private static let statusMilliseconds: Int = 3_000
 
     package var outcomes = ManagedOutcomes()
-    /// Ends the waits for services, in `MonotonicTime.awakeMilliseconds`.
+    /// The deadline for all waits for services, in `MonotonicTime.awakeMilliseconds`.
     package var deadline: Int?
-    /// The last plan.
+    /// The plan that was executed most recently.
     package private(set) var plan: ChangePlan?
     /// Lines for standard error, besides the plan's notes.
     package private(set) var remarks: [String] = []
@@ -43,7 +45,7 @@ package struct PlanExecutor {
     private let source: (any ProjectSource)?
     private var archives: [String: [UInt8]] = [:]
     private var scopes: [OrderScope: DomainHosts] = [:]
-    /// The launches that ran on this host before the plan's first order.
+    /// The ids of the processes that were running on this host before the plan's first deployment order, by workload.
     private var processes: [WorkloadName: Set<Int32>]?
 
     package init(_ directories: MeshDirectories, source: (any ProjectSource)? = nil) {
@@ -106,7 +108,7 @@ package struct PlanExecutor {
         }
     }
 
-    /// The result of a command that prints nothing but its outcomes.
+    /// Returns the command's output: the outcomes, with the plan's notes and the remarks as warnings.
     package func answer(json: Bool) -> CommandOutput {
         var answer: CommandOutput = outcomes.answer(json: json)
         answer.warning += ((plan?.notes ?? []) + remarks).map { Table.visible($0) + "\n" }.joined()
@@ -129,7 +131,7 @@ package struct PlanExecutor {
         case .planAgain: return .needsNewPlan
         case .joinDomain:
             let domain = try DomainHosts(try RunnerClient.started(directories), begins: true)
-            // The next plan reports a domain that it needs and doesn't hear.
+            // Ignore a timeout here, because the next plan reports an unreachable domain if it needs the domain.
             try? domain?.waitUntilHeard()
         case .project(let step): try source?.perform(step, &outcomes)
         case .makeDirectory(let path): try OriginDirectory.make(path, paths)
@@ -197,7 +199,7 @@ package struct PlanExecutor {
             fix: "see mesh logs \(need.workload)")
     }
 
-    /// Starts the runner if none runs.
+    /// Returns the cached `DomainHosts` for a scope, starting the runner if it isn't running.
     private mutating func hosts(of scope: OrderScope) throws -> DomainHosts {
         if let hosts = scopes[scope] { return hosts }
         let runner: RunnerClient = try scopes.values.first?.runner ?? RunnerClient.started(directories)
@@ -281,7 +283,7 @@ extension PlanRefusal {
 }
 
 extension ChangePlan {
-    /// Whether other hosts may have to fetch images from this one.
+    /// Returns whether other hosts may have to fetch images from this host.
     fileprivate func needsImageHost(for intent: Intent) -> Bool {
         if case .apply = intent { return true }
         guard case .project(.runOnce(let run))? = operations.last else { return false }

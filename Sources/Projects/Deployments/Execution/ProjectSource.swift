@@ -1,9 +1,9 @@
 import Planning
 import Workloads
 
-/// The files of a command, as the executor needs them.
+/// Gives the plan executor access to the project files of a command.
 package protocol ProjectSource: AnyObject {
-    /// Called for the first plan, and again after each `planAgain`.
+    /// Returns the command's intent. Called for the first plan, and again after each `planAgain`.
     func intent() throws -> Intent
 
     func perform(_ operation: ProjectOperation, _ outcomes: inout ManagedOutcomes) throws
@@ -11,6 +11,7 @@ package protocol ProjectSource: AnyObject {
     /// The files that `writeFiles` would put into a volume, which is given as `NAMESPACE/NAME`.
     func generatedFiles(of volume: String) throws -> [CarriedFile]
 
-    /// The place at which a path's content can be read now. It differs for sent files that aren't installed yet.
+    /// Returns the path from which the content of `path` can currently be read. The two differ for received files that aren't
+    /// installed yet.
     func location(of path: String) -> String
 }

@@ -1,4 +1,4 @@
-// Waits until a workload runs by its order, and words the result.
+// Waits until a workload runs as its deployment order specifies, and reports the result.
 
 import AgentLogic
 import HostClient
@@ -12,7 +12,7 @@ import Workloads
 struct StateWait {
     private let state: AwaitedState
     private let hosts: DomainHosts
-    /// The workload's launches that ran on this host before the command.
+    /// The ids of the workload's processes that were running on this host before the command.
     private let formerProcesses: Set<Int32>
     private let deadline: Int?
     private var name: WorkloadName { state.name }
@@ -47,7 +47,7 @@ struct StateWait {
 
     private func afterStart(_ outcome: DomainHosts.Outcome) throws -> DomainHosts.Outcome {
         guard case .runs(let instances) = outcome else { return outcome }
-        // A scheduled workload counts as ready even if the run that was asked for has failed.
+        // Check for a failed exit, because a scheduled workload is reported as ready even if the requested run has failed.
         if state.exitRule != .ignored, let ended = instances.first(where: { $0.claim.signs.contains(.ended) })
         {
             return .failed(try hosts.wording(ofFailed: ended), fix: "see mesh ps and the workload's output")
@@ -68,7 +68,8 @@ struct StateWait {
             guard let waits, !waits.advice.isEmpty else { return outcomes.add(name, outcome, hosts) }
             return outcomes.fail(name, "waits: \(waits.reason)", fix: waits.advice.joined(separator: "; "))
         }
-        // The version has proved itself, which a later order tells all hosts. On this host alone it would run a job again.
+        // The new version works, so tell all hosts by issuing the order again without its fallback. Skip this for a completed job
+        // in host scope, because a new order would run the job again.
         let isOver: Bool = state.scope == .host && instances.contains { $0.claim.standing == .completed }
         if state.endsFallback, !isOver, order.version == state.version {
             _ = try hosts.place([DomainHosts.BatchEntry(order.subject, expecting: order.subject)])
@@ -106,7 +107,7 @@ struct StateWait {
 }
 
 extension RunnerClient {
-    /// The launches that run on this host.
+    /// Returns the process ids of the instances running on this host, by workload.
     func runningProcesses() throws(CommandError) -> [WorkloadName: Set<Int32>] {
         var processes: [WorkloadName: Set<Int32>] = [:]
         for instance in try list() where instance.state == .running {

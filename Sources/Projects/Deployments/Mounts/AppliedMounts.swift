@@ -1,4 +1,4 @@
-// Asks `MountRoles` for the applied workloads, and writes the roles into their specs.
+// Classifies the mounts of the applied workloads with `MountRoles`, and writes the resulting roles into their specs.
 
 import AgentLogic
 import Applications
@@ -13,11 +13,11 @@ import Volumes
 import Workloads
 
 package struct AppliedMounts {
-    /// All mounts of each workload, for the plan.
+    /// The mounts of all workloads, for display in the plan.
     package private(set) var all: [(workload: WorkloadName, mount: Mount)] = []
-    /// See `MountRoles`.
+    /// The reason for a mount's role, by host path. See `MountRoles`.
     package private(set) var reasons: [String: String] = [:]
-    /// By `NAMESPACE/NAME`.
+    /// The volumes of existing bind mounts that a wider bind mount now contains. Maps `NAMESPACE/NAME` to the wider mount's path.
     package private(set) var absorbed: [String: String] = [:]
 
     package init() {}
@@ -42,7 +42,7 @@ package struct AppliedMounts {
             for (index, mounts) in zip(indices, roles.mounts) {
                 AppliedMounts.take(mounts, into: &workloads[index])
                 all += mounts.map { (workloads[index].spec.workload, $0) }
-                // A later project of this apply finds these directories taken.
+                // Add the spec, so that later projects in the same apply see its directories as in use.
                 surroundings.standing.append(workloads[index].spec)
             }
             reasons.merge(roles.reasons) { first, _ in first }
@@ -50,7 +50,8 @@ package struct AppliedMounts {
         }
     }
 
-    /// Refuses links out of writable binds. Secrets, files of variables and build contexts reach workloads as mounts do.
+    /// Throws if a symbolic link points out of a writable bind mount. Secrets, env files and build contexts are checked too,
+    /// because their content reaches workloads as a mount's does.
     package static func refuseEscapes(
         of workloads: [AppliedWorkload], _ compose: AppliedCompose?, _ directories: MeshPaths
     ) throws(CommandError) {
@@ -74,7 +75,8 @@ package struct AppliedMounts {
     }
 
     private static func take(_ mounts: [Mount], into workload: inout AppliedWorkload) {
-        // Other hosts can't tell that a path is a socket or a device here, and would take it for data.
+        // Record writable host-role mounts explicitly, because other hosts can't tell that a path is a socket or device here, and
+        // would treat it as data.
         workload.spec.mounts = mounts.filter { mount in
             mount.isStated || mount.role == .project
                 || mount.role == .host && !mount.isReadOnly

@@ -1,4 +1,4 @@
-// Warns of a new mount at the path of an image's volume, which hides the data that the instances have there.
+// Warns if a new mount covers a volume declared by the image, and so hides the data that the instances have stored there.
 
 import Applications
 import HostClient
@@ -14,7 +14,7 @@ package enum CoveredVolumes {
                 let before = former.typedWithoutPeers, mounts != before.images.flatMap(\.volumes)
             else { return [] }
             let shared: [String] = workload.compose?.imageVolumes.map(\.target) ?? []
-            // A volume that is mounted under the same name keeps the data.
+            // Don't warn if the same volume is now mounted explicitly by name, because its data stays visible.
             var unstated: WorkloadSpec = former
             unstated.mounts = former.mounts.filter { mount in
                 !mount.isRedirected

@@ -1,5 +1,5 @@
-// The warnings of `mesh plan` and `mesh apply` about volumes that lose their protection or start empty, and binds too large for a
-// snapshot.
+// The warnings of `mesh plan` and `mesh apply` about volumes that lose their copies or backups, volumes that start empty, and
+// bind mounts that are too large for a snapshot.
 
 import AgentLogic
 import Applications
@@ -14,12 +14,12 @@ import Volumes
 import Workloads
 
 package struct DataWarnings {
-    /// Adding up a large library would take minutes.
+    /// The time limit for measuring directory sizes, because a large media library would take minutes.
     private static let countingMilliseconds = 5_000
 
     private let workloads: [AppliedWorkload]
     private let paths: MeshPaths
-    /// The volumes that any host has, or has a copy of.
+    /// The volumes that exist on any host, as an original or as a copy.
     private var stored: Set<String> = []
     private var standing: [WorkloadName: WorkloadSpec] = [:]
 
@@ -38,7 +38,8 @@ package struct DataWarnings {
         }
     }
 
-    /// docker refuses such a file. Earlier releases ran it, so it runs, and fails `mesh check` until it is applied again.
+    /// Returns a warning for each external volume that no host has. docker rejects such a file, but earlier releases ran it, so
+    /// the workload still runs, and fails `mesh check` until it is applied again.
     package func missingExternalVolumes(of workload: AppliedWorkload, in project: ComposeProject)
         -> [ConfigurationError]
     {
@@ -54,7 +55,7 @@ package struct DataWarnings {
 
     package var lines: [String] { losses + Set(workloads.flatMap(renamedVolumes)).sorted() + largeBinds }
 
-    /// A new name of a volume, or of its project's directory, means a new volume.
+    /// Returns a note for each volume that will start empty because it or its project's directory was renamed.
     private func renamedVolumes(of workload: AppliedWorkload) -> [String] {
         let name: WorkloadName = workload.spec.workload
         let former: WorkloadSpec? =
@@ -79,7 +80,8 @@ package struct DataWarnings {
         }
     }
 
-    /// Only binds that are new to their protection are measured. A failing copy or backup tells of the others.
+    /// A warning if the bind mounts are too large for a snapshot. Only mounts that newly get copies or backups are measured,
+    /// because for the rest a failing copy or backup reveals the problem.
     private var largeBinds: [String] {
         let protected: [String] = standing.values.filter(\.placement.data.isProtected).flatMap(\.volumes)
         let roots: [String] = workloads.map(\.spec).filter(\.placement.data.isProtected).flatMap { spec in

@@ -5,7 +5,9 @@ import Identity
 import Workloads
 
 extension AppliedMounts {
-    /// - Parameter data: the settings of each workload.
+    /// Returns a table of all mounts and their roles.
+    ///
+    /// - Parameter data: the data settings of each workload.
     package func table(_ data: [WorkloadName: DataSettings]) -> String {
         guard !all.isEmpty else { return "" }
         var table = Table(["WORKLOAD", "MOUNT", "FROM", "ROLE"])
@@ -32,7 +34,8 @@ extension AppliedMounts {
             })
     }
 
-    /// The mounts that a protection leaves out without the file saying so, and those that are shared by a guess.
+    /// Returns warnings for mounts that are implicitly excluded from copies and backups, and for mounts that a heuristic has
+    /// classified as shared.
     package func warnings(_ data: [WorkloadName: DataSettings]) -> [String] {
         all.compactMap { workload, mount in
             guard let path = mount.path, reasons[path] != nil,

@@ -5,13 +5,14 @@ import Planning
 import Workloads
 
 extension ProtectionLoss {
-    /// A line for each volume that these specs would leave with less protection than the current orders give it.
+    /// Returns a warning for each volume that would have less protection (copies or backups) under these specs than under the
+    /// current deployment orders.
     package static func warnings(for changed: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
         let namespaces = Set(changed.map(\.workload.namespace))
         let current: [WorkloadSpec] = StoredOrders.specs(in: paths).values.filter {
             namespaces.contains($0.workload.namespace)
         }
-        // Forming the groups of a large project takes time.
+        // Return early if nothing is protected, because grouping the volumes of a large project is slow.
         guard current.contains(where: \.placement.data.isProtected) else { return [] }
         return all(from: current, to: changed).map(\.warning)
     }

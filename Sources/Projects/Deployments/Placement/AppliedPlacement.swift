@@ -6,7 +6,9 @@ import Identity
 import Workloads
 
 package enum AppliedPlacement {
-    /// - Parameter host: the only one that may run them; nil for those that their files permit.
+    /// Returns the workloads with their placement settings and host requirements filled in.
+    ///
+    /// - Parameter host: the only host that may run the workloads, or nil to allow any host that their files permit.
     package static func complete(_ workloads: [AppliedWorkload], on host: String?) throws -> [AppliedWorkload]
     {
         guard host.map(WorkloadName.isLabel) != false else {
@@ -16,7 +18,8 @@ package enum AppliedPlacement {
             var workload = applied
             let configuration = workload.configuration
             try AppliedTimes.refuseUnknownZone(of: configuration, in: workload.spec.source)
-            // The state lives where the workload runs, and an instance started elsewhere wouldn't have it yet.
+            // Stop the old instance before starting its replacement, because state is stored where the workload runs, and an
+            // instance started elsewhere wouldn't have it yet.
             if configuration.hasState { workload.spec.placement.endsFirst = true }
             if let host {
                 workload.spec.placement.conditions.append(

@@ -1,4 +1,4 @@
-// Makes a host's own workloads the domain's, after it has invited others or has joined.
+// Transfers a host's standalone workloads to the domain, after the host has invited other hosts or has joined a domain.
 
 import HostClient
 import HostSupport
@@ -8,9 +8,10 @@ import Planning
 import Workloads
 
 package enum OwnWork {
-    /// After an invitation this host takes part in the domain, as its guests will.
+    /// Makes this host participate in the domain after it has issued an invitation, as the invited hosts will, and shares its
+    /// workloads.
     ///
-    /// - Returns: lines for the person who invites.
+    /// - Returns: messages for the user who issued the invitation.
     package static func shareAfterInvitation(_ directories: MeshDirectories) -> [String] {
         do {
             let runner: RunnerClient = try RunnerClient.started(directories)
@@ -23,9 +24,9 @@ package enum OwnWork {
         }
     }
 
-    /// Shares all that this host runs by its own orders, as far as its operator's key goes.
+    /// Transfers the workloads that this host runs under its own deployment orders to the domain, as far as its operator key permits.
     ///
-    /// - Returns: lines for the person who has invited or joined.
+    /// - Returns: messages for the user who has invited or joined.
     package static func share(with domain: DomainHosts, _ directories: MeshDirectories) -> [String] {
         do {
             let works: [PlacedList.Work] = try DomainHosts(own: domain.runner).placed().works

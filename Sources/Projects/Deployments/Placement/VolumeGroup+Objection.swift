@@ -1,4 +1,4 @@
-// The reason why a host can't become the home of a group of volumes.
+// Explains why a host can't become the home host of a group of volumes.
 
 import AgentLogic
 import HostClient

@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   Paths are kept relative to the nearest directory above all files, which is mostly the project's own. Files that the project
-//   names by their whole paths lie apart. The variables that came from the shell, and the options that chose files and profiles,
-//   become a further file, which the next `mesh apply` reads in their place.
+//   Paths are stored relative to the files' nearest common directory, which is usually the project's directory. Files that
+//   the project refers to by absolute path are stored in a separate directory. The variables that came from the shell, and
+//   the options that selected files and profiles, are written to an extra file, which the next `mesh apply` reads instead.
 
 import AgentLogic
 import Applications
@@ -29,9 +29,9 @@ package struct AppliedSources {
     private var variables: [String: String] = [:]
     private var arguments: [String] = []
 
-    /// The compose project has its own archive, and all other files share one.
+    /// Returns the sets of source files to archive: one for the compose project, and one for all other files.
     ///
-    /// - Parameter options: the words of the command that no file can hold.
+    /// - Parameter options: the command-line arguments that can't be expressed in a file.
     package static func all(
         of workloads: [AppliedWorkload], compose: AppliedCompose?, manifests: AppliedManifests?,
         projectName: String?, options: [String]
@@ -81,11 +81,11 @@ package struct AppliedSources {
         }
     }
 
-    /// An archive that the specs name, and that isn't stored yet.
+    /// An archive of source files that the specs refer to, and that hasn't been stored yet.
     package struct Archive {
         fileprivate let bytes: [UInt8]
 
-        /// - Returns: a warning if the archive can't be kept, which is no reason to leave a service down.
+        /// Stores the archive. A failure is returned as a warning instead of thrown, because it shouldn't keep a service from starting.
         package func keep(in paths: MeshPaths) -> String? {
             do throws(CommandError) {
                 try ProjectStore(paths).keep(bytes, as: FileArchive.digest(of: bytes))
@@ -100,7 +100,7 @@ package struct AppliedSources {
         "warning: mesh config export won't include these files: \(failure.what)"
     }
 
-    /// Packs the files, and names their archive in the workloads' specs.
+    /// Archives the source files, and records the archive's digest in the workloads' specs.
     package func pack(for workloads: inout [AppliedWorkload], _ paths: MeshPaths, warnings: inout [String])
         -> Archive?
     {
@@ -119,7 +119,7 @@ package struct AppliedSources {
             let digest: String = FileArchive.digest(of: bytes)
             packed = Archive(bytes: bytes)
             if digest != standing?.digest || AppliedSources.isAway(standing?.host ?? "", paths) {
-                // The later apply has the later time, whatever the hosts' clocks say.
+                // Give this apply a later timestamp than the previous one, even if the hosts' clocks disagree.
                 let now = WallTime(milliseconds: WallTime.current().milliseconds)
                 source = AppliedSource(
                     digest: digest, host: ImageHost.ownName(paths) ?? "",
@@ -140,7 +140,7 @@ package struct AppliedSources {
         return !hosts.contains { $0.isAlive && $0.hostStatus.host == host }
     }
 
-    /// Nil where nothing came from a regular file.
+    /// Builds the archive, or returns nil if none of the sources is a regular file.
     private func archive() throws(CommandError) -> FileArchive? {
         let apart: Set<String> = fixedPaths.subtracting([directory])
         let top: String = AppliedSources.commonDirectory(
@@ -194,7 +194,7 @@ package struct AppliedSources {
 }
 
 extension AppliedWorkload {
-    /// The single files of the host that it is given: read-only mounts, secrets, configs and certificates.
+    /// The individual host files that the workload receives: read-only mounts, secrets, configs and certificates.
     package var readFiles: [String] {
         let mounted: [String] = configuration.images.flatMap(\.volumes).compactMap { volume in
             guard volume.isReadOnly, case .path(let given) = volume.source else { return nil }
@@ -220,9 +220,9 @@ extension AppliedWorkload {
 }
 
 extension AppliedCompose {
-    /// Whether the files name a path from the root or from the home directory, and so the same one in every checkout.
+    /// Returns whether the compose files refer to `path` by an absolute path or by `~`, so that it is the same in every checkout.
     ///
-    /// - Parameter texts: all of the project's, where the caller has them.
+    /// - Parameter texts: all strings in the project, if the caller has already collected them.
     func spellsOut(_ path: String, in texts: [String]? = nil) -> Bool {
         let home: String = inputs.shell["HOME"] ?? "/"
         let spellings: [String] =
@@ -234,7 +234,7 @@ extension AppliedCompose {
 }
 
 extension ComposeValue {
-    /// All texts at and below it.
+    /// All strings in this value and its descendants.
     fileprivate var texts: [String] {
         switch content {
         case .null: []

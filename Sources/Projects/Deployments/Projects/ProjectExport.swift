@@ -1,4 +1,4 @@
-// The files of a project as its standing orders name them, for `mesh config export`.
+// Reassembles a project's files from the archives that its current deployment orders refer to, for `mesh config export`.
 
 import Applications
 import Glibc
@@ -18,7 +18,7 @@ package struct ProjectExport {
 
     package var fileCount: Int { Set(entries.filter { $0.kind != .directory }.map(\.path)).count }
 
-    /// Fetches the archives that this host lacks.
+    /// Collects the project's files, fetching any archives that this host lacks.
     package init(of project: String, _ paths: MeshPaths) throws {
         store = ProjectStore(paths)
         let all: [WorkloadSpec] = StoredOrders.specs(in: paths).values.filter {
@@ -64,7 +64,8 @@ package struct ProjectExport {
         }
     }
 
-    /// A namespace may hold the workloads of several applies. An earlier version of the same files is left out.
+    /// Adds the files of one archive. A namespace may hold workloads from several applies, so an archive with an earlier version
+    /// of files that were already added is skipped.
     private mutating func add(_ digest: String, of specs: [WorkloadSpec]) throws(CommandError) {
         let names: String = specs.map(\.workload.description).joined(separator: ", ")
         guard let archive = store.archive(digest), let source = archive.source else {
@@ -94,7 +95,8 @@ package struct ProjectExport {
         notes += source.fixedPaths.compactMap { note(onFixed: $0, in: archive) }
     }
 
-    /// A restart delivers edited files in the orders, and leaves the archive as it was applied.
+    /// Returns the archive's entries with later edits applied. A restart delivers edited files inside the deployment orders,
+    /// without updating the archive.
     private func withEdits(_ applied: [FileArchive.Entry], of specs: [WorkloadSpec], in directory: String)
         -> [FileArchive.Entry]
     {
@@ -130,7 +132,8 @@ package struct ProjectExport {
             ? nil : "the project reads \(path); copy \(entry.path) there"
     }
 
-    /// Never writes beside a user's files. Only its owner may enter a new directory, since the files may hold secrets.
+    /// Writes the files to a new or empty directory, so that they never mix with a user's files. A new directory is accessible
+    /// only to its owner, because the files may contain secrets.
     package func write(to directory: String) throws(CommandError) {
         guard FileStatus(directory)?.isDirectory != false, FileBytes.names(in: directory).isEmpty else {
             throw CommandError(
@@ -150,7 +153,7 @@ package struct ProjectExport {
         }
     }
 
-    /// The commands that apply the files again.
+    /// Returns the shell commands that apply the exported files.
     package func commands(in directory: String) -> [String] {
         sources.map { source in
             let place: String = source.directory.isEmpty ? directory : "\(directory)/\(source.directory)"

@@ -1,4 +1,4 @@
-// The patterns of a `.dockerignore`, which keep a build's context small on its way to another host. Pure.
+// The patterns of a `.dockerignore` file, used to reduce the build context that is sent to another host. Performs no I/O.
 
 import Glibc
 
@@ -19,17 +19,17 @@ struct IgnoredFiles {
         }
     }
 
-    /// Whether a file below an ignored directory may count all the same.
+    /// Whether any pattern is negated with `!`, so that a file inside an ignored directory may still be included.
     var hasExceptions: Bool { rules.contains(where: \.isException) }
 
-    /// The last rule decides that matches the path or a directory above it.
+    /// Returns whether `path` is ignored. The last rule that matches the path or one of its parent directories decides.
     func has(_ path: String) -> Bool {
         let names: [String] = path.split(separator: "/").map(String.init)
         return rules.last { IgnoredFiles.matches($0.parts, names) }?.isException == false
     }
 
     private static func matches(_ parts: [String], _ names: [String]) -> Bool {
-        // The numbers of names that the parts so far can stand for.
+        // The possible numbers of path components matched by the pattern's parts so far.
         var ends: Set<Int> = [0]
         for (index, part) in parts.enumerated() {
             guard let first = ends.min() else { return false }

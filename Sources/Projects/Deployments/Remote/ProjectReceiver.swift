@@ -1,10 +1,11 @@
-// Takes a project from another machine, and puts its files into their place on this host.
+// Receives a project from another machine, and installs its files in the project's permanent directory on this host.
 //
 // Theory of operation
 //
-//   All files arrive beside the place first, and the command is planned from there. So neither a broken connection nor a refusal
-//   changes anything. A writable bind gets its files once, when it is new. Any other file is replaced or deleted only while it has a content
-//   that was sent, which the list `sent` tells. A mount that isn't sent this time keeps its files.
+//   All files are first written to a staging directory, and the command is planned from there, so neither a broken
+//   connection nor a rejected plan changes anything. A writable bind mount receives its files only once, when it is new. Any
+//   other file is replaced or deleted only if it still has content that was sent earlier, as recorded in the file `sent`.
+//   A mount that isn't sent this time keeps its files.
 
 import AgentLogic
 import Applications
@@ -21,20 +22,20 @@ import Workloads
 
 package final class ProjectReceiver {
     package let project: SentProject
-    /// The project's lasting place, and the one where its files arrive.
+    /// `top` is the project's permanent directory, and `coming` is the staging directory for incoming files.
     package let top: String
     private let coming: String
     private var kept: [String: (hash: String, isDirectory: Bool)] = [:]
-    /// The entries of writable binds that belong to another user than the sender's.
+    /// The entries of writable bind mounts whose owner is not the sending user.
     private var owners: [(path: String, owner: String)] = []
-    /// The writable binds that get their first files from the sender.
+    /// The writable bind mounts that get their initial files from the sender.
     private var newBinds: [String] = []
-    /// The read-only binds whose files stay although they weren't sent.
+    /// The read-only bind mounts that weren't sent, and whose existing files are preserved.
     private var spared: [String] = []
     private var isInstalled: Bool = false
     private var staging: String { coming + "/kept" }
 
-    /// The project as the command reads it now.
+    /// A description of the received project, with the paths at which its files can currently be read.
     package var received: ReceivedProject {
         ReceivedProject(
             variables: project.variables, top: top, currentTop: isInstalled ? top : staging,
@@ -42,7 +43,7 @@ package final class ProjectReceiver {
             origin: project.origin, identity: project.identity)
     }
 
-    /// Reads standard input to the project's end. Waits while another command has the project.
+    /// Reads the whole project from standard input. Blocks while another command holds the project's lock.
     package init() throws {
         project = try SentProject(canonical: try ProjectReceiver.frame())
         guard let home = ProcessEnvironment.environment()["HOME"], home.hasPrefix("/") else {
@@ -51,7 +52,7 @@ package final class ProjectReceiver {
         top = "\(FilePath.resolved(home))/mesh-projects/\(project.name)"
         coming = top + "/coming"
         try Directory.make(top, parentMode: 0o700)
-        // The lock lasts as long as this process.
+        // The descriptor is never closed, so that the lock is held until this process exits.
         let lock: Int32 = open(top, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         if flock(lock, LOCK_EX | LOCK_NB) != 0 {
             Notices.send("mesh: waiting for another command on \(project.name) to finish\n")
@@ -64,7 +65,7 @@ package final class ProjectReceiver {
         }
     }
 
-    /// The next frame of standard input.
+    /// Reads the next length-prefixed frame from standard input.
     package static func frame() throws -> [UInt8] {
         let broken = CommandError(
             "the project upload was incomplete, so nothing was changed", fix: "try again")
@@ -105,22 +106,22 @@ package final class ProjectReceiver {
         }
     }
 
-    /// Removes all that has no lasting place.
+    /// Removes the staging directory, and the project's directory if it is empty.
     package func end() {
         _ = try? removeTree(coming)
         rmdir(top)
     }
 
-    /// Has this process read the arrived files as the sender did, and makes their directory the current one.
+    /// Prepares this process to read the staged files as the sender did, and changes to their directory.
     ///
-    /// - Returns: a line for each writable bind.
+    /// - Returns: a note for each writable bind mount.
     package func enter(_ paths: MeshPaths) throws -> [String] {
         let specs: [WorkloadSpec] = StoredOrders.specs(in: paths).values.filter {
             $0.workload.namespace == project.namespace || $0.source.isWithin(path: top)
         }
         newBinds = project.binds.filter { isNew($0, among: specs, paths) }
         spared = project.unsent + unsentMounts(of: specs)
-        // The command has to find the files that this host keeps of a path that wasn't sent.
+        // Link paths that weren't sent into the staging directory, so that the command finds the files that this host already has.
         for path in project.unsent
         where FileStatus("\(top)/\(path)") != nil && !newBinds.contains(where: path.isWithin(path:)) {
             try Directory.make(FilePath.directory(of: "\(staging)/\(path)"), mode: 0o755, parentMode: 0o755)
@@ -139,14 +140,14 @@ package final class ProjectReceiver {
         }
     }
 
-    /// Moves the files into their lasting place, from which the command reads them afterwards.
+    /// Moves the staged files into the project's permanent directory, from which the command reads them afterwards.
     package func install() throws {
         try install(seeding: newBinds, sparing: spared)
         isInstalled = true
         try enter(top)
     }
 
-    /// Installs the files that the sender has edited since the last apply, if the project runs from this place.
+    /// Installs the files that the sender has edited since the last apply, if the project was deployed from this directory.
     package func installEdits(_ paths: MeshPaths) throws {
         guard StoredOrders.specs(in: paths).values.contains(where: { $0.source.isWithin(path: top) }) else {
             return Notices.send(
@@ -155,7 +156,8 @@ package final class ProjectReceiver {
         try install(seeding: [], sparing: spared, keepsOwnEdits: true)
     }
 
-    /// The place at which the content of a path of the lasting place can be read now.
+    /// Returns where the content of `path` can currently be read: in the staging directory, if the file was sent but isn't
+    /// installed yet.
     package func location(of path: String) -> String {
         guard !isInstalled, path.hasPrefix(top + "/") else { return path }
         let inner = String(path.dropFirst(top.count + 1))
@@ -182,7 +184,8 @@ package final class ProjectReceiver {
         }
     }
 
-    /// A project that was applied from another directory has its data already, whatever this place lacks.
+    /// Returns whether a writable bind mount has no data yet. A project that was applied from another directory already has data,
+    /// even if the path is missing here.
     private func isNew(_ bind: String, among specs: [WorkloadSpec], _ paths: MeshPaths) -> Bool {
         let (path, directory): (String, String) = ("\(top)/\(bind)", "\(top)/\(project.directory)")
         let enclosing: [String] = path.split(separator: "/").map { String(path[..<$0.endIndex]) }
@@ -198,7 +201,8 @@ package final class ProjectReceiver {
             && [path, volume.directory].allSatisfy { FileStatus($0, followsLink: false) == nil }
     }
 
-    /// The binds of current orders that haven't arrived: those of another profile or file, and those that 0.3.0 leaves out.
+    /// Returns the read-only bind mounts of deployed workloads that weren't sent: those of another profile or file, and those
+    /// that release 0.3.0 omits.
     private func unsentMounts(of specs: [WorkloadSpec]) -> [String] {
         specs.flatMap { spec -> [String] in
             (spec.typedWithoutPeers?.images.flatMap(\.volumes) ?? []).compactMap { volume in
@@ -211,14 +215,16 @@ package final class ProjectReceiver {
         }.filter { kept[$0] == nil }
     }
 
-    // MARK: The lasting place
+    // MARK: Installing files
 
     private func hash(at path: String) -> String? {
         (try? FileArchive.Entry(at: "\(top)/\(path)", as: path, followsLink: false)).flatMap { $0 }
             .map { FileArchive.digest(of: $0.content) }
     }
 
-    /// - Parameter keepsOwnEdits: whether a file that was changed only on this host stays, instead of failing the command.
+    /// Moves the staged files into the permanent directory, and deletes unmodified files that are no longer sent.
+    ///
+    /// - Parameter keepsOwnEdits: whether to preserve a file that was changed only on this host, instead of failing the command.
     private func install(seeding binds: [String], sparing unsent: [String], keepsOwnEdits: Bool = false)
         throws
     {
@@ -234,7 +240,8 @@ package final class ProjectReceiver {
         let changed: [String] = files.filter { path, sent in
             hash(at: path) != sent && !(keepsOwnEdits && former.contains("\(sent) \(path)"))
         }.keys.sorted()
-        // A service may have replaced a directory of its writable bind by a link.
+        // Check that a path resolves inside the project, because a service may have replaced a directory of its writable bind
+        // mount with a symbolic link.
         func isInside(_ path: String) -> Bool {
             FilePath.resolved(FilePath.directory(of: "\(top)/\(path)")).isWithin(path: top)
         }
@@ -251,7 +258,8 @@ package final class ProjectReceiver {
         func path(in line: String) -> String { String(line.drop { $0 != " " }.dropFirst()) }
         let spared: Set<String> = former.filter { line in
             let file: String = path(in: line)
-            // The sender of edits may have read other compose files than the last apply did.
+            // When only edits are installed, preserve files in directories that weren't sent, because the sender may have read
+            // different compose files than the last apply did.
             let isOutside: Bool = keepsOwnEdits && kept[FilePath.directory(of: file)] == nil
             return files[file] == nil && (isOutside || unsent.contains(where: file.isWithin(path:)))
         }
@@ -265,7 +273,7 @@ package final class ProjectReceiver {
         for (path, entry) in kept where entry.isDirectory && isInside(path) {
             try Directory.make("\(top)/\(path)", mode: 0o755, parentMode: 0o755)
         }
-        // A file inside a new writable bind has moved with that bind.
+        // Skip files that have left the staging directory, because a file inside a new writable bind mount was moved with that mount.
         for path in changed where FileStatus("\(staging)/\(path)", followsLink: false) != nil {
             try move(path, to: path)
         }
@@ -273,7 +281,8 @@ package final class ProjectReceiver {
         try KeyFiles.replace(list, present.flatMap { $0.utf8 + [0] })
     }
 
-    /// A bind of the project's own directory finds that made already.
+    /// Moves the initial files of a writable bind mount into place. If the mount contains the project's directory, which already
+    /// exists, its entries are moved individually.
     private func seed(_ bind: String) throws {
         guard !project.directory.isWithin(path: bind) else {
             for name in FileBytes.names(in: "\(staging)/\(bind)") { try seed("\(bind)/\(name)") }
@@ -282,7 +291,8 @@ package final class ProjectReceiver {
         let foreign: [(path: String, owner: String)] =
             geteuid() == 0 ? [] : owners.filter { $0.path.isWithin(path: bind) }
         guard !foreign.isEmpty else { return try move(bind, to: bind) }
-        // An ordinary user can rename another user's directory only within its parent, so the owners change beside the place.
+        // Change the owners under a temporary name next to the destination, because an unprivileged user can rename another
+        // user's directory only within its parent.
         let draft: String = bind + ".mesh-seed"
         _ = try UserNamespaceRun.removeTrees(["\(top)/\(draft)"])
         try move(bind, to: draft)

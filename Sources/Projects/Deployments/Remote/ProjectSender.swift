@@ -14,17 +14,17 @@ import Workloads
 
 package struct ProjectSender {
     package private(set) var notes: [String] = []
-    /// The read-only binds and secrets that are missing here, or too large to send.
+    /// The read-only bind mounts and secrets that aren't sent, because they are missing here or too large.
     package private(set) var unsent: [String] = []
     package private(set) var project: SentProject
-    /// Each file or directory, with the rules that leave some of its files out.
+    /// The files and directories to send, each with its ignore patterns.
     private var sources: [(part: SentProject.Part, path: String, ignored: IgnoredFiles)] = []
     @Boxed private var compose: AppliedCompose?
     private var writable: [String] = []
 
     /// - Parameters:
-    ///   - named: with whole paths, and with the files that were found where none was named.
-    ///   - runs: whether the command runs the project, and so needs its secrets and the contexts of its builds.
+    ///   - named: the command's files as absolute paths, including the files that were found by default if none was specified.
+    ///   - runs: whether the command runs the project, and therefore needs its secrets and build contexts.
     package init(
         _ workloads: [AppliedWorkload], compose: AppliedCompose?, otherFiles: [String],
         named: SentProject.Named,
@@ -36,7 +36,8 @@ package struct ProjectSender {
             compose?.plan.project.directory
             ?? AppliedSources.commonDirectory(of: others.map(FilePath.directory(of:)))
         let last: String = origin.split(separator: "/").last.map(String.init) ?? "project"
-        // The name is part of the paths of the binds there, so another name for the project doesn't change it.
+        // Use the name written in the files, because it is part of the bind mount paths on the remote host, which must not change
+        // if the project gets another name.
         let written: String? = compose.map { ProjectIdentity.normalized($0.plan.project.name) }
         let name: String = (written?.isEmpty == true ? compose?.plan.namespace : written) ?? last
         project = SentProject(
@@ -69,13 +70,14 @@ package struct ProjectSender {
         project.secrets = SecretSources.all
     }
 
-    /// Whether a path means the same file there, in the project's place, and not that host's own.
+    /// Returns whether `path` is sent with the project, rather than referring to a file of the remote host.
     private func travels(_ path: String) -> Bool {
         inOrigin(path).isWithin(path: project.origin)
             || project.place(of: path) != nil && compose?.spellsOut(path) == false
     }
 
-    /// Other files than compose's are known by their real paths, and the project's directory may be a link.
+    /// Rewrites a resolved path to start with the project's directory as given. That directory may be a symbolic link, while
+    /// non-compose files are identified by their real paths.
     private func inOrigin(_ path: String) -> String {
         let real: String = FilePath.resolved(project.origin)
         return real != project.origin && path.isWithin(path: real)
@@ -91,13 +93,16 @@ package struct ProjectSender {
         return MountRoles.relative(inOrigin(path), to: project.origin).nonEmpty ?? "."
     }
 
-    /// A file of `--env-file` may lie anywhere, and then goes beside the project.
+    /// Returns the path under which a file is sent. A file given by `--env-file` may be anywhere, so if necessary it is placed
+    /// next to the project's directory.
     private func envPlace(of path: String) -> String {
         travels(path)
             ? inOrigin(path) : MountRoles.whole("../env" + path.replacing("/", with: "_"), in: project.origin)
     }
 
-    /// - Returns: the binds of single files, and those that are the other host's own.
+    /// Adds the sources of the workloads' bind mounts to the files to send.
+    ///
+    /// - Returns: the bind mounts of single files, and those that refer to the remote host's own paths.
     private mutating func findMounts(of workloads: [AppliedWorkload]) -> Set<String> {
         var isReadOnly: [String: Bool] = [:]
         for workload in workloads {
@@ -163,16 +168,16 @@ package struct ProjectSender {
         }
     }
 
-    /// Leaves out the first content of writable binds, which only an apply uses.
+    /// Omits the initial content of writable bind mounts, which only an apply uses.
     package mutating func dropSeeds() { sources.removeAll { $0.part == .seed } }
 
-    /// The writable binds that others than their owner and group may write to. Release 0.3.0 drops that permission.
+    /// The world-writable bind mounts. Release 0.3.0 drops that permission.
     package var openBinds: [String] {
         sources.filter { $0.part == .seed && (FileStatus($0.path)?.permissions ?? 0) & 0o002 != 0 }.map(
             \.path)
     }
 
-    /// The files that a workload reads, as the receiver's list `sent` names them.
+    /// Returns the files that a workload reads, in the `DIGEST PATH` format of the receiver's `sent` file.
     package func listedFiles(of workload: AppliedWorkload) throws(CommandError) -> Set<String> {
         var read = Set(workload.readFiles)
         for case .path(let path) in workload.configuration.images.flatMap(\.volumes).map(\.source) {
@@ -192,10 +197,13 @@ package struct ProjectSender {
 
     // MARK: Sending
 
-    /// - Parameter send: takes each frame.
+    /// Serializes the project and its files.
+    ///
+    /// - Parameter send: called with each frame.
     package func write(by send: ([UInt8]) throws(CommandError) -> Void) throws(CommandError) {
         try send(project.encoded())
-        // A file that mesh reads inside a writable bind is no part of its seed.
+        // Track the sent paths, so that a file that mesh reads inside a writable bind mount isn't sent again as the mount's
+        // initial content.
         var sent: Set<String> = []
         for part in [SentProject.Part.kept, .seed, .context] {
             if part == .context { sent = [] }

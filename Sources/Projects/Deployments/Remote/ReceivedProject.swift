@@ -1,4 +1,4 @@
-// A project that another machine has sent, as its reader has to see it.
+// The paths and variables needed to read a project that was received from another machine.
 
 import Applications
 import Identity
@@ -6,29 +6,29 @@ import Primitives
 import Workloads
 
 package struct ReceivedProject: Sendable {
-    /// The sender's variables, which stand in for those of this process.
+    /// The sender's environment variables, which replace those of this process.
     let variables: [String: String]
-    /// The top of the project's lasting place.
+    /// The root of the project's permanent directory tree on this host.
     package let top: String
-    /// The top below which the files are read: `top` once they are installed.
+    /// The root under which the files can currently be read: the staging directory, or `top` once they are installed.
     package let currentTop: String
-    /// The top of the files for builds.
+    /// The root directory of the received build contexts.
     let contexts: String
-    /// The project's directory in its lasting place.
+    /// The project's directory under `top`.
     let directory: String
     /// The project's directory on the sending machine.
     let origin: String
-    /// The sender has chosen the project, since only that machine knows the links in the project's path.
+    /// The project's identity as determined by the sender, because only that machine knows the symbolic links in the project's path.
     let identity: ProjectIdentity?
 
     package var isStaged: Bool { currentTop != top }
 
-    /// A text with the paths that its files will have once they are installed.
+    /// Returns `text` with staging paths replaced by the paths that the files will have once they are installed.
     package func installed(_ text: String) -> String {
         isStaged ? text.replacing(currentTop, with: top) : text
     }
 
-    /// The same workload, as it will be read once the files are installed.
+    /// Returns the workload with staging paths replaced by the paths that the files will have once they are installed.
     package func installed(_ given: AppliedWorkload) -> AppliedWorkload {
         guard isStaged else { return given }
         func moved(_ item: CBOR) -> CBOR {
@@ -46,7 +46,7 @@ package struct ReceivedProject: Sendable {
         return workload
     }
 
-    /// The same build, from the files that came with the project.
+    /// Returns the build with its paths redirected to the received build contexts.
     func build(_ given: ComposeBuild) -> ComposeBuild {
         func moved(_ path: String) -> String {
             path.isWithin(path: currentTop) ? contexts + path.dropFirst(currentTop.count) : path

@@ -1,12 +1,12 @@
-// A project on its way to the host that `MESH_HOST` names: all but its files, which follow in `Part`s.
+// The metadata of a project that is sent to the host named by `MESH_HOST`. The files follow separately, in `Part`s.
 //
 // Theory of operation
 //
-//   The project has a place of its own there, three levels deep, so that paths may climb out of it as they do here:
+//   On the remote host the project's directory is nested three levels deep, so that paths with `..` work as they do here:
 //
 //     ~/mesh-projects/shop/files/of/shop/compose.yaml
 //
-//   The other host reads the files again, with this side's variables and with the outputs of this side's secret commands.
+//   The remote host parses the files again, with the sender's variables and the outputs of the sender's secret commands.
 
 import Applications
 import HostSupport
@@ -14,7 +14,7 @@ import Primitives
 import Workloads
 
 package struct SentProject: Sendable {
-    /// The files that a command names, as its three options have them.
+    /// The files specified on the command line, grouped by the option that named them.
     package struct Named: Sendable, Equatable {
         package var files: [String]
         package var composeFiles: [String]
@@ -25,13 +25,13 @@ package struct SentProject: Sendable {
         }
     }
 
-    /// The first byte of each frame after this value's own. The rest of the frame is a `FileArchive`.
+    /// The type tag in the first byte of each frame that follows the metadata. The rest of the frame is a `FileArchive`.
     enum Part: UInt8 {
         /// Files that mesh reads, and those that are mounted read-only.
         case kept = 1
-        /// The first content of writable binds.
+        /// The initial content of writable bind mounts.
         case seed
-        /// Files for builds, which go when the command ends.
+        /// Build context files, which are deleted when the command exits.
         case context
         case end
     }
@@ -40,25 +40,27 @@ package struct SentProject: Sendable {
     var namespace: String
     /// The command's arguments, for `receive-project`.
     package var words: [String]
-    /// Relative to the project's directory.
+    /// The files specified on the command line, relative to the project's directory.
     package var named = Named(files: [], composeFiles: [], envFiles: [])
     /// The project's directory on the sending machine.
     var origin: String
     var variables: [String: String] = [:]
     var secrets: [SecretCommand: [UInt8]] = [:]
-    /// The writable binds, below the top.
+    /// The writable bind mounts, relative to the project's root on the remote host.
     var binds: [String] = []
-    /// The read-only binds that the sender lacks or withholds, below the top. The receiver keeps the files that it has of them.
+    /// The read-only bind mounts that the sender lacks or omits, relative to the project's remote root. The receiver preserves
+    /// its existing files for them.
     var unsent: [String] = []
-    /// The sender's user, unless a service runs as that number. A receiver that isn't root takes this user's files for its own.
+    /// The sender's uid, or nil if a service runs as that uid. A non-root receiver becomes the owner of this user's files.
     var ownUser: UInt32?
-    /// Nil from an earlier release, and for files that are no compose project.
+    /// The project's identity. Nil if the sender runs an earlier release, or if the files aren't a compose project.
     var identity: ProjectIdentity?
 
-    /// The project's directory below the top.
+    /// The project's directory, relative to its root on the remote host.
     var directory: String { "files/of/\(name)" }
 
-    /// The place below the top of a path of the sending machine; nil where it is too far from the project.
+    /// Maps a path of the sending machine to a path relative to the project's remote root. Returns nil if that needs more than
+    /// two `..` from the project's directory.
     func place(of path: String) -> String? {
         let whole: String = MountRoles.whole(
             MountRoles.relative(path, to: origin), in: "/top/\(directory)")

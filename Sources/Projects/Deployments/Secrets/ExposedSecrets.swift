@@ -12,9 +12,11 @@ import SystemIO
 import Workloads
 
 package enum ExposedSecrets {
-    /// Names, and never values; empty where no order has any. To be called while the node knows the host.
+    /// Returns a message that lists the names (never the values) of the secrets that `host` may have read, or an empty string if
+    /// there are none. Call this while the node still knows the host.
     package static func note(of host: KnownHost, in paths: MeshPaths) -> String {
-        // An operator's key may cover more names than its host may run.
+        // If the host has an operator key, assume that it could read all workloads, because the key may cover more names than the
+        // host may run.
         let names: [IdentityPattern] =
             host.keyIDs.isEmpty ? KnownHosts.saved(paths)[host.name]?.names ?? [] : []
         let earlier = EarlierHosts((try? DomainHosts.running(paths)?.all()) ?? [], paths)
@@ -25,7 +27,7 @@ package enum ExposedSecrets {
                 !IdentityPattern.meshOwn.matches(spec.workload)
             else { return nil }
             let found = places(in: spec)
-            // A spec without a salt is of the time before orders were sealed.
+            // A spec without a salt predates the encryption of deployment orders, so any host could read it.
             guard
                 names.isEmpty || names.contains(where: { $0.matches(spec.workload) }) || spec.saltLine.isEmpty
                     || earlier.needPlainText(of: spec.workload)
@@ -51,9 +53,9 @@ package enum ExposedSecrets {
             + others
     }
 
-    /// The secrets that no file names, each with the way to replace it.
+    /// Returns the domain's secrets that appear in no project file, each with instructions for replacing it.
     ///
-    /// - Parameter names: those that the host may run; empty for all.
+    /// - Parameter names: the workloads that the host may run, or empty for all.
     private static func ofDomain(names: [IdentityPattern], _ paths: MeshPaths) -> [String] {
         let mayRun = { (name: WorkloadName) in names.isEmpty || names.contains { $0.matches(name) } }
         let backedUp: [String] = StoredOrders.specs(in: paths).filter {

@@ -1,4 +1,4 @@
-// A file that SOPS has encrypted, known by its content. The program `sops` decrypts it, with the keys that its user has.
+// A file encrypted with SOPS, recognized by its content. The `sops` program decrypts it with the current user's keys.
 
 import Applications
 import HostSupport
@@ -13,7 +13,7 @@ package struct SOPSFile {
     let path: String
     let format: Format
 
-    /// Nil for any other file.
+    /// Returns nil if the bytes aren't a SOPS-encrypted file.
     init?(_ bytes: [UInt8], at path: String) {
         let mark = "ENC[AES256_GCM,"
         guard bytes.contains(mark.utf8) else { return nil }
@@ -21,7 +21,7 @@ package struct SOPSFile {
         func has(_ start: String) -> Bool { lines.contains { $0.drop { $0 == " " }.hasPrefix(start) } }
         if case .object(let members)? = JSON(parsing: bytes) {
             guard JSON.object(members)["sops"]["mac"].text?.hasPrefix(mark) == true else { return nil }
-            // SOPS wraps a file whose format it doesn't know.
+            // SOPS wraps a file of unknown format in a JSON object with only the keys `data` and `sops`.
             format = members.map(\.key) == ["data", "sops"] && !path.hasSuffix(".json") ? .binary : .json
         } else if lines.contains(where: { $0.hasPrefix("sops_mac=" + mark) }) {
             format = .dotenv
@@ -37,19 +37,19 @@ package struct SOPSFile {
 
     func decryption(to output: Format? = nil) -> SecretCommand {
         let types = ["--input-type", format.rawValue, "--output-type", (output ?? format).rawValue]
-        // The path of a key may be relative.
+        // Run in the current directory, because the path of a decryption key may be relative.
         return SecretCommand(
             ["sops", "--decrypt"] + types + [path], in: ".", for: path)
     }
 
-    /// The command for a secret's file; nil where it is no file of SOPS. A pipe isn't read for that.
+    /// Returns the command that decrypts a secret's file, or nil if the file isn't SOPS-encrypted. A pipe is never read for this check.
     static func decryption(of path: String) -> SecretCommand? {
         guard (FileStatus(path)?.size ?? 0) > 0 else { return nil }
         return (try? FileContent.read(path, atMost: 2 * SecretSources.bytesMaximum))
             .flatMap { SOPSFile($0, at: path) }?.decryption()
     }
 
-    /// A file's bytes, decrypted where SOPS has encrypted them.
+    /// Returns a file's bytes, decrypted if the file is SOPS-encrypted.
     package static func plain(_ bytes: [UInt8], at path: String) throws(CommandError) -> [UInt8] {
         guard let file = SOPSFile(bytes, at: path) else { return bytes }
         let plain = try SecretSources.output(of: file.decryption())
@@ -61,7 +61,7 @@ package struct SOPSFile {
         return plain
     }
 
-    /// The values as `sops exec-env` gives them: quotes, `$` and `#` are plain letters, and `\n` ends a line.
+    /// Decrypts an env file with the semantics of `sops exec-env`: quotes, `$` and `#` are literal characters, and `\n` is a newline.
     private func literalVariables() throws(CommandError) -> [UInt8] {
         var text = ""
         var changed: [String] = []
@@ -87,7 +87,8 @@ package struct SOPSFile {
         return Array(text.utf8)
     }
 
-    /// The same for a file of variables, which may be a mapping in YAML or JSON, too.
+    /// Returns an env file's bytes, decrypted if the file is SOPS-encrypted. An encrypted YAML or JSON mapping is converted to
+    /// env file syntax.
     static func variables(_ bytes: [UInt8], at path: String) throws(CommandError) -> [UInt8] {
         let file = SOPSFile(bytes, at: path)
         if let file, file.format == .dotenv { return try file.literalVariables() }

@@ -1,4 +1,4 @@
-// The hosts that keep orders from being sealed, for `mesh check` and `mesh apply`.
+// Reports the hosts that prevent deployment orders from being encrypted, for `mesh check` and `mesh apply`.
 
 import AgentLogic
 import HostClient
@@ -12,7 +12,7 @@ import Workloads
 package enum SealChecks {
     private static let fix = "install this release on that host, and run mesh upgrade --local"
 
-    /// Nothing for a host alone.
+    /// Returns the findings for `mesh check`, or none on a standalone host.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         guard let domain = DomainHosts.running(paths), let all = try? domain.all(), all.count > 1 else {
             return []
@@ -44,7 +44,7 @@ package enum SealChecks {
             ? [.ok("secrets", "deployment orders are encrypted for the hosts that may run them")] : findings
     }
 
-    /// A note if hosts that may not run these workloads will read their orders.
+    /// Returns a note if hosts that aren't allowed to run these workloads will be able to read their deployment orders.
     package static func note(of applied: [WorkloadName], _ paths: MeshPaths) throws -> String? {
         guard let domain = DomainHosts.running(paths) else { return nil }
         let names: [WorkloadName] = applied.filter(domain.mayOperate)

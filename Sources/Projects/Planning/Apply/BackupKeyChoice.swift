@@ -1,4 +1,5 @@
-// The keys that one `mesh apply` gives to backups without a password. A destination has one key, since it has one repository.
+// Chooses the keys that one `mesh apply` assigns to backups without a password. All backups to a destination share one key,
+// because they share one repository.
 
 import AgentLogic
 import Identity
@@ -7,7 +8,7 @@ import Workloads
 
 struct BackupKeyChoice {
     private let draft: PlanDraft
-    /// The specs with backups: the applied ones, the current ones, and those that have got a key here.
+    /// The specs that have backups: those being applied, those already deployed, and those that this plan has assigned a key.
     private var others: [WorkloadSpec]
     /// The keys that this plan stores, by their ids.
     private var planned: [String: String] = [:]
@@ -18,7 +19,7 @@ struct BackupKeyChoice {
         others = hasBackups ? (applied + draft.facts.specs).filter { $0.placement.data.backup != nil } : []
     }
 
-    /// Gives a spec the id of its key: the former one, its destination's, or a new one that is printed.
+    /// Sets a spec's backup key id: the previous key, the destination's key, or a new key, which is shown to the user.
     mutating func settle(_ spec: inout WorkloadSpec, after former: WorkloadSpec?) {
         guard let settings = spec.placement.data.backup, settings.password.isEmpty, !spec.volumes.isEmpty
         else {
@@ -57,7 +58,7 @@ struct BackupKeyChoice {
             .joined(separator: "-")
     }
 
-    /// Nil if no other workload backs up there with a key that this host has.
+    /// Returns the key with which another workload backs up to the same destination, or nil if there is none or this host lacks it.
     private func keyOfDestination(of spec: WorkloadSpec) -> (key: String, owner: WorkloadName)? {
         for other in others where other.workload != spec.workload {
             guard let settings = other.placement.data.backup,

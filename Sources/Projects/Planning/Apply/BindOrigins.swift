@@ -1,4 +1,5 @@
-// Finds the host on which the data of each bind begins. The same path on any other host is never taken for it.
+// Determines each bind mount's origin: the host that has its initial data. The same path on any other host is never mistaken for
+// that data.
 
 import AgentLogic
 import Applications
@@ -11,12 +12,12 @@ struct BindOrigins {
     private let view: VolumeView
     private let standing: [WorkloadName: WorkloadSpec]
 
-    /// A current mount of each volume that stands for a bind or for an image's volume.
+    /// Maps each volume that backs a bind mount or an image's declared volume to a currently deployed mount of it.
     private var dataMounts: [String: Mount] = [:]
     private let draft: PlanDraft
-    /// The origins that this host lacks. Other hosts are asked about all of them at once.
+    /// The origin paths that don't exist on this host. Other hosts are asked about all of them in a single query.
     private var absent: [String] = []
-    /// Nil until the other hosts have been asked.
+    /// The other hosts that have the `absent` paths, or nil until those hosts have been queried.
     private var owners: PathOwners?
 
     private var here: String { view.list.host }
@@ -36,7 +37,8 @@ struct BindOrigins {
         }
     }
 
-    /// A wider bind begins with the user's directory, so the data of the narrower ones has to be in there.
+    /// Throws if a new, wider bind mount would lack the data of a narrower one. The wider mount starts from the user's directory,
+    /// so that data must be stored there.
     func refuse(absorbed: [String: String]) throws(PlanRefusal) {
         for (volume, path) in absorbed.sorted(by: { $0.key < $1.key }) {
             guard let spec = standing.values.first(where: { $0.volumes.contains(volume) }) else { continue }
@@ -51,15 +53,15 @@ struct BindOrigins {
         }
     }
 
-    /// Fills in the origins that are known before homes are chosen, and ties their volumes to them.
+    /// Fills in the origins that are known before home hosts are chosen, and pins their volumes to those origin hosts.
     mutating func settle(_ workloads: inout [AppliedWorkload], _ homes: inout VolumeHomes) {
         absent = Set(workloads.flatMap(\.spec.mounts).compactMap(\.origin?.path)).sorted().filter {
             !$0.isEmpty && !draft.exists($0)
         }
         guard draft.openQuestions.isEmpty else { return }
         var found: [String: Mount.Origin?] = [:]
-        // A directory with files decides its group's home, and an empty one follows.
-        // A reader may have run on another host than the writer, beside a stale directory.
+        // Process non-empty directories before empty ones, so that they decide their group's home host. Process writable mounts
+        // before read-only ones, because a reader may have run on another host than the writer, with a stale directory.
         for (isReadOnly, isFilled) in [(false, true), (false, false), (true, true), (true, false)] {
             for (index, workload) in workloads.enumerated() {
                 for (number, mount) in workload.spec.mounts.enumerated()
@@ -76,7 +78,7 @@ struct BindOrigins {
         }
     }
 
-    /// The origins that no rule has named are the home.
+    /// Sets each origin whose host is `former` (by default, undecided) to the spec's home host.
     static func complete(_ spec: inout WorkloadSpec, after former: String = "") {
         let home = spec.placement.home
         for index in spec.mounts.indices where spec.mounts[index].origin?.host == former {
@@ -92,13 +94,13 @@ struct BindOrigins {
         mount.origin.map { !$0.path.isEmpty && draft.state(of: $0.path) == .filled } == true
     }
 
-    /// The other hosts that have a path; nil if none that answers has it, and one doesn't answer.
+    /// Returns the other hosts on which `path` exists. Returns nil if no responding host has it and some host didn't respond.
     private mutating func hosts(with path: String) -> [String]? {
         if owners == nil, case .pathOwners(let found)? = draft.ask(.pathOwners(absent)) { owners = found }
         return owners?.hosts[path] ?? (owners?.hasUnknown == false ? [] : nil)
     }
 
-    /// Whether all hosts were asked for the path, and none has it.
+    /// Returns whether all other hosts answered the query for `path`, and none has it.
     private func isNowhere(_ path: String) -> Bool {
         owners?.hasUnknown == false && owners?.hosts[path] == nil
     }
@@ -114,14 +116,15 @@ struct BindOrigins {
             return former.origin?.host == here
                 ? former.origin.map { known in
                     var moved: Mount.Origin = known
-                    // A second checkout beside the first one has none of its data.
+                    // Switch to the new path only if it has files or the old one is missing, because a second checkout has none
+                    // of the first one's data.
                     if hasFilesHere(mount) || !draft.exists(known.path) {
                         moved.path = mount.origin?.path ?? known.path
                     }
                     return moved
                 } : former.origin
         }
-        // The volume has outlived its orders.
+        // The volume still exists although its deployment orders were removed, so its origin is the host that reports its location.
         if mount.isRedirected, isStored([volume]) {
             let holder = view.hosts.map(\.hostStatus).first {
                 $0.details.lineages?[volume]?.location.isEmpty == false
@@ -136,7 +139,8 @@ struct BindOrigins {
         var host: String? = runningHost(of: mount, in: spec)
         if host == nil { host = newHost(of: mount, in: spec, group, homes) }
         guard let host else {
-            // An empty directory is no reason to refuse a home that lacks it, unless the file names that home for it.
+            // Mark the origin of an empty directory as optional, so that a home host without it is accepted, unless the file
+            // selects that host for the directory.
             let isNamed: Bool =
                 view.status(of: here).map { !spec.placement.conditions.allSatisfy($0.meets) } ?? true
             let isKnown: Bool =
@@ -153,7 +157,7 @@ struct BindOrigins {
         return origin
     }
 
-    /// A standing mount of the same data.
+    /// Returns a currently deployed mount of the same data, if any.
     private func formerMount(like mount: Mount, in spec: WorkloadSpec) -> Mount? {
         guard mount.isRedirected else {
             return standing[spec.workload]?.mounts.first {
@@ -169,7 +173,7 @@ struct BindOrigins {
         }
     }
 
-    /// The host on which a standing order has written to the mount before it had this role.
+    /// Returns the host on which the deployed workload wrote to this mount before the mount had its current role.
     private func runningHost(of mount: Mount, in spec: WorkloadSpec) -> String? {
         guard let former = standing[spec.workload],
             !former.mounts.contains(where: {
@@ -191,14 +195,15 @@ struct BindOrigins {
         let running: HostStatus? = statuses.first {
             $0.assignments.keys.contains { $0.workload == spec.workload }
         }
-        // A stopped instance stays in the list of its last host.
+        // Fall back on the hosts' instance lists, because a stopped instance stays listed on its last host.
         return
             (running
             ?? statuses.first { $0.details.instances?.contains { $0.slot.workload == spec.workload } == true })?
             .host
     }
 
-    /// The applying host, unless the file names others, another host alone has the path, or an empty one follows other data.
+    /// Chooses the origin host of a new bind mount. This is the applying host, unless the file selects other hosts, only another
+    /// host has the path, or the directory is empty and must follow other data.
     private mutating func newHost(
         of mount: Mount, in spec: WorkloadSpec, _ group: HomeGroup, _ homes: VolumeHomes
     ) -> String? {

@@ -1,4 +1,4 @@
-// Plans the delivery of a user's edits in the directories of binds that their services don't use.
+// Plans how a user's edits reach a service whose bind mount data is stored somewhere other than the user's directory.
 
 import AgentLogic
 import Applications
@@ -16,9 +16,11 @@ struct EditDelivery {
         self.scope = scope
     }
 
+    /// Adds the operations that deliver edits for these specs.
+    ///
     /// - Parameters:
-    ///   - specs: with their homes.
-    ///   - checkout: the directory of the file that the command has read for a spec.
+    ///   - specs: the specs, with their home hosts already chosen.
+    ///   - checkout: returns the directory of the file that the command read for a spec.
     func add(for specs: [WorkloadSpec], checkout: (WorkloadSpec) -> String?) throws(PlanRefusal) {
         var seen: Set<String> = []
         for spec in specs {
@@ -37,7 +39,8 @@ struct EditDelivery {
         }
     }
 
-    /// The user's directory of a bind on this host. A path outside the project is the bind's only on its origin.
+    /// Returns the user's directory for a bind mount on this host. A path outside the project belongs to the mount only on the
+    /// mount's origin host.
     private func directory(of mount: Mount, checkout: String?) -> String? {
         guard let origin = mount.origin, mount.path != nil else { return nil }
         if scope == .host || origin.host == draft.facts.domain?.here && !origin.isOptional {
@@ -46,14 +49,15 @@ struct EditDelivery {
         return checkout.flatMap { MountRoles.directory(ofBind: mount, in: $0) }
     }
 
-    /// Whether the volume may exist apart from this directory. `BindEdits` examines this host's own volumes itself.
+    /// Returns whether the volume's data may be stored somewhere other than `directory`. Returns true for this host's own
+    /// volumes, which `BindEdits` examines itself.
     private func isElsewhere(_ volume: String, than directory: String, home: String) -> Bool {
         guard scope == .domain, let domain = draft.facts.domain, home != domain.here else { return true }
         guard let record = domain.view.status(of: home)?.details.lineages?[volume], record.isMade else {
             return false
         }
         guard !record.location.isEmpty else { return true }
-        // On a network share this directory may be the very one that the service uses.
+        // Compare the directory's marker, because on a network share this may be the same directory that the service uses.
         guard case .marks(let marks)? = draft.ask(.marks(directory)) else { return false }
         return !marks.contains { $0.marker != nil && $0.marker?.id == record.lineage?.id }
     }
@@ -62,7 +66,8 @@ struct EditDelivery {
         draft.plan.notes += warnings(
             about: edits, of: bind, mount, isNew: draft.facts[scope]?.orders[bind.workload] == nil)
         if !(edits.files + edits.differing).isEmpty { draft.volumesWithOtherFiles.insert(bind.volume) }
-        // The wait for a service whose home is down fails by itself, and must not block the project's other services.
+        // Don't reject the plan if the home host is down: the wait for this service fails anyway, and the project's other
+        // services must not be blocked.
         if edits.isUncompared { return }
         guard edits.obstacle.isEmpty, (edits.conflicts + edits.databases + edits.openFiles).isEmpty else {
             throw .blockedEdits(edits, of: bind, mount)
@@ -74,7 +79,9 @@ struct EditDelivery {
         }
     }
 
-    /// - Parameter isNew: whether the workload has no order yet.
+    /// Returns the warnings and notes about a bind mount's edits.
+    ///
+    /// - Parameter isNew: whether the workload has no deployment order yet.
     private func warnings(about edits: MovedBind.Edits, of bind: MovedBind, _ mount: Mount, isNew: Bool)
         -> [String]
     {
@@ -106,6 +113,6 @@ struct EditDelivery {
 }
 
 extension MovedBind.Edits {
-    /// Whether the home couldn't compare its files, while no file is known to be edited.
+    /// Whether the volume's home host couldn't compare its files, and no file is known to have been edited.
     fileprivate var isUncompared: Bool { !obstacle.isEmpty && (isFirst || files.isEmpty) }
 }

@@ -1,4 +1,4 @@
-// Keeps a writable bind at its directory when the project is applied from a checkout that has none of the bind's files.
+// Keeps a writable bind mount at its previous directory if the project is applied from a checkout that has none of the mount's files.
 
 import Applications
 import Identity
@@ -6,7 +6,7 @@ import Workloads
 
 struct FormerDirectories {
     private let draft: PlanDraft
-    /// A project that arrives by ssh is in a directory that the user hasn't chosen.
+    /// Whether the project arrived over ssh, and so is in a directory that the user didn't choose.
     private let isReceived: Bool
 
     init(_ draft: PlanDraft, isReceived: Bool) {

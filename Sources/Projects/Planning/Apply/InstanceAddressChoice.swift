@@ -1,4 +1,4 @@
-// Decides which workloads' instances get addresses of their own, and by which salt.
+// Decides which workloads get a separate address for each instance, and chooses the salt from which those addresses are derived.
 
 import AgentLogic
 import Applications
@@ -11,7 +11,7 @@ import Workloads
 struct InstanceAddressChoice {
     private let draft: PlanDraft
     private let applied: [WorkloadSpec]
-    /// Asked for only if a salt is needed.
+    /// The address book, which is requested only when a salt is needed.
     private lazy var book: AddressBook? = {
         guard case .addressBook(var book)? = draft.ask(.addressBook) else { return nil }
         let current = Set(draft.facts.specs.map(\.workload))
@@ -29,7 +29,8 @@ struct InstanceAddressChoice {
         let hosts: [ViewedHost] = scope == .domain ? draft.facts.domain?.view.hosts ?? [] : []
         let name: WorkloadName = workload.spec.workload
         let isSeveral: Bool = workload.spec.placement.mayHaveSeveral && !workload.spec.schedule.isSet
-        // The shared address of an earlier release may stand in a pg_hba.conf.
+        // By default, a workload deployed by an earlier release keeps its shared address, which may be listed in a file such as
+        // pg_hba.conf.
         let isEarlier: Bool = former != nil && former?.addressing == nil
         guard
             let isWanted = workload.hasInstanceAddresses
@@ -56,7 +57,8 @@ struct InstanceAddressChoice {
             salt: book?.salt(for: workload.spec, after: salt) ?? salt ?? 0,
             listNames: workload.compose?.listNames ?? [])
         book?.add(workload.spec)
-        // A workload that serves nobody would take a call to its own name for that of `mesh run`.
+        // Only servers get calls to their own name, because a workload that isn't a server would mistake such a call for that of
+        // `mesh run`.
         guard workload.configuration.isServer else { return }
         let calls: [WorkloadConfiguration.Call] = workload.configuration.calls
         let own: [WorkloadConfiguration.Call] = (workload.compose?.ownCalls ?? []).filter {

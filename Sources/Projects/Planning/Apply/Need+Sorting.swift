@@ -2,13 +2,13 @@ import Identity
 import Workloads
 
 extension Need {
-    /// Sorts each item after its dependencies, and otherwise keeps the order. So no host hears of a change before that of its
-    /// needs.
+    /// Sorts each item after its dependencies, and otherwise preserves the order. A host therefore never learns of a workload's
+    /// change before the changes to its dependencies.
     package static func sorted<Item>(_ items: [Item], by spec: (Item) -> WorkloadSpec) -> [Item] {
         var left = Dictionary(items.map { (spec($0).workload, $0) }) { first, _ in first }
         var sorted: [Item] = []
         for first in items {
-            // The way from `first`, with the needs of each that are still to be followed.
+            // The depth-first search stack, starting at `first`, with each item's unvisited dependencies.
             var way: [(item: Item, rest: [Need])] = []
             var next: WorkloadName? = spec(first).workload
             repeat {
@@ -22,7 +22,7 @@ extension Need {
         return sorted
     }
 
-    /// The workloads in the order of their ends: none of them is needed by one of the same level, or of a later one.
+    /// Groups workloads into levels in shutdown order: no workload is a dependency of one in the same or a later level.
     package static func endLevels(of names: [WorkloadName], among specs: [WorkloadSpec]) -> [[WorkloadName]] {
         var depths: [WorkloadName: Int] = [:]
         for spec in sorted(specs, by: { $0 }) {

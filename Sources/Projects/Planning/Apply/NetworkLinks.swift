@@ -1,8 +1,8 @@
-// Links services that share a network, but aren't applied together: each calls and accepts the other. A service also learns the
-// aliases of another project's services, unless its own project has those names.
+// Links services that share a network but aren't applied together, so that each may call and accept the other. A service also
+// learns the aliases of another project's services, unless its own project already uses those names.
 //
-// Before a project starts, the orders of the other services get the same links, which running sidecars take over. A flow needs
-// both ends, so a service that leaves a network is out of it at once.
+// Before a project starts, the same links are added to the deployment orders of the other services, and their running sidecars
+// apply them. A flow needs the permission of both ends, so a service that leaves a network loses access immediately.
 
 import Applications
 import Identity
@@ -12,14 +12,16 @@ import Primitives
 import Workloads
 
 package struct NetworkLinks {
-    /// The workloads that others are linked with.
+    /// The workloads that `link` connects a configuration to: those that are in at least one network.
     private let members: [WorkloadSpec]
 
     package init(_ specs: [WorkloadSpec]) {
         members = specs.filter { !$0.networks.isEmpty }.sorted { $0.workload < $1.workload }
     }
 
-    /// - Returns: the callers, each with a network that both are in.
+    /// Adds to `configuration` the rules for calling and accepting the members that share one of `networks`.
+    ///
+    /// - Returns: the members that may call the workload, each with a shared network.
     @discardableResult
     package func link(_ configuration: inout WorkloadConfiguration, in networks: [NetworkMembership])
         throws(PlanRefusal) -> [(WorkloadName, String)]
@@ -45,7 +47,7 @@ package struct NetworkLinks {
             if !configuration.calls.contains(where: { $0.target == member.workload }) {
                 configuration.calls.append(.init(target: member.workload, port: nil))
             }
-            // A change of the project's own names would restart the service at its next apply.
+            // Skip aliases from the same project, because adding those names would restart the service at its next apply.
             for alias in isSibling ? [] : shared.flatMap(\.aliases)
             where taken.insert(MeshNames.dashed(alias.lowercased())).inserted {
                 let name: KnownName? = try? ConfigurationGrammar.knownName(
@@ -61,7 +63,7 @@ package struct NetworkLinks {
         return callers
     }
 
-    /// Links workloads with the existing services of their project that the command leaves as they are, such as those of another
+    /// Links workloads with the existing services of their project that the command doesn't change, such as those of another
     /// profile or file.
     ///
     /// - Parameter removed: the services that the command removes.
@@ -82,7 +84,7 @@ package struct NetworkLinks {
         try links.addOrders(for: siblings.members.map(\.workload), draft)
     }
 
-    /// Adds the missing links to the orders of other workloads.
+    /// Plans new deployment orders that add the missing network links to `neighbours`.
     func addOrders(for neighbours: [WorkloadName], _ draft: PlanDraft) throws(PlanRefusal) {
         for name in neighbours {
             guard let scope = OrderScope.allCases.first(where: { draft.facts[$0]?.orders[name] != nil }),
@@ -96,7 +98,7 @@ package struct NetworkLinks {
             guard isStopped || mayChange(spec, in: scope, draft),
                 scope == .host || draft.facts.mayOperate(name)
             else {
-                // A job of the project that has finished needs no link.
+                // Print no note for a job of the same project, because a finished job needs no link.
                 if isSibling, spec.job.isDeclared { continue }
                 draft.plan.notes.append(
                     "note: \(name) joins this project's network when it is next applied: mesh apply "
@@ -111,7 +113,7 @@ package struct NetworkLinks {
             )
             var order = PlannedOrder(
                 name, .run(spec, isStopped: isStopped, turn: turn), because: "shares a network")
-            // `mesh rollback` still leads to the version before its own last change.
+            // Preserve the stored previous order, so that `mesh rollback` still undoes the workload's own last change.
             order.former = .unchanged
             order.isUnstarted = draft.facts[scope]?.orders[name]?.isUnstarted == true
             draft.place([order], in: scope)
@@ -122,7 +124,8 @@ package struct NetworkLinks {
         }
     }
 
-    /// False while a change is on trial, and if the order would start a program again that has ended.
+    /// Returns whether the workload's deployment order can be safely replaced: false while a change may still be rolled back
+    /// automatically, or if a new order would restart a program that has exited.
     private func mayChange(_ spec: WorkloadSpec, in scope: OrderScope, _ draft: PlanDraft) -> Bool {
         guard let facts = draft.facts[scope],
             draft.formerOrder(of: spec.workload, in: scope)?.issuedAt

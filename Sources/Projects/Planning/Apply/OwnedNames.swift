@@ -1,7 +1,7 @@
-// A name has one owner: a host that may not operate the domain doesn't start a workload that the domain runs.
+// Ensures that a workload name has one owner: a host without operator rights can't start a workload that its domain runs.
 //
-// If any name in a command's files is the domain's, nothing is started or changed. While the domain is unreachable, this host's
-// last knowledge of it counts, and workloads that must never run twice aren't started at all.
+// If any name in a command's files belongs to the domain, nothing is started or changed. While the domain is unreachable, this
+// host's last known state of it is used, and workloads that must never run twice aren't started at all.
 
 import AgentLogic
 import Identity
@@ -39,7 +39,7 @@ struct OwnedNames {
         let names = Set(specs.map(\.workload))
         let taken: [PlacedList.Work] = domain.view.list.works.filter { names.contains($0.workload) }
         guard taken.isEmpty else { throw refusal(of: taken, domain.view.hosts) }
-        // This command doesn't start workloads that already run here.
+        // Ignore workloads that already have a deployment order on this host, because this command doesn't start them.
         guard let first = specs.first(where: { $0.needsHome && facts.own.orders[$0.workload] == nil }),
             !draft.flag(.knowsDomain)
         else { return }
@@ -72,7 +72,7 @@ struct OwnedNames {
             : "has \(work.workload), which waits for \(work.home)"
     }
 
-    /// Names the hosts on which these workloads can be changed.
+    /// Returns advice that names a host from which these workloads can be changed.
     private func operators(of works: [PlacedList.Work], _ hosts: [ViewedHost]) -> String {
         let able: [ViewedHost] = hosts.filter { host in
             works.allSatisfy { host.hostStatus.details.mayOperate($0.workload) }

@@ -1,8 +1,8 @@
-// How the published ports of an applied workload are opened.
+// Decides how the published ports of an applied workload are opened.
 //
-// Only one program can have a port of a host. So the workload's config publishes nothing: its order carries the ports, and each
-// host's gateway opens them. Hosts of earlier releases know no gateway. For them a domain has a second order, that of a port relay
-// (`mesh/NAMESPACE-NAME`), which hosts with a gateway pass over.
+// Only one program can bind a host's port. So the workload's config publishes nothing: its deployment order lists the ports, and
+// each host's gateway opens them. Hosts on earlier releases have no gateway. For them, a domain has a second order for a port
+// relay (`mesh/NAMESPACE-NAME`), which hosts with a gateway ignore.
 
 import Applications
 import Identity
@@ -14,26 +14,26 @@ import Workloads
 struct PortPublishing {
     private enum Way {
         case gateway
-        /// A port relay on every host.
+        /// A port relay workload on every host opens the ports.
         case portRelay
-        /// The only instance opens them itself.
+        /// The workload's single instance opens the ports itself.
         case direct
     }
 
-    /// Inside the port relay's own network, one for each published port.
+    /// The first of the consecutive ports that a port relay uses in its own network, one per published port.
     private static let firstPort: UInt16 = 10_001
-    /// A workload with more would take too much of the gateway's list.
+    /// The most ports that one workload may publish through the gateway, so that it can't fill the gateway's port list.
     private static let gatewayPortsMaximum = Limits.configurationListMaximum / 4
 
     let scope: OrderScope
     let draft: PlanDraft
 
-    /// The workload as its order has it, and its port relay where it has one.
+    /// Returns the workload in the form used in its deployment order, followed by its port relay if it needs one.
     ///
-    /// - Parameter former: the spec that holds so far.
+    /// - Parameter former: the currently deployed spec.
     func split(_ applied: AppliedWorkload, after former: WorkloadSpec?) -> [AppliedWorkload] {
         var workload: AppliedWorkload = applied
-        // A single instance is the same on whichever host it answers, so every host leads to it.
+        // Publish a single-instance workload on every host, because clients reach the same instance through any of them.
         if !workload.spec.placement.mayHaveSeveral {
             workload.configuration.publish = workload.configuration.publish.map {
                 $0.callee == nil ? $0.onAnyHost : $0
@@ -41,7 +41,7 @@ struct PortPublishing {
         }
         let lines = workload.configuration.publish.filter { $0.callee == nil }
         let name = workload.spec.workload
-        // A spec that this host has followed alone is split already.
+        // A spec that was deployed on this host alone already has its ports in `published` instead of its config.
         let published = lines.isEmpty ? workload.spec.published : lines
         guard !published.isEmpty else { return [workload] }
         let way = lines.isEmpty ? .gateway : way(of: workload, lines, after: former)
@@ -56,7 +56,8 @@ struct PortPublishing {
         return way == .gateway && scope == .host ? [inner] : [inner, portRelay(of: workload, published)]
     }
 
-    /// The gateway, unless it would stop or restart something that works by an earlier release's way.
+    /// Chooses how to open the ports. Prefers the gateway, unless that would stop or restart a workload that uses an earlier
+    /// release's method.
     private func way(of workload: AppliedWorkload, _ lines: [Publication], after former: WorkloadSpec?) -> Way
     {
         let placement = workload.spec.placement
@@ -69,7 +70,8 @@ struct PortPublishing {
         if former?.published.isEmpty == false { return .gateway }
         let name = workload.spec.workload
         guard isSingle else {
-            // Sidecars of earlier releases ask the policy about the gateway by its own name.
+            // Keep the port relay if the policy allows it but not the gateway, because sidecars of earlier releases check the
+            // policy under the gateway's own name.
             return allows(name.portRelay, name, lines) && !allows(.gateway, name, lines)
                 ? .portRelay : .gateway
         }
@@ -79,11 +81,12 @@ struct PortPublishing {
         {
             return .direct
         }
-        // A gateway knows the name alone, and a rule may allow clients by the instance's version or executable.
+        // Open the ports directly if the policy doesn't allow clients by name alone. A rule may depend on the instance's version
+        // or executable, which the gateway doesn't know.
         return allows(.outsideClients, name, lines) ? .gateway : .direct
     }
 
-    /// Whether the policy in force allows these two names a flow at each port.
+    /// Returns whether the current policy allows `caller` to connect to `callee` on every port in `lines`.
     private func allows(_ caller: WorkloadName, _ callee: WorkloadName, _ lines: [Publication]) -> Bool {
         guard let policy = draft.policy else { return true }
         return lines.allSatisfy { line in

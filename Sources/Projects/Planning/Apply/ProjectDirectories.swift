@@ -1,18 +1,19 @@
-// Names the archives of a project's read-only directories in a domain's orders.
+// Adds to a domain's deployment orders the references to the archives of a project's read-only directories.
 
 import Identity
 import Orders
 import Workloads
 
 struct ProjectDirectories {
-    /// The workloads of each archive that no current order names.
+    /// The archives that no current deployment order refers to, by digest, each with the workloads that use it.
     private(set) var new: [String: [WorkloadName]] = [:]
     private var stored: Set<String> = []
     private let draft: PlanDraft
 
     init(_ draft: PlanDraft) { self.draft = draft }
 
-    /// Gives each such mount its files. On a host alone it is an ordinary bind, and so is an empty directory.
+    /// Attaches an archive to each mount of a read-only project directory. On a standalone host, or for an empty directory, the
+    /// mount stays an ordinary bind mount.
     mutating func settle(_ spec: inout WorkloadSpec, after current: WorkloadSpec?, in scope: OrderScope) {
         for (index, mount) in spec.mounts.enumerated() where mount.role == .project && scope == .domain {
             spec.mounts[index].files = files(of: mount, in: spec, after: current?.mount(like: mount)?.files)
@@ -27,7 +28,7 @@ struct ProjectDirectories {
         let relative = String(path.dropFirst(spec.directory.count + 1))
         let former: ProjectDirectory? = current?.relativePath == relative ? current : nil
         let archive: DirectoryArchive? = draft.archive(of: path)
-        // A checkout that lacks the files says nothing against them.
+        // Keep the previously applied files if this checkout lacks them, because that doesn't mean that they were deleted.
         guard let archive, !archive.isEmpty || former?.host == here && former?.path == path else {
             if former != nil {
                 draft.plan.notes.append(
@@ -38,7 +39,7 @@ struct ProjectDirectories {
         }
         let digest: String = archive.digest
         if stored.insert(digest).inserted { draft.add(.storeDirectory(path, digest: digest)) }
-        // The same files from another checkout change nothing, unless the first one has moved.
+        // Keep the existing reference if another checkout has identical files, unless the original checkout has moved.
         if let former, former.digest == digest, former.host != here || draft.exists(former.path) {
             return former
         }

@@ -1,7 +1,7 @@
 // Plans `mesh apply` and `mesh up`.
 //
-// A workload's order is the domain's if this host may operate that name, and is for this host alone otherwise. The scope decides
-// the salt, the home and the files that travel.
+// A workload's deployment order has domain scope if this host may operate that name, and host scope otherwise. The scope
+// determines the spec's salt, its home host, and which files are sent with it.
 
 import AgentLogic
 import Applications
@@ -63,12 +63,13 @@ struct ProjectPlanner {
         }
 
         try NetworkLinks(project.workloads.map(\.spec)).addOrders(for: project.neighbours, draft)
-        // Hosts that lack a directory refuse its workload, so the files go before the orders.
+        // Send the directories before the deployment orders, because a host rejects a workload whose directory it lacks.
         if !directories.new.isEmpty { draft.add(.offerFiles(directories.new, isForManagers: false)) }
         let displaced: [WorkloadName] = orphans.filter { isInTheWay($0, of: workloads) }
         var cleanup: [PlannedOperation] = []
         for operation in try removal(of: displaced) {
-            // The successor may need the orphan's secrets and archives, which no order names until the successor has one.
+            // Defer deleting the orphan's secrets and archives, because its replacement may need them but has no deployment order
+            // that refers to them yet.
             if case .removeFiles = operation { cleanup.append(operation) } else { draft.add(operation) }
         }
         stopFormerWriters(of: rollout.newVolumes)
@@ -90,7 +91,7 @@ struct ProjectPlanner {
         facts[scope(of: name)]?.orders[name]?.spec ?? facts.own.orders[name]?.spec
     }
 
-    /// Adds the operations after which the project or the domain has to be read again.
+    /// Adds the preparatory operations that require a new plan, because they change the project or the domain.
     private func prepare(_ workloads: [AppliedWorkload]) throws(PlanRefusal) {
         func step(_ operations: PlannedOperation...) { draft.plan.operations += operations + [.planAgain] }
         if project.isStaged { step(.project(.installFiles)) }
@@ -128,7 +129,7 @@ struct ProjectPlanner {
         if let advice = draft.text(.managerAdvice) { draft.plan.notes.append("note: \(advice)") }
     }
 
-    /// Finds the hosts that the data is tied to, by the current orders and by the origins of binds.
+    /// Determines the volumes' home hosts from the current deployment orders and from the origin hosts of bind mounts.
     private func findHomes(of workloads: inout [AppliedWorkload]) throws(PlanRefusal) -> VolumeHomes {
         func specs(of workloads: [AppliedWorkload]) -> [WorkloadSpec] {
             workloads.filter { facts.mayOperate($0.spec.workload) }.map(\.specWithDataVolumes)
@@ -152,7 +153,7 @@ struct ProjectPlanner {
         return homes
     }
 
-    /// A workload or its port relay, as an order of its scope has it.
+    /// A workload or its port relay, with the scope of its deployment order.
     private struct Part {
         let workload: AppliedWorkload
         let scope: OrderScope
@@ -176,7 +177,8 @@ struct ProjectPlanner {
         return parts
     }
 
-    /// A service that was renamed must not write to its data beside its successor.
+    /// Stops services that were removed from the file if a new service uses their volumes, so that a renamed service doesn't
+    /// write to its data at the same time as its replacement.
     private func stopFormerWriters(of taken: Set<String>) {
         for scope in OrderScope.allCases where !taken.isEmpty {
             var orders: [PlannedOrder] = []
@@ -205,7 +207,7 @@ struct ProjectPlanner {
         }
     }
 
-    /// Removes the port relays of workloads that publish no port any more, or publish them by themselves.
+    /// Removes the port relays of workloads that no longer publish ports, or that now open their ports directly.
     private func removeRelays(replacedIn parts: [Part]) {
         let kept = Set(parts.map(\.workload.spec.workload))
         for scope in OrderScope.allCases {
@@ -234,20 +236,20 @@ struct ProjectPlanner {
         draft.add(.sweepArchives(workloads.compactMap { currentSpec(of: $0.spec.workload) }))
     }
 
-    // MARK: Orphans
+    // MARK: Orphaned services
 
     private func removal(of orphans: [WorkloadName]) throws(PlanRefusal) -> [PlannedOperation] {
         guard !orphans.isEmpty else { return [] }
         return try draft.collect { () throws(PlanRefusal) in
             try LifecyclePlanner(draft, options.lifecycle).down(orphans, volumes: [])
         }.map { operation in
-            // Scripts read the lines about the file's own services.
+            // Report orphans on standard error, because scripts parse standard output for the file's own services.
             guard case .confirmEnd(let name, let scope, let text, _) = operation else { return operation }
             return .confirmEnd(name, scope, report: text, isRemark: true)
         }
     }
 
-    /// Whether an orphan has a port or the address of a site that one of the applied workloads asks for.
+    /// Returns whether an orphaned service holds a port or site address that one of the applied workloads needs.
     private func isInTheWay(_ orphan: WorkloadName, of workloads: [AppliedWorkload]) -> Bool {
         func claims(_ sites: [Site], _ lines: [Publication]) -> [Claim] {
             lines.map { .published($0.port) } + sites.flatMap { $0.names.map($0.claim) }
@@ -261,8 +263,8 @@ struct ProjectPlanner {
 }
 
 extension PlanDraft {
-    /// Writes secrets and configs, and creates the missing directories of binds. A directory that an order names may hold data on
-    /// another host, and isn't created.
+    /// Plans writing secrets and configs, and creating the missing directories of bind mounts. A directory that a deployment
+    /// order refers to isn't created, because it may hold data on another host.
     func addFiles(of names: [WorkloadName], in project: Project) {
         add(.project(.writeFiles(names)))
         let missing: [String] = names.flatMap { project.bindDirectories[$0] ?? [] }.filter {

@@ -1,4 +1,4 @@
-// Compares applied workloads with their current orders, and plans the new orders and the waits for them.
+// Compares applied workloads with their current deployment orders, and plans the new orders and the waits for them to take effect.
 
 import AgentLogic
 import Applications
@@ -14,16 +14,16 @@ struct Rollout {
         @Boxed private(set) var spec: WorkloadSpec
         let turn: UInt64
         let change: SpecChange
-        /// Whether the current order says the same, and its program should be running.
+        /// Whether the current deployment order is equivalent, and its program should already be running.
         var isSame: Bool = false
         var needsOrder: Bool = true
-        /// The former order, if it works and can come back should the new version fail.
+        /// The previous deployment order, if it works and can be restored should the new version fail.
         var fallback: PlacementOrder.Subject?
-        /// Whether the data of a bind is known to be on its home, so that no other host can stand in.
+        /// Whether a bind mount's data is known to be on the workload's home host, so that no other host can be chosen instead.
         var hasOrigin: Bool = false
         /// The StatefulSet whose other members have to run while this one restarts.
         var set: String?
-        /// Whether the workload is only created, or stays stopped.
+        /// Whether the workload is created without being started, or stays stopped.
         var isStopped: Bool = false
         var isUnstarted: Bool = false
         var stopTimeout: MonotonicTime.Duration?
@@ -44,7 +44,7 @@ struct Rollout {
     private let options: ApplyOptions
     private var steps: [Step] = []
     private var groupKeys: [WorkloadName: String] = [:]
-    /// Later than all claims that this host knows, whatever its clock says.
+    /// The timestamp for new claims. To tolerate clock skew, it is later than every claim that this host knows of.
     private let claimTime: UInt64
     private var facts: DomainFacts { draft.facts }
 
@@ -55,12 +55,13 @@ struct Rollout {
             .reduce(UInt64(clamping: draft.facts.now.milliseconds)) { max($0, $1 &+ 1) }
     }
 
-    /// The data volumes of workloads that have no order yet.
+    /// The data volumes of workloads that have no deployment order yet.
     var newVolumes: Set<String> { Set(steps.filter { $0.change == .new }.flatMap(\.spec.dataVolumes)) }
 
     func specs(in scope: OrderScope) -> [WorkloadSpec] { steps.filter { $0.scope == scope }.map(\.spec) }
 
-    /// docker compose waits for the dependencies of a service that keeps running too, and fails if a job of them fails.
+    /// The changed dependencies that unchanged services must wait for. docker compose also waits for the dependencies of a
+    /// service that keeps running, and fails if one of them is a job that fails.
     var needsOfUnchanged: [Need] {
         guard options.lifecycle.followsCompose, options.starts else { return [] }
         let changed = Set(steps.filter { !$0.isSame }.map(\.name))
@@ -72,7 +73,8 @@ struct Rollout {
 
     // MARK: Steps
 
-    /// A workload's key depends on the homes of the whole project, so those are tried out before the first step.
+    /// Computes each workload's volume group key. The key depends on the home hosts of the whole project, so those are chosen in
+    /// a trial run before the first step.
     mutating func joinProjects(_ applied: [WorkloadSpec], _ homes: VolumeHomes) {
         var (specs, trial): ([WorkloadSpec], VolumeHomes) = (applied, homes)
         for index in specs.indices
@@ -101,19 +103,21 @@ struct Rollout {
         if draft.defect == .restartsUnchanged, change == .none { change = .restart(["its config"]) }
         var spec: WorkloadSpec = workload.spec(continuing: change.needsStart ? nil : old)
         try draft.refuseUnenforcedRules(of: spec, after: specs(in: scope), in: scope)
-        // `init` and the addresses are no part of the version, so the salt makes the new one.
+        // Add a new salt to force a new version if the `init` setting or the addresses changed, because the version doesn't cover them.
         let needsSalt: Bool =
             old.map { $0.isProcessOne != spec.isProcessOne || spec.hasOtherAddresses(than: $0) } ?? false
         if scope == .domain || needsSalt, change.needsStart { spec = draft.salted(spec) }
 
         var step: Step = self.step(to: spec, change, after: current, in: scope)
         step.hasOrigin = applied.spec.mounts.contains { $0.origin?.host.isEmpty == false }
-        // A member that is down has nothing to wait for, and may be what the others need to become ready.
+        // Restart only running StatefulSet members one at a time. A member that is down needn't wait, and the others may need it
+        // to become ready.
         if step.fallback != nil { step.set = applied.compose?.parallelSet }
         steps.append(step)
     }
 
-    /// Starts a workload by its current spec, with the number of instances and the needs that its file has now.
+    /// Adds steps that start a workload with its currently deployed spec, updating only the instance count and the dependencies
+    /// from its file.
     mutating func keep(_ applied: WorkloadSpec, in scope: OrderScope) throws(PlanRefusal) {
         for name in [applied.workload, applied.workload.portRelay] {
             guard let current = draft.subject(of: name, in: scope), var spec = current.spec else { continue }
@@ -140,11 +144,12 @@ struct Rollout {
         let hasEnded: Bool = goesOn && hasEndedInstance(of: spec, in: scope)
         let follows: Bool =
             goesOn && !hasEnded && options.follows[spec.workload]?.contains(where: isReplaced) == true
-        // The domain remembers a job's run beyond a stop, since a move of its data stops it too.
+        // Restarting a stopped job needs a new run number (`turn`). The domain remembers a job's run across a stop, because
+        // moving the job's data also stops it.
         let repeatsRun: Bool =
             scope == .domain && isStopped && old?.restart != .always && old?.schedule.isSet == false
-        // If its order is repeated, this host's own runner starts the instances that have ended. Other hosts need a new turn, and so
-        // do the dependents that are to wait for the new run.
+        // In host scope, repeating the deployment order restarts exited instances. Other hosts need a new run number (`turn`),
+        // and so do dependents that must wait for the new run.
         let needsTurn: Bool =
             scope == .domain || options.lifecycle.followsCompose && spec.placement.count == .number(1)
         if options.starts, repeatsRun || follows || hasEnded && needsTurn { turn += 1 }
@@ -172,7 +177,8 @@ struct Rollout {
         guard case .restart(let keys) = step.change else {
             return step.change == .new && options.recreated.contains(name)
         }
-        // docker replaces no container if a service only gets more replicas.
+        // A change of only the instance addresses isn't a replacement, because docker replaces no container when a service only
+        // gets more replicas.
         return keys.count > 1
             || facts[step.scope]?.orders[name]?.spec.map(step.spec.hasOtherAddresses) != true
     }
@@ -192,11 +198,12 @@ struct Rollout {
         BindOrigins.complete(&spec)
     }
 
-    /// Takes over the settings that depend on how the workload has run so far.
+    /// Carries over the settings that depend on the workload's previous deployment.
     private func continueSettings(
         of workload: inout AppliedWorkload, after old: WorkloadSpec?, wasStopped: Bool, in scope: OrderScope
     ) {
-        // A database may say `restart: "no"`, too, and has to run wherever its data goes.
+        // Don't infer that a workload with data volumes is a job: a database may also set `restart: "no"`, and has to run
+        // wherever its data moves.
         if workload.compose?.job.isDeclared != true, !workload.dataVolumes.isEmpty {
             workload.spec.job.isDeclared = false
         }
@@ -211,7 +218,8 @@ struct Rollout {
         }
     }
 
-    /// A service that an earlier release started keeps init unless it fails to start, as one with s6-overlay does.
+    /// Returns whether a service started by an earlier release keeps its init process. The service keeps it unless it fails to
+    /// start, as one with s6-overlay does.
     private func keepsInit(_ former: WorkloadSpec?, in scope: OrderScope) -> Bool {
         guard let former, former.hasInit == nil, former.typedWithoutPeers?.images.isEmpty != true else {
             return false
@@ -221,7 +229,8 @@ struct Rollout {
             ?? draft.flag(.lasts(former.workload, scope))
     }
 
-    /// A host alone runs a job again at each apply, as docker compose does. A domain runs it once for each change.
+    /// Returns whether the workload has an exited instance to start again. A standalone host reruns a job at each apply, as
+    /// docker compose does, whereas a domain runs it once per change.
     private func hasEndedInstance(of spec: WorkloadSpec, in scope: OrderScope) -> Bool {
         if draft.defect == .leavesCrashedInDomain, scope == .domain { return false }
         return facts[scope]?.hasEndedInstance(
@@ -232,36 +241,40 @@ struct Rollout {
         guard let old = current?.spec else { return true }
         let spec: WorkloadSpec = step.spec
         guard step.scope == .domain else {
-            // A repeated order also ends the pause before a restart, and clears the report of a fallback.
+            // Also repeat an unchanged deployment order if the workload isn't fully up or has fallen back, because that ends the
+            // restart backoff and clears the fallback report.
             let placer: HostPlacer = facts.own.placer
             return old != spec || placer.progress(of: step.name, in: .host).state != .done
                 || placer.setbacks.contains { $0.setback.workload == step.name }
         }
-        // Other commands read these members, such as the files that were applied.
+        // Issue a new deployment order if metadata that other commands read has changed, such as the applied files.
         return old.appliedSource != spec.appliedSource || old.imageOrigins != spec.imageOrigins
             || old.job != spec.job || old.hasInit != spec.hasInit || old.addressing != spec.addressing
             || old.needs != spec.needs || old.composeOrigin != spec.composeOrigin
             || old.environment != spec.environment || hasMoved(from: old, to: spec)
     }
 
-    /// Whether this host has applied the files from another path before. The same files of another host change nothing.
+    /// Returns whether this host previously applied the files from a different path. Identical files applied on another host
+    /// don't count as a move.
     private func hasMoved(from old: WorkloadSpec, to spec: WorkloadSpec) -> Bool {
         let here: String? = facts.domain?.here
         return old.source != spec.source && old.appliedSource?.host == here
             || old.fileOrigins != spec.fileOrigins && old.fileOrigins.allSatisfy { $0.host == here }
     }
 
-    /// Nil unless the former spec serves now. A job doesn't: its former version would run once more, and count as completed.
+    /// Returns the order to restore if the new version fails, or nil unless the previous spec is currently serving. A job has no
+    /// fallback, because its previous version would run again and count as completed.
     /// A spec with frozen files has no fallback either, because an earlier release would overwrite the data with those files.
     private func fallback(of step: Step, to former: WorkloadSpec) -> PlacementOrder.Subject? {
         guard !former.isOutline, !former.schedule.isSet, !step.spec.schedule.isSet,
             former.frozenVolumes.isEmpty,
             let running = facts[step.scope]?.placer.progress(of: step.name, in: step.scope).running,
             running.contains(where: { $0.claim.standing == .ready }),
-            // A version that can't return to its data is no fallback.
+            // The previous version can't be a fallback if it can no longer reach its data.
             var old = try? RollbackPlanner(draft, step.scope).returning([(former, step.spec)]).first
         else { return nil }
-        // The name leads to the new image. A domain's orders pin theirs in any case.
+        // Pin the old image's digest in the fallback, because the image name now refers to the new image. Domain orders always
+        // pin their images.
         if step.scope == .host, old.images.differs(from: step.spec.images) {
             let isStored: Bool = old.imageNames.allSatisfy { name in
                 old.images[name].map { draft.flag(.hasImage(name, digest: $0)) } == true
@@ -276,10 +289,10 @@ struct Rollout {
     // MARK: Operations
 
     func addOperations() {
-        // Beside a gateway a port relay runs on hosts of earlier releases alone, which aren't waited for.
+        // Don't wait for the port relay of a workload that uses the gateway, because that relay runs only on hosts of earlier releases.
         let idle = Set(steps.filter { !$0.spec.published.isEmpty }.map(\.name.portRelay))
         let movable = Set(steps.filter { $0.change == .new && !$0.hasOrigin }.map(\.name))
-        // A port relay starts once its workload has released the port.
+        // Handle port relays last, because a relay can start only after its workload has released the port.
         for part in [steps.filter { !$0.isPortRelay }, steps.filter(\.isPortRelay)] {
             for scope in OrderScope.allCases {
                 let due: [Step] = part.filter { $0.scope == scope && $0.set == nil && $0.needsOrder }
@@ -322,9 +335,9 @@ struct Rollout {
         return state
     }
 
-    // MARK: Other intents
+    // MARK: Image updates and home host changes
 
-    /// Replaces the specs of running workloads by those with newer images.
+    /// Replaces the specs of running workloads with specs that have newer images.
     static func update(_ specs: [WorkloadSpec], in scope: OrderScope, _ draft: PlanDraft) {
         var rollout = Rollout(draft)
         for spec in Need.sorted(specs, by: { $0 }) {
@@ -335,12 +348,14 @@ struct Rollout {
             step.fallback = rollout.fallback(of: step, to: old)
             rollout.steps.append(step)
         }
-        // The specs were derived from the orders, so they would undo another command's change.
+        // Don't retry after a conflict, because the specs were derived from the old deployment orders and would undo the other
+        // command's change.
         draft.plan.mayRepeat = false
         rollout.addOperations()
     }
 
-    /// A workload that must never run twice is only one host's to take. If that host refuses, its group gets the next one.
+    /// Chooses a new home host for a workload's volume group if the current one rejects it. A workload that must never run twice
+    /// is offered to only one host.
     static func rehome(
         _ name: WorkloadName, movable: Set<WorkloadName>, refused: Set<String>, _ draft: PlanDraft
     ) {
@@ -362,7 +377,8 @@ struct Rollout {
             else { return nil }
             return refused.contains(next) ? nil : next
         }
-        // The rest of the project may have data on its home by now. The refused part then runs apart from it.
+        // If the whole group can't move, because the rest of the project already has data on its home host, move only the
+        // rejected part.
         let groups: [VolumeGroup] = VolumeGroup.all(of: members) + VolumeGroup.parts(of: members)
         guard
             let (group, next) = groups.lazy.compactMap({ group in nextHome(of: group).map { (group, $0) } })

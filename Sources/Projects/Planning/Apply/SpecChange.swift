@@ -40,7 +40,7 @@ package enum SpecChange: Equatable {
         }
     }
 
-    /// The wording of `mesh apply --diff`.
+    /// The description that `mesh apply --diff` prints.
     var plan: String {
         switch self {
         case .new: "would be started"
@@ -51,7 +51,7 @@ package enum SpecChange: Equatable {
         }
     }
 
-    /// The reason for an order.
+    /// The reason that is recorded with the deployment order.
     var cause: String {
         switch self {
         case .new: "new"

@@ -1,5 +1,5 @@
-// Another checkout of a project spells its paths differently. Where a path only names data or files that the domain has, the
-// standing order's spelling stays, so that the same files change nothing.
+// Another checkout of a project has different paths. If a path only identifies data or files that the domain already has, the
+// path in the current deployment order is kept, so that applying identical files changes nothing.
 
 import Applications
 import Workloads

@@ -1,4 +1,4 @@
-// Puts secrets, configs and small read-only files into a spec, so that they reach its hosts and return with a rollback.
+// Embeds secrets, configs and small read-only files in a spec, so that they reach the spec's hosts and are restored by a rollback.
 
 import Applications
 import Identity
@@ -13,14 +13,14 @@ struct TravellingFiles {
 
     func added(to workload: AppliedWorkload, in scope: OrderScope) -> AppliedWorkload {
         var result: AppliedWorkload = scope == .host ? withOwnFiles(workload) : carrying(workload)
-        // A crash or a restart must not change the image, so each order pins its digests.
+        // Pin the image digests in each deployment order, so that a crash or a restart can't change the image.
         result.spec.orderImages()
         result.spec.fileOrigins = origins(
             from: workload, to: result, on: scope == .host ? "" : draft.facts.domain?.here ?? "")
         return result
     }
 
-    /// Lists the user's files that have become volumes of the workload.
+    /// Returns the original locations of the user's files that were embedded in the spec as volumes.
     private func origins(from applied: AppliedWorkload, to carrying: AppliedWorkload, on host: String)
         -> [FileOrigin]
     {
@@ -48,7 +48,8 @@ struct TravellingFiles {
         return found
     }
 
-    /// On one host only the files that mesh writes are needed. Only root can write them again with another owner.
+    /// Embeds the files for a standalone host, which needs only the files that mesh generates. Files with a non-root owner are
+    /// embedded only for root, because only root can recreate them.
     private func withOwnFiles(_ applied: AppliedWorkload) -> AppliedWorkload {
         var workload: AppliedWorkload = applied
         var room: Int = Limits.carriedBytesMaximum / 16
@@ -59,7 +60,8 @@ struct TravellingFiles {
         return workload
     }
 
-    /// Other paths have to be on the host. A named volume with data never travels in an order, even if it is only read.
+    /// Embeds the files for a domain. Paths that aren't embedded must exist on the workload's host. A named volume with data is
+    /// never embedded, even if it is mounted read-only.
     private func carrying(_ applied: AppliedWorkload) -> AppliedWorkload {
         var workload: AppliedWorkload = applied
         workload.spec.paths += workload.configuration.devices.map(\.onHost)
@@ -72,7 +74,7 @@ struct TravellingFiles {
             carry(&workload.configuration.programs[index].image.volumes, generated, of: &spec, &room)
         }
         workload.spec = spec
-        // Only relative paths depend on the directory.
+        // Reset the spec's directory unless a mount has a relative path, because only relative paths depend on it.
         let hasRelativePath: Bool = workload.configuration.images.flatMap(\.volumes).contains { volume in
             if case .path(let path) = volume.source { !path.hasPrefix("/") } else { false }
         }
@@ -80,7 +82,10 @@ struct TravellingFiles {
         return workload
     }
 
-    /// - Parameter generated: nil for a workload that was read from an order, whose files are on the disk already.
+    /// Embeds the eligible read-only mounts among `volumes` in the spec.
+    ///
+    /// - Parameter generated: the names of the generated volumes. Nil for a workload that was read from a deployment order, whose
+    ///   files are already on disk.
     private func carry(
         _ volumes: inout [Volume], _ generated: Set<String>?, of spec: inout WorkloadSpec, _ room: inout Int
     ) {
@@ -102,7 +107,7 @@ struct TravellingFiles {
                 let stated: Mount? = spec.mounts.first {
                     $0.target == volume.target && $0.path == MountRoles.whole(path, in: spec.directory)
                 }
-                // A path that the program may write is used in place.
+                // A writable path is never embedded; it is mounted from the host.
                 guard volume.isReadOnly, stated == nil || stated?.role == .carried,
                     var file = draft.files(.file(whole, confinement: stated?.confinement)).first,
                     take([file], from: &room)
@@ -118,7 +123,7 @@ struct TravellingFiles {
         }
     }
 
-    /// - Returns: false if there are no files, or no room for them.
+    /// Subtracts the files' size from the byte budget `room`. Returns false if there are no files, or if they don't fit.
     private func take(_ files: [CarriedFile], from room: inout Int) -> Bool {
         let size: Int = files.reduce(0) { $0 + $1.content.count }
         guard !files.isEmpty, size <= room else { return false }

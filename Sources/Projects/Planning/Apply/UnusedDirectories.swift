@@ -1,4 +1,4 @@
-// The user's directories of binds whose data has left them. No service may start on their outdated files.
+// Keeps services from starting on the outdated files in a bind mount's directory, after the mount's data has moved elsewhere.
 
 import AgentLogic
 import Applications

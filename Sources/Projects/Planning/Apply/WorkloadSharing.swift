@@ -1,7 +1,8 @@
-// A host's own workloads become the domain's, and keep running: people apply first, and invite later.
+// Transfers a host's standalone workloads to the domain without restarting them, because users typically apply first and invite
+// other hosts later.
 //
-// Each order is written as `mesh apply` would write it for the domain, with the launch version that it has. By that the runner
-// recognizes its running instances as those of the new order. Workloads with volumes have their home here.
+// Each deployment order is written as `mesh apply` would write it for the domain, but keeps its launch version, by which the
+// runner recognizes the running instances as belonging to the new order. This host becomes the home of workloads with volumes.
 
 import AgentLogic
 import Applications
@@ -12,12 +13,12 @@ import Workloads
 
 struct WorkloadSharing {
     private let draft: PlanDraft
-    /// This host's own orders that become the domain's, each after those that it needs.
+    /// This host's deployment orders that are transferred to the domain, each sorted after its dependencies.
     private var orders: [PlacementOrder] = []
-    /// Workloads that stay this host's, since the domain has others of their names.
+    /// The workloads that stay local to this host, because the domain already has workloads with the same names.
     private(set) var duplicates: [WorkloadName] = []
 
-    /// - Parameter names: shared with all that they need; nil for all workloads.
+    /// - Parameter names: the workloads to transfer, along with their dependencies; nil for all workloads.
     init(_ names: Set<WorkloadName>?, _ draft: PlanDraft) {
         self.draft = draft
         let own: [WorkloadName: PlacementOrder] = draft.facts.own.orders
@@ -38,7 +39,7 @@ struct WorkloadSharing {
         orders = Need.sorted(specs) { $0 }.compactMap { own[$0.workload] }
     }
 
-    /// - Returns: whether there is anything to share.
+    /// Adds the operations that transfer the workloads, and returns whether there were any to transfer.
     @discardableResult
     func addOperations() throws(PlanRefusal) -> Bool {
         guard !orders.isEmpty else { return false }
@@ -46,14 +47,15 @@ struct WorkloadSharing {
         var planned: [PlannedOrder] = []
         for order in orders {
             for var part in try shared(order.subject) {
-                // The former order comes along for `mesh rollback`.
+                // Transfer the previous deployment order too, so that `mesh rollback` keeps working.
                 if draft.facts.own.orders[part.name] != nil,
                     let former = draft.formerOrder(of: part.name, in: .host),
                     let subject = try shared(former.subject).first?.subject
                 {
                     part.former = .earlier(subject, issuedAt: former.issuedAt)
                 }
-                // A workload that has a port relay already would bring a second order for it.
+                // Remove duplicates, because a workload that already has a port relay would produce a second deployment order for
+                // that relay.
                 planned.removeAll { $0.name == part.name }
                 planned.append(part)
             }
@@ -68,7 +70,7 @@ struct WorkloadSharing {
         return true
     }
 
-    /// The labels and the duty that this host was given while it was alone.
+    /// Transfers to the domain the labels and the scheduling status (`duty`) that this host had while it was standalone.
     private func shareDuty() {
         guard let domain = draft.facts.domain, let status = draft.facts.own.view.hosts.first?.hostStatus,
             status.duty != .open || !status.labels.isEmpty,

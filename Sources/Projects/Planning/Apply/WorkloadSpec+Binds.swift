@@ -4,14 +4,15 @@ import Workloads
 extension WorkloadSpec {
     package var sourceDirectory: String { MountRoles.whole("..", in: source) }
 
-    /// A path of this spec, relative to the directory of its file.
+    /// Returns one of this spec's paths relative to the directory of the spec's source file.
     private func pathInProject(_ path: String) -> String {
         MountRoles.relative(MountRoles.whole(path, in: directory), to: sourceDirectory)
     }
 
-    /// Whether a bind of this spec is that path of a project's directory, which may be another checkout.
+    /// Returns whether this spec's bind mount `own` corresponds to `path` in the project directory `project`, which may be
+    /// another checkout.
     package func isSameBind(_ own: String, as path: String, in project: String) -> Bool {
-        // An order keeps the paths of an earlier checkout (`keepSpelling`), so data is known by its volume's name.
+        // Compare volume names, because a deployment order may keep the paths of an earlier checkout (see `keepSpelling`).
         let isSameData: Bool = mounts.contains { mount in
             mount.path == own && path.hasSuffix(mount.subpath)
                 && mount.volume

@@ -1,11 +1,11 @@
-// Decides which of docker's containers and volumes may go after a migration. In doubt they stay.
+// Decides which docker containers and volumes can be removed after a migration to mesh. Anything doubtful is kept.
 
 package struct ImportedVolume: Hashable {
-    /// In docker.
+    /// The volume's name in docker.
     package let name: String
-    /// In mesh, as `NAMESPACE/NAME`.
+    /// The volume's name in mesh, as `NAMESPACE/NAME`.
     package let title: String
-    /// Of the files as they were copied.
+    /// The digest of the volume's files at the time of the copy.
     package let digest: String
 
     package init(name: String, title: String, digest: String) {
@@ -19,9 +19,9 @@ package struct LeftoverChoice {
     /// The facts about one of docker's volumes.
     package struct Volume {
         package let name: String
-        /// The ids of the containers that have the volume.
+        /// The ids of the containers that mount the volume.
         package let users: [String]
-        /// Nil for a volume that wasn't imported.
+        /// The current digest of the volume's files, or nil if the volume wasn't imported.
         package let digest: String?
 
         package init(name: String, users: [String], digest: String?) {
@@ -36,11 +36,11 @@ package struct LeftoverChoice {
         case lostInMesh(title: String)
         case changed
         case used
-        /// The container is the only reference to a volume that stays.
+        /// The container is the only reference to a volume that is kept.
         case holdsVolume(String)
-        /// The container's own files have data in this directory.
+        /// The container has data in this directory, outside its volumes.
         case holdsFiles(String)
-        /// docker can't remove the volume of a container that stays.
+        /// The volume belongs to a container that is kept, so docker can't remove it.
         case containerStays
     }
 
@@ -49,16 +49,16 @@ package struct LeftoverChoice {
     package private(set) var keptContainers: [(name: String, reason: Reason)] = []
     package private(set) var keptVolumes: [(name: String, reason: Reason)] = []
 
-    /// Whether only volumes that were never imported stay, with their containers.
+    /// Whether the only leftovers are volumes that were never imported, and their containers.
     package var isComplete: Bool {
         keptVolumes.allSatisfy { $0.reason == .notImported }
             && keptContainers.allSatisfy { if case .holdsVolume = $0.reason { true } else { false } }
     }
 
     /// - Parameters:
-    ///   - runs: the last run of each container at the time of the copy.
+    ///   - runs: each container's id and start time at the time of the copy.
     ///   - meshVolumes: the volumes that mesh has on any host.
-    ///   - ownData: a directory with data outside the volumes, by the container's id.
+    ///   - ownData: maps a container's id to a directory in which it has data outside its volumes.
     package init(
         containers: [ComposeContainer], volumes: [Volume], runs: [String], imports: [ImportedVolume],
         meshVolumes: Set<String>, ownData: [String: String] = [:]
@@ -82,7 +82,8 @@ package struct LeftoverChoice {
             }
         }
         for container in containers {
-            // `docker volume prune` deletes an anonymous volume once its container is gone.
+            // Keep the container of a retained volume, because `docker volume prune` deletes an anonymous volume once its
+            // container has been removed.
             let held: String? = container.mounts.filter(\.isVolume).map(\.source).first { name in
                 keptVolumes.contains {
                     $0.name == name && ($0.reason != .notImported || LeftoverChoice.isAnonymous(name))

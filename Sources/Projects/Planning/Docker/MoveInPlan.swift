@@ -1,12 +1,12 @@
-// Compares docker's project with the files in both directions. Everything that docker runs or stores needs a counterpart in mesh,
-// or the move is refused before anything stops.
+// Plans an import from docker by comparing docker's project with the compose files in both directions. Everything that docker
+// runs or stores needs a counterpart in mesh; otherwise the import is rejected before anything is stopped.
 
 import Applications
 import Identity
 import Workloads
 
 package struct MoveInPlan {
-    /// The volume of docker's that each of mesh's is to get, by `NAMESPACE/NAME`.
+    /// Maps each mesh volume (`NAMESPACE/NAME`) to the docker volume that will be copied into it.
     package private(set) var volumes: [String: String] = [:]
     package private(set) var notes: [String] = []
     private let project: MovingProject
@@ -40,7 +40,7 @@ package struct MoveInPlan {
         }
     }
 
-    /// Refuses to stop a service that mesh wouldn't start, and to copy data under a container that stays.
+    /// Throws if the import would stop a service that mesh won't start, or would copy data that a remaining container still uses.
     private func refuseLeftovers(started: Set<WorkloadName>) throws(PlanRefusal) {
         let services = Set(project.services.filter { started.contains($0.workload) }.map(\.name))
         let used = Set(project.containers.filter { !$0.isOneOff }.flatMap(\.mounts).map(\.source))
@@ -61,7 +61,7 @@ package struct MoveInPlan {
         }
     }
 
-    /// For a mount without a role in mesh.
+    /// Returns whether a docker mount that has no corresponding mount role in mesh can be ignored without losing data.
     private func isCovered(_ theirs: ComposeContainer.Mount, by service: MovingProject.Service?) -> Bool {
         guard let service else { return !theirs.isVolume || volumes.values.contains(theirs.source) }
         let isMounted: Bool = service.targets.contains(theirs.target)
@@ -74,7 +74,9 @@ package struct MoveInPlan {
         project.redirectedVolumes.contains(theirs.source)
     }
 
-    /// - Parameter matched: the volumes that containers have shown so far. Two sources for one volume can't both move.
+    /// Matches a docker mount with its mesh mount, and records the volume to copy.
+    ///
+    /// - Parameter matched: the docker source found so far for each mesh volume. Two different sources for one volume are an error.
     private mutating func match(
         _ theirs: ComposeContainer.Mount, of container: ComposeContainer, with mount: Mount,
         _ matched: inout [String: String], _ draft: PlanDraft

@@ -1,16 +1,16 @@
-// A compose project in a docker engine, beside the same project as mesh has read it.
+// A compose project to import: its state in a docker engine, together with its definition as mesh has parsed it.
 
 import Identity
 import Workloads
 
 package struct MovingProject {
-    /// A service of the files.
+    /// A service defined in the compose files.
     package struct Service {
         package let name: String
         package let workload: WorkloadName
-        /// The targets of all its volumes and binds.
+        /// The container paths of all the service's volumes and bind mounts.
         package let targets: [String]
-        /// The mounts that have a role.
+        /// The service's mounts that mesh has assigned a role, such as data or scratch.
         package let mounts: [Mount]
 
         package init(name: String, workload: WorkloadName, targets: [String], mounts: [Mount]) {
@@ -23,11 +23,11 @@ package struct MovingProject {
 
     package let namespace: String
     package var services: [Service] = []
-    /// The names in docker of the files' named volumes that exist there, by `NAMESPACE/NAME`.
+    /// Maps `NAMESPACE/NAME` to the docker name, for each named volume in the compose files that exists in docker.
     package var namedVolumes: [String: String] = [:]
-    /// The names in docker of the volumes that `driver_opts` puts in a host's directory or in memory.
+    /// The docker names of the volumes that `driver_opts` places in a host directory or in memory.
     package var redirectedVolumes: Set<String> = []
-    /// All volumes that docker compose has made for the project.
+    /// All volumes that docker compose has created for the project.
     package var labelledVolumes: [String] = []
     package var containers: [ComposeContainer] = []
     /// Volumes that mesh has on any host, and that a copy must not replace.
@@ -39,7 +39,7 @@ package struct MovingProject {
 package struct ComposeContainer {
     package struct Mount {
         package let isVolume: Bool
-        /// A volume's name, or a bind's path.
+        /// The volume's name, or the bind mount's host path.
         package let source: String
         package let target: String
         package let isWritable: Bool
@@ -55,15 +55,15 @@ package struct ComposeContainer {
     package let id: String
     package let name: String
     package let service: String
-    /// Whether `docker compose run` has made it.
+    /// Whether the container was created by `docker compose run`.
     package var isOneOff: Bool = false
-    /// The options that name the compose files that it was made from, quoted for a shell.
+    /// The shell-quoted `-f` options for the compose files that the container was created from.
     package var fileOptions: String = ""
     package var image: String = ""
     package var isRunning: Bool = false
-    /// Differs after each start.
+    /// The container's id and start time, which together change at every start.
     package var run: String = ""
-    /// As `docker update --restart` takes it.
+    /// The restart policy, in the syntax of `docker update --restart`.
     package var restart: String = "no"
     package var mounts: [Mount] = []
 

@@ -3,12 +3,12 @@ import Identity
 import Primitives
 import Workloads
 
-/// A compose project of which a host has orders, data or a record.
+/// A compose project for which a host has deployment orders, data or an identity record.
 package struct KnownProject: Hashable {
     package enum Evidence: String {
         /// This release has recorded the identity.
         case recorded
-        /// The orders of an earlier release show the name.
+        /// The project's name was inferred from the deployment orders of an earlier release.
         case inferred
         /// Only the namespace is known, as after `down` with an earlier release.
         case namespace
@@ -16,11 +16,12 @@ package struct KnownProject: Hashable {
 
     package var identity: ProjectIdentity
     package var evidence: Evidence
-    /// The directories of the files that its orders came from. Empty if it has no orders, or is on another machine.
+    /// The directories of the files that the project was deployed from. Empty if the project has no deployment orders, or is on
+    /// another machine.
     package var directories: [String] = []
-    /// The directory from which this host has last applied the project, without following links.
+    /// The directory from which this host last applied the project, with symbolic links unresolved.
     package var typedDirectory: String?
-    /// Whether the project has orders or data. Another name may take the namespace otherwise.
+    /// Whether the project has deployment orders or data. If not, a project with another name may reuse its namespace.
     package var isInUse: Bool = true
     /// Whether `mesh eject` or a failed import has left the project in docker since it was last applied.
     package var isEjected: Bool = false
@@ -30,7 +31,7 @@ package struct KnownProject: Hashable {
         self.evidence = evidence
     }
 
-    /// - Parameter specs: the namespace's compose services; none if only its data is left.
+    /// - Parameter specs: the namespace's compose services, or empty if only its data is left.
     package init(namespace: String, specs: [WorkloadSpec], recorded: ProjectIdentity?) {
         let newest: ProjectIdentity? = specs.filter { $0.composeOrigin?.project.namespace == namespace }.max {
             $0.appliedSource?.time.milliseconds ?? 0 < $1.appliedSource?.time.milliseconds ?? 0
@@ -38,7 +39,8 @@ package struct KnownProject: Hashable {
         let inferred: String? = specs.lazy.compactMap(KnownProject.writtenName).first
         var earlier = ProjectIdentity(writtenName: inferred ?? namespace, followsLinks: true)
         earlier.namespace = namespace
-        // A repeated apply changes the record, even if it has no reason to change an order.
+        // Prefer the record of an alias over the deployment orders, because a repeated apply updates the record even if it
+        // changes no order.
         let known: ProjectIdentity? =
             newest == nil || newest?.writtenName == recorded?.writtenName && recorded?.isAlias == true
             ? recorded : newest
@@ -46,7 +48,7 @@ package struct KnownProject: Hashable {
         directories = Set(specs.map(\.sourceDirectory)).sorted()
     }
 
-    /// Earlier releases have left the project's name, in lowercase, at the start of the names of its networks.
+    /// Infers the project's name from a spec. Earlier releases used the lowercase project name as the prefix of network names.
     private static func writtenName(of spec: WorkloadSpec) -> String? {
         let candidates: [String] = spec.networks.filter { !$0.isNamed }.map(\.network).flatMap { network in
             network.indices.filter { network[$0] == "_" }.reversed().map { String(network[..<$0]) }
@@ -62,11 +64,11 @@ package struct KnownProject: Hashable {
         directories.isEmpty || directories.contains { $0.isWithin(path: directory) }
     }
 
-    /// Whether the project was created under this name, or could have been.
+    /// Returns whether the project was, or could have been, created under this name.
     func wasCreated(as writtenName: String) -> Bool {
         let name: String = ProjectIdentity.name(of: writtenName)
         guard evidence == .namespace else { return ProjectIdentity.name(of: identity.writtenName) == name }
-        // Over ssh, earlier releases have used the normalized name.
+        // Accept the normalized name too, because earlier releases used it for projects sent over ssh.
         return [
             ProgramName.label(writtenName), ProgramName.label(name),
             ProjectChoice.separateNamespace(for: name),
@@ -76,6 +78,7 @@ package struct KnownProject: Hashable {
 }
 
 extension ProjectIdentity {
-    /// Whether an earlier release has named the project after the target of a link, and the link's name stands for it now.
+    /// Whether the project's name is an alias: an earlier release named the project after a symbolic link's target, and the
+    /// link's own name now refers to it.
     package var isAlias: Bool { name != ProjectIdentity.name(of: writtenName) }
 }

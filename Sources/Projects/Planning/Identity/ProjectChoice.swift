@@ -1,12 +1,12 @@
-// Decides which project a command means. Pure.
+// Decides which project a command refers to. Performs no I/O.
 //
 // Theory of operation
 //
-//   docker compose identifies a project by its name alone. mesh stores a project under a namespace, which is a DNS label. The first
-//   project gets the label of its name, and a later one with the same label gets a suffix.
+//   docker compose identifies a project by its name alone. mesh stores a project under a namespace, which is a DNS label. The
+//   first project gets the label derived from its name, and a later project with the same label gets a suffix.
 //
-//   Earlier releases followed the links in a project's path, and ignored some of compose's variables. The projects that they have
-//   created keep their namespaces, and the name that compose would use becomes another name for them.
+//   Earlier releases resolved symbolic links in a project's path, and ignored some of compose's variables. The projects that
+//   they created keep their namespaces, and the name that compose would use becomes an alias for them.
 
 import Applications
 import Identity
@@ -14,10 +14,10 @@ import Primitives
 import Workloads
 
 package struct ProjectChoice {
-    /// The project's name and directory, in one way of reading its path.
+    /// A candidate name and directory for the project, from one interpretation of its path.
     package struct Reading {
         package let name: String
-        /// Nil if the name is explicit, and so means the same project in every directory.
+        /// The project's directory. Nil if the name is explicit, and so refers to the same project in every directory.
         package let directory: String?
 
         package init(name: String, directory: String?) {
@@ -28,13 +28,13 @@ package struct ProjectChoice {
 
     private let writtenName: String
     package let typedDirectory: String?
-    /// The reading with all links followed; nil if the path has no links.
+    /// The name and directory with all symbolic links resolved, or nil if the path has no links.
     package var resolved: Reading?
-    /// The readings of the other directories in `releases`, if a link leads to one of them.
+    /// The candidates for the other directories in `releases`, if a symbolic link points into that directory.
     package var otherReleases: [Reading] = []
-    /// The target of the link that names the project; nil if the name is explicit.
+    /// The target of the symbolic link that gives the project its name, or nil if the name is explicit.
     package var linkTarget: String?
-    /// The name without the variables that earlier releases ignored; nil if none of them is set.
+    /// The project's name without the variables that earlier releases ignored, or nil if none of them is set.
     package var nameWithoutVariables: String?
 
     private var name: String { ProjectIdentity.name(of: writtenName) }
@@ -44,12 +44,12 @@ package struct ProjectChoice {
         self.typedDirectory = typedDirectory
     }
 
-    /// Whether a record of this name decides, whichever other projects exist.
+    /// Returns whether this recorded identity determines the project, regardless of which other projects exist.
     package func isSettled(by recorded: ProjectIdentity) -> Bool {
         resolved == nil && recorded.writtenName == writtenName
     }
 
-    /// The identity on a host whose release doesn't list its projects.
+    /// The identity to use with a host whose release can't list its projects.
     package var earlierIdentity: ProjectIdentity {
         ProjectIdentity(writtenName: resolved?.name ?? writtenName, followsLinks: true)
     }
@@ -65,7 +65,8 @@ package struct ProjectChoice {
         if let found = try earlierProject(read: [resolved].compactMap { $0 }, among: projects) {
             return found
         }
-        // The links of many applications are called `current`, and earlier releases have kept their projects apart.
+        // Don't match an alias that belongs to another link: many applications call their symbolic link `current`, and earlier
+        // releases kept their projects separate.
         let named: [KnownProject] = projects.filter {
             $0.identity.name == name
                 && !(linkTarget != nil && $0.identity.isAlias && $0.typedDirectory != nil)
@@ -74,7 +75,8 @@ package struct ProjectChoice {
         }
         let mayBeOwn: Bool = named.contains { !$0.identity.isAlias && $0.typedDirectory == nil }
         if !mayBeOwn, let found = try earlierProject(read: otherReleases, among: projects) { return found }
-        // Over ssh no record tells whether this link has meant an earlier project, or a later one of the link's name.
+        // Over ssh the match is ambiguous, because no record says whether this symbolic link refers to an earlier project or to a
+        // later one named after the link.
         let aliases: [KnownProject] = named.filter { $0.identity.isAlias && $0.typedDirectory == nil }
         if mayBeOwn, try earlierProject(read: otherReleases, among: aliases) != nil { throw ambiguity(named) }
         if let found = try choose(among: named, createdAs: writtenName) {
@@ -98,7 +100,7 @@ package struct ProjectChoice {
             + suffix
     }
 
-    /// The project that an earlier release has created from the target of a link.
+    /// Returns the project that an earlier release created from a symbolic link's target, if any.
     private func earlierProject(read readings: [Reading], among projects: [KnownProject]) throws(PlanRefusal)
         -> ProjectIdentity?
     {
@@ -121,7 +123,7 @@ package struct ProjectChoice {
         }
     }
 
-    /// Among several projects, the one that earlier releases chose for this spelling stays the choice.
+    /// Picks one of several matching projects, preferring the one that earlier releases chose for this spelling of the name.
     private func choose(among matches: [KnownProject], createdAs spelling: String) throws(PlanRefusal)
         -> KnownProject?
     {
@@ -157,7 +159,8 @@ package struct ProjectChoice {
             fix: "choose the project with -p NAME, or with name: in the compose file", exitCode: 2)
     }
 
-    /// Compose's name is `prod` for both `магазин-prod` and `склад-prod`. They may be two projects, or one that was renamed.
+    /// Throws if two different names normalize to the same one. For example, compose turns both `магазин-prod` and `склад-prod`
+    /// into `prod`, and they may be two projects or one that was renamed.
     private func refuseOtherLetters(of project: KnownProject) throws(PlanRefusal) {
         let own: String = ProjectIdentity(writtenName: writtenName).foreignLetters
         let other: String = project.identity.foreignLetters
@@ -172,7 +175,8 @@ package struct ProjectChoice {
             exitCode: 2)
     }
 
-    /// A link may have moved from `crm-1.0` to `crm-1.1`. The earlier project may also be unrelated, so the user has to decide.
+    /// Throws if the symbolic link may have been retargeted from an existing project, such as from `crm-1.0` to `crm-1.1`. That
+    /// project may also be unrelated, so the user has to decide.
     private func refuseEarlierVersions(among projects: [KnownProject]) throws(PlanRefusal) {
         guard let linkTarget else { return }
         func stem(_ name: String) -> String { ProgramName.label("a" + name).filter(\.isLetter) }
@@ -191,7 +195,7 @@ package struct ProjectChoice {
             exitCode: 2)
     }
 
-    /// An earlier release gave this very command another project, whose data the user may expect.
+    /// Throws if an earlier release resolved this same command to a different project, whose data the user may expect.
     private func refuseNamesake(among projects: [KnownProject]) throws(PlanRefusal) {
         guard let former = nameWithoutVariables.map(ProjectIdentity.name),
             projects.contains(where: { $0.evidence != .recorded && $0.wasCreated(as: former) })
