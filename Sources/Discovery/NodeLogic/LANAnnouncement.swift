@@ -1,8 +1,10 @@
-// A host's multicast message on its local network: where it is now, and its certificates, for hosts of its domain alone.
+// A host's multicast message on its local network. It carries the host's current endpoints and its certificates, encrypted so
+// that only hosts of its domain can read them.
 //
 //   16 bytes of salt ‖ ChaChaPoly(k, 0, [1, announcement, leaf, issuer])      k = B(B(discovery key, purpose), salt)
 //
-// To others it is noise. Its contents are verified like a neighbour's messages: by its signatures.
+// B is keyed BLAKE2b. To outsiders, the message looks random. Like a neighbour's messages, its contents are verified by their
+// signatures.
 
 import Identity
 import Primitives
@@ -19,7 +21,9 @@ package struct LANAnnouncement: Hashable, Sendable {
         issuer = chain.issuer.encoded
     }
 
-    /// - Parameter salt: 16 fresh bytes.
+    /// Returns the encrypted datagram.
+    ///
+    /// - Parameter salt: 16 fresh random bytes.
     package func sealed(under key: DiscoveryKey, salt: [UInt8]) -> [UInt8] {
         let items: [CBOR] = [.unsigned(1), .bytes(announcement), .bytes(leaf), .bytes(issuer)]
         return LANAnnouncement.sealed(plain: CBOR.array(items).encoded(), under: key, salt: salt)
@@ -29,7 +33,7 @@ package struct LANAnnouncement: Hashable, Sendable {
         salt + cipher(key, salt).seal(nonce: 0, associatedData: [], plaintext: plain)
     }
 
-    /// Nil for a datagram that isn't from this domain.
+    /// Decrypts and decodes a datagram. Returns nil if the datagram is malformed or isn't from this domain.
     package init?(opening datagram: [UInt8], under key: DiscoveryKey) {
         guard datagram.count <= Limits.lanAnnouncementBytesMaximum, datagram.count > LANAnnouncement.saltBytes
         else {
@@ -58,6 +62,6 @@ package struct LANAnnouncement: Hashable, Sendable {
 }
 
 extension Limits {
-    /// An announcement and two certificates, with what is around them.
+    /// The maximum size of a LAN announcement: an announcement and two certificates, plus encoding and encryption overhead.
     package static let lanAnnouncementBytesMaximum = 2_720
 }

@@ -1,7 +1,7 @@
-// Chooses the few hosts of a large domain that this one connects to, and through which it hears of all.
+// Chooses the few hosts of a large domain that this host connects to, and through which it receives all other hosts' updates.
 //
-// Up to some 20 hosts that are here each connects to each. Beyond, `PeerViews` chooses. Hosts of earlier releases go on
-// connecting to all, and their links stay.
+// With up to about 20 hosts online, every host connects to every other. Above that, `PeerViews` chooses the neighbours. Hosts of
+// earlier releases still connect to all hosts, and their connections stay open.
 
 import Identity
 import Overlay
@@ -10,25 +10,26 @@ import SidecarProtocol
 
 struct NeighbourSelection: Sendable {
     private let chance: UInt64
-    /// Nil while the domain is small.
+    /// The peer selection state of a large domain; nil while the domain is small.
     private var views: PeerViews?
-    /// When each host was last known to be here.
+    /// The time at which each host was last known to be online.
     private var present: [String: MonotonicTime] = [:]
-    /// Hosts that have sent what no honest one sends, and until when they are no neighbours.
+    /// The hosts that must not be chosen as neighbours, for example after a protocol violation, and when each ban ends.
     private var avoided: [String: MonotonicTime] = [:]
 
     init(chance: UInt64) { self.chance = chance }
 
     var nextDeadline: MonotonicTime? { views?.nextDeadline }
 
-    /// - Parameter linked: the hosts that are connected, and whether this one has dialled them by its own choice.
-    /// - Returns: whom to dial, and to stay connected with; nil where that is everybody.
+    /// Returns the hosts to dial and stay connected to, or nil if this host should connect to all hosts.
+    ///
+    /// - Parameter linked: the connected hosts, and for each whether this host chose to dial it.
     mutating func choose(
         among hosts: [KnownHost], linked: [String: Bool], own: String, at now: MonotonicTime
     ) -> Set<String>? {
         for host in hosts where host.isHere || linked[host.name] != nil { present[host.name] = now }
         present = present.filter { now - $0.value < Limits.hostPresenceDuration }
-        // The count excludes this host.
+        // `present` doesn't include this host.
         guard present.count >= Limits.hostsAllConnected else {
             views = nil
             return nil
@@ -51,7 +52,7 @@ struct NeighbourSelection: Sendable {
         return Set(hosts.map(\.name).filter { desired.contains(NeighbourSelection.number(of: $0)) })
     }
 
-    /// None of the host's endpoints answers. Others are chosen first.
+    /// Records that none of the host's endpoints answers, so that other hosts are preferred for a while.
     mutating func failed(_ host: String, at now: MonotonicTime) {
         views?.refuse(NeighbourSelection.number(of: host), for: Limits.hostFailureDuration, at: now)
     }
@@ -65,15 +66,16 @@ struct NeighbourSelection: Sendable {
 
     func avoids(_ host: String, at now: MonotonicTime) -> Bool { avoided[host].map { now < $0 } ?? false }
 
-    /// FNV-1a: a host's name is certified, and so nobody chooses it for its number.
+    /// Returns the FNV-1a hash of a host's name. A weak hash suffices, because host names are certified and so can't be chosen
+    /// for their hash.
     private static func number(of name: String) -> PeerViews.Peer {
         name.utf8.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 }
     }
 }
 
 extension Limits {
-    /// A host that was here counts for so long after that.
+    /// How long a host still counts as present after it was last known to be online.
     static let hostPresenceDuration = MonotonicTime.Duration.seconds(200)
-    /// A host that can't be connected to isn't chosen again for so long.
+    /// How long an unreachable host is excluded from being chosen as a neighbour.
     static let hostFailureDuration = MonotonicTime.Duration.seconds(60)
 }

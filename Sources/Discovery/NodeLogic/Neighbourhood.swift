@@ -1,23 +1,23 @@
-// This node's connections to other nodes: which addresses it dials, and when; which connections it gives up; when it announces
-// itself to those nearby.
+// Manages this node's connections to other nodes: which addresses it dials and when, which connections it closes, and when it
+// announces itself on the local network.
 //
 // Theory of operation
 //
-//   seeds ────────────────────────┐
-//   hosts that were met, or heard ┼─▶ candidates ──▶ dial ──▶ met ──▶ parted ──▶ (a pause) ──▶ dial
-//   of, also by LAN announcements         │       │                                          ▲
-//   found on the internet ────────┘       │                                          │
-//                                         └── wanted by nobody any more ──▶ drop     └── doubles up to a limit, and is
-//                                                                                        short again after a meeting
+//   configured seeds ─────────┐
+//   known hosts (also those   ┼─▶ candidates ──▶ dial ──▶ connected ──▶ closed ──▶ (backoff) ──▶ dial
+//   from LAN announcements)   │       │                                               ▲
+//   found on the internet ────┘       │                                               │
+//                                     └── no source lists it any more ──▶ drop        └── doubles up to a limit, and is
+//                                                                                         reset by a successful connection
 //
-//   All endpoints of an unconnected host are dialled, one soon after the other, and by one of two hosts sooner
-//   than by the other. Once it is connected, by whichever side, the rest is dropped. While one is missing, this host
-//   announces itself on its local network: both may have moved.
+//   All endpoints of an unconnected host are dialled in quick succession, and of two hosts, one dials earlier than the other.
+//   Once either side has connected, the remaining attempts are dropped. While a host is missing, this host announces itself on
+//   its local network, because both may have changed their addresses.
 //
-//   Beyond some 20 hosts these are a few that are chosen by chance (NeighbourSelection), and not all. Seeds are then wanted while
-//   there are few others: else all would lean on them.
+//   Above about 20 hosts, only a few randomly chosen hosts are dialled (NeighbourSelection). Seeds are then dialled only while
+//   there are few other neighbours, because otherwise all hosts would depend on them.
 //
-//   The shell dials, listens and announces, and says what came of it; it never decides whether to try again.
+//   The I/O layer dials, listens, announces and reports the results; it never decides whether to retry.
 
 import Identity
 import Overlay
@@ -30,13 +30,13 @@ package struct Neighbourhood: Sendable {
 
     package enum Effect: Equatable, Sendable {
         case dial(String)
-        /// Give this address up, with the connection that it has led to.
+        /// Stop dialling this address, and close any connection to it.
         case drop(String)
         /// Close this connection.
         case part(Link, because: String)
-        /// Say on the local network where this host is.
+        /// Announce this host's endpoints on the local network.
         case announceOnLAN
-        /// A problem that this address didn't have before.
+        /// Report a connection problem that differs from this address's previous problem.
         case tell(String, problem: String)
     }
 
@@ -50,12 +50,13 @@ package struct Neighbourhood: Sendable {
 
     private struct Candidate {
         var sources: Set<Source> = []
-        /// The address is being dialled, or connected.
+        /// Whether the address is being dialled or is connected.
         var isBusy = false
         var pause = Limits.seedDelayMinimum
-        /// Since when it is connected.
+        /// The time at which the current connection was established; nil while unconnected.
         var met: MonotonicTime?
-        /// The pause after a connection that ended at once: a host that refuses us is dialled ever less often.
+        /// The redial delay after a connection that closed immediately. It grows, so that a host that rejects this one is dialled
+        /// less and less often.
         var pauseAfterRefusal = Limits.seedDelayMinimum
         var problem: String?
     }
@@ -64,7 +65,7 @@ package struct Neighbourhood: Sendable {
         let host: String?
         /// The dialled address; nil for an incoming connection.
         let address: String?
-        /// This host's own address of the connection.
+        /// The connection's local IP address.
         let own: IPAddress?
     }
 
@@ -76,16 +77,16 @@ package struct Neighbourhood: Sendable {
     private var missing: Set<String> = []
     private var ownEndpoints: [Endpoint] = []
     private var seeds: [String] = []
-    /// This host has enough neighbours in a large domain.
+    /// Whether this host is in a large domain and has enough neighbours to stop dialling the seeds.
     private var needsNoSeeds = false
     private var seeksHosts = false
     private var announcesOnLAN = false
     private var lanDiscoveryPause = Limits.lanDiscoveryPause
     private var few: NeighbourSelection
-    /// Set if this node is a guest's.
+    /// The state for dialling a host, if this node runs in a guest container; otherwise nil.
     private var guest: GuestDialling?
 
-    /// - Parameter chance: any number, by which hosts of a large domain choose different neighbours.
+    /// - Parameter chance: a random seed, so that the hosts of a large domain choose different neighbours.
     package init(chance: UInt64 = 0) { few = NeighbourSelection(chance: chance) }
 
     package init(guest name: String) {
@@ -93,27 +94,28 @@ package struct Neighbourhood: Sendable {
         guest = GuestDialling(name: name)
     }
 
-    /// When `passTime` wants to be called next.
+    /// The time at which `passTime` should next be called.
     package var nextDeadline: MonotonicTime? { mutating get { timers.next } }
 
     package func isWanted(_ address: String) -> Bool { candidates[address]?.sources.isEmpty == false }
 
-    /// This neighbour is replaced, for its faults.
+    /// Closes all connections to the host behind `link`, and temporarily excludes that host from being a neighbour.
     package mutating func avoid(
         _ link: Link, because reason: String, at now: MonotonicTime
     ) -> [Effect] {
         guard let host = links[link]?.host else { return [] }
-        // A guest avoids a host that is full, and which may soon have room.
+        // A guest uses a different duration, because it avoids a host for being full, and that host may soon have room.
         few.avoid(
             host, for: guest == nil ? Limits.overlayRefusalDuration : Limits.hostFailureDuration, at: now)
         let links = links.filter { $0.value.host == host }.keys.sorted { $0.number < $1.number }
         return links.map { .part($0, because: reason) }
     }
 
-    /// Whether the host was replaced not long ago.
+    /// Returns whether the host is temporarily excluded from being a neighbour.
     package func avoids(_ host: String, at now: MonotonicTime) -> Bool { few.avoids(host, at: now) }
 
-    /// This guest has a certificate by another root or token. Its host learns of that from a new handshake.
+    /// Reconnects after this guest has received a certificate under another root or token, because its host learns of the new
+    /// certificate from a new handshake.
     package mutating func guestRenewed(at now: MonotonicTime) -> [Effect] {
         guest?.endPause()
         let parting: [Effect] = links.keys.sorted { $0.number < $1.number }.map {
@@ -122,7 +124,7 @@ package struct Neighbourhood: Sendable {
         return parting + seek(at: now)
     }
 
-    // MARK: Sources
+    // MARK: Sources of addresses to dial
 
     package mutating func follow(_ configuration: NodeConfiguration, at now: MonotonicTime) -> [Effect] {
         seeksHosts = configuration.discovers(by: .hosts)
@@ -131,20 +133,20 @@ package struct Neighbourhood: Sendable {
         return seek(at: now)
     }
 
-    /// These are all hosts of the domain that were seen.
+    /// Replaces the list of the domain's known hosts, and updates the addresses to dial.
     package mutating func know(_ hosts: [KnownHost], at now: MonotonicTime) -> [Effect] {
         self.hosts = hosts.filter { !$0.isOwn }
         ownName = hosts.first(where: \.isOwn)?.name ?? ""
         return seek(at: now)
     }
 
-    /// Where this host is now, and where its node is called.
+    /// Records this host's current IP addresses and the endpoints at which its node can be reached.
     package mutating func stand(
         at addresses: Set<IPAddress>, called endpoints: [Endpoint], at now: MonotonicTime
     ) -> [Effect] {
         if endpoints != ownEndpoints { lanDiscoveryPause = Limits.lanDiscoveryPause }
         ownEndpoints = endpoints
-        // A connection from an address that this host has lost is dead, which would be noticed late.
+        // Close connections from a local address that this host has lost, because they are dead and would be slow to time out.
         let lost = links.filter { link in
             link.value.own.map { !$0.isNear && !addresses.contains($0) } ?? false
         }
@@ -153,13 +155,13 @@ package struct Neighbourhood: Sendable {
         } + seek(at: now)
     }
 
-    /// These were found on the internet, where anybody may leave addresses; no others are dialled for that reason.
+    /// Sets the addresses to dial that were discovered on the internet, replacing earlier results. Anybody may publish addresses there.
     package mutating func find(_ addresses: [String], at now: MonotonicTime) -> [Effect] {
         let own = Set(ownEndpoints.map { "\($0)" })
         return want(addresses.filter { !own.contains($0) }.map { ($0, now) }, from: .internet)
     }
 
-    /// A host that was seen isn't connected, or none was ever seen.
+    /// Whether a known host that should be connected isn't, or this node has no known hosts and no connections.
     package var isMissingHosts: Bool { !missing.isEmpty || hosts.isEmpty && links.isEmpty }
 
     private mutating func seek(at now: MonotonicTime) -> [Effect] {
@@ -168,16 +170,18 @@ package struct Neighbourhood: Sendable {
             if let host = link.host { linked[host, default: []] += [link.address].compactMap { $0 } }
         }
         if guest != nil { return seekHost(linked: linked, at: now) }
-        // All hosts have dialled the one that invited them, which would keep all those links in a large domain.
+        // A connection to a seed doesn't count as chosen: every host has dialled the host that invited it, which would otherwise
+        // keep all those connections in a large domain.
         let chosen = few.choose(
             among: hosts, linked: linked.mapValues { !$0.allSatisfy(seeds.contains) }, own: ownName, at: now)
         if let due = few.nextDeadline { timers.set(.review, at: max(due, now + .milliseconds(100))) }
         var addresses: [(String, MonotonicTime)] = []
         for host in hosts
         where seeksHosts && chosen?.contains(host.name) != false && !few.avoids(host.name, at: now) {
-            // A host that is connected already stays so by the address that it has.
+            // Dial the host's endpoints, except loopback and this host's own. A host that is already connected keeps its current
+            // address.
             let endpoints = host.endpoints.filter { !ownEndpoints.contains($0) && !$0.address.isLoopback }
-            // If two hosts look for each other, one dials first, since one connection is enough.
+            // If two hosts dial each other, the one with the lower name goes first, because one connection is enough.
             let turn: UInt64 = ownName < host.name ? 0 : 1
             for (index, address) in (linked[host.name] ?? endpoints.map { "\($0)" }).enumerated() {
                 addresses.append((address, now + Limits.nextPlaceDelay * (UInt64(index) + turn)))
@@ -218,7 +222,7 @@ package struct Neighbourhood: Sendable {
         }
     }
 
-    /// `source` wants these addresses from now on, and no others; each is dialled at its time.
+    /// Replaces the addresses that `source` contributes, and schedules each to be dialled at its given time.
     private mutating func want(_ addresses: [(String, MonotonicTime)], from source: Source) -> [Effect] {
         var effects: [Effect] = []
         let wanted = Set(addresses.map(\.0))
@@ -235,7 +239,7 @@ package struct Neighbourhood: Sendable {
         }
         for (address, time) in addresses {
             candidates[address, default: Candidate()].sources.insert(source)
-            // An address that waits for its next turn goes on waiting.
+            // An address that is already scheduled keeps its dial time.
             if candidates[address]?.isBusy == false, timers[.dial(address)] == nil {
                 timers.set(.dial(address), at: time)
             }
@@ -243,11 +247,11 @@ package struct Neighbourhood: Sendable {
         return effects
     }
 
-    // MARK: Meetings
+    // MARK: Connection events
 
-    /// The handshake with a host's node has succeeded.
+    /// Records a successful handshake with another host's node.
     ///
-    /// - Parameter address: where it was dialled; nil where it has connected to this one.
+    /// - Parameter address: the dialled address; nil for an incoming connection.
     package mutating func met(
         _ link: Link, _ host: String?, at address: String?, from own: IPAddress?, at now: MonotonicTime
     ) -> [Effect] {
@@ -260,11 +264,11 @@ package struct Neighbourhood: Sendable {
         return seek(at: now)
     }
 
-    /// A connection has ended, or never came about.
+    /// Records that a connection has closed or a dial has failed, and schedules the next attempt.
     ///
     /// - Parameters:
-    ///   - link: nil where there was none.
-    ///   - chance: any number. Hosts that lose each other all at once don't come back all at once.
+    ///   - link: the closed connection; nil if none was established.
+    ///   - chance: a random number for jitter, so that hosts that are disconnected together don't all redial together.
     package mutating func parted(
         _ link: Link?, from address: String?, because reason: String, at now: MonotonicTime,
         chance: UInt64 = 0
@@ -294,7 +298,7 @@ package struct Neighbourhood: Sendable {
 
     private mutating func noteFailure(at address: String, _ now: MonotonicTime) {
         let host = hosts.first { $0.endpoints.contains { "\($0)" == address } }
-        // A host with several endpoints may answer at the next.
+        // The host has failed only if none of its endpoints is still being dialled or connected, because another endpoint may answer.
         guard let host, host.endpoints.allSatisfy({ candidates["\($0)"]?.isBusy != true }) else { return }
         few.failed(host.name, at: now)
     }
@@ -318,7 +322,7 @@ package struct Neighbourhood: Sendable {
 }
 
 extension IPAddress {
-    /// On this host, or on the same link whatever happens to other addresses.
+    /// Whether this is a loopback or link-local address, which stays usable when the host's other addresses change.
     fileprivate var isNear: Bool { isLoopback || (v4.map { $0 >> 16 == 0xA9FE } ?? (high >> 54 == 0x3FA)) }
 }
 

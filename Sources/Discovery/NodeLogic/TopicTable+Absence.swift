@@ -1,14 +1,15 @@
-// Hosts that have vanished: their neighbours notice, and tell the others.
+// Failure detection: the neighbours of a host that has vanished notice its absence, and report it to the other hosts.
 //
 // Theory of operation
 //
-//   a neighbour's connection has ended ──5 s──▶ does its port answer? ──no──▶ this host's own announcement says "missed"
+//   a neighbour's connection closes ──5 s──▶ does its port answer? ──no──▶ this host's announcement lists it as "missed"
 //
-//   A host that two others miss counts as gone, until it says anything new. One that hears that it is missed itself
-//   says so at once, and so nobody can have it counted as gone for long.
+//   A host that two others report missing is considered down until it publishes a new announcement. A host that sees itself
+//   reported missing announces itself immediately, so false reports can't keep it marked as down for long.
 //
-//   A report names the id of a host's latest announcement: a node that knows a later one ignores it. Up to some 20 hosts all
-//   are connected, and each sees for itself: there the answer tells it that a host is well, and that only the path is broken.
+//   A report contains the id of the missing host's latest announcement, and a node that has a later announcement ignores the
+//   report. Up to about 20 hosts are fully connected, and each detects failures itself. There, the missing host's answer shows
+//   that it is healthy and only the network path is broken.
 
 import Identity
 import Overlay
@@ -17,11 +18,11 @@ import SidecarProtocol
 
 extension TopicTable {
     struct Absences: Sendable {
-        /// Former neighbours, and when each is tried.
+        /// The disconnected neighbours, and the time at which each will be probed.
         var sought: [String: MonotonicTime] = [:]
-        /// The ids of the latest announcements of hosts that this one can't find.
+        /// The id of the latest announcement of each host that this host can't reach.
         var missed: [String: UpdateID] = [:]
-        /// For each such id, the hosts that miss its sender.
+        /// The hosts that report another host as missing, keyed by the id of the missing host's latest announcement.
         var witnesses: [UpdateID: Set<String>] = [:]
         var nextAnswer = MonotonicTime(nanoseconds: 0)
 
@@ -31,13 +32,13 @@ extension TopicTable {
     /// Whether too many hosts are present to be fully connected.
     var isLarge: Bool { store?.hostAnnouncements.count ?? 0 > Limits.hostsAllConnected }
 
-    /// The host's latest announcement: one from before its node restarted may still be held, too.
+    /// Returns the host's latest announcement. The store may also still hold an announcement from before the host's node restarted.
     private func word(of host: String) -> AnnouncementStore.Entry? {
         store?.hostAnnouncements.filter { $0.announcement.identity.subject == .host(host) }
             .max { $0.expires < $1.expires }
     }
 
-    /// The last connection with the host has ended, whoever ended it.
+    /// Schedules a probe of a host after either side has closed the last connection to it.
     mutating func seek(_ host: String, at now: MonotonicTime) {
         absences.sought[host] = now + Limits.hostReturnDuration
     }
@@ -46,13 +47,14 @@ extension TopicTable {
         for (host, due) in absences.sought.sorted(by: { $0.key < $1.key }) where due <= now {
             absences.sought[host] = nil
             guard linkedHosts[host] == nil, let word = word(of: host), now < word.expires else { continue }
-            // Perhaps the domain was small when they parted.
+            // Clear the lost mark unless a host has reported this one missing, because the mark may date from when the domain was
+            // small.
             if isLarge, absences.witnesses[word.id] == nil { lostHosts.remove(host) }
             effects.append(.seek(host, word.announcement.endpoints.filter { $0 != .nowhere }))
         }
     }
 
-    /// None of the host's ports answers.
+    /// Reports a host as missing after none of its ports has answered a probe.
     mutating func isSilent(_ host: String, at now: Now, effects: inout [Effect]) {
         guard linkedHosts[host] == nil, absences.sought[host] == nil, let word = word(of: host),
             let own = ownHost?.subject, case .host(let ownName) = own
@@ -66,10 +68,10 @@ extension TopicTable {
         effects.append(.miss(OverlayMessage.packed(absences.missed.values.sorted())))
     }
 
-    /// A host has said something new.
+    /// Handles a host's new announcement: stops treating the host as missing, and processes its reports of missing hosts.
     mutating func spoke(_ host: String, _ announcement: Announcement, at now: Now, effects: inout [Effect]) {
         absences.missed[host] = nil
-        // Perhaps the host's final announcement, which arrived after its connections ended.
+        // Postpone a pending probe, because this may be the host's final announcement, which arrived after its connections closed.
         if absences.sought[host] != nil { seek(host, at: now.monotonic) }
         guard announcement.identity != ownHost else { return }
         let ids = KnownHost.missed(by: announcement)
@@ -98,7 +100,7 @@ extension TopicTable {
 }
 
 extension KnownHost {
-    /// The announcement's extension with the ids of missed hosts' latest announcements.
+    /// The key of the announcement extension that lists the ids of missing hosts' latest announcements.
     package static let missedKey = "missed"
 
     static func missed(by host: Announcement) -> Set<UpdateID> {
@@ -108,11 +110,11 @@ extension KnownHost {
 }
 
 extension Limits {
-    /// The time that a node that was connected has to come back, before anybody misses its host.
+    /// How long a disconnected node has to reconnect before its host is probed and possibly reported missing.
     static let hostReturnDuration = MonotonicTime.Duration.seconds(5)
-    /// Hosts that one host can miss at once, and how many have to miss one.
+    /// The maximum number of hosts that one host reports missing, and the number of reports that mark a host as down.
     static let missedHostsMaximum = 8
     static let hostWitnesses = 2
-    /// The interval between answers of a host that others miss.
+    /// The minimum interval between the announcements with which a host refutes reports that it is missing.
     static let hostAnswerTimeout = MonotonicTime.Duration.seconds(30)
 }

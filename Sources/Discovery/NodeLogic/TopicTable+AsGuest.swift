@@ -6,7 +6,7 @@ import Primitives
 import SidecarProtocol
 
 extension TopicTable {
-    /// Takes the place of a host's announcement, which a guest never publishes.
+    /// Records a guest's identity and sends its topics to its host. A guest does this instead of publishing a host announcement.
     mutating func describeGuest(_ bytes: [UInt8], at now: Now, effects: inout [Effect]) {
         guard let announcement = try? Announcement(canonical: bytes) else { return }
         isGuest = true
@@ -27,7 +27,7 @@ extension TopicTable {
         switch message {
         case .guest(.accepted(false)):
             effects.append(.replace(link, because: "the host has no room for more guests"))
-        // After a change of its trust bundle, the host may accept what it has refused.
+        // Send everything again on `.trust` too, because after its trust bundle changes, the host may accept what it rejected before.
         case .guest(.accepted(true)), .trust:
             neighbours[link]?.hasAccepted = true
             sentChains[link] = []
@@ -43,7 +43,7 @@ extension TopicTable {
         }
     }
 
-    /// Tells the host which sidecars run here. Workloads that only call others have no announcements.
+    /// Sends this guest's list of running instances to its host, because workloads that only make calls have no announcements.
     func tellInstances(effects: inout [Effect]) {
         guard isGuest else { return }
         let instances: [KnownGuest.Instance] = KnownGuest.Instance.fitting(
@@ -53,7 +53,7 @@ extension TopicTable {
         }
     }
 
-    /// The connection to a host that had accepted this guest has ended.
+    /// Handles the loss of the connection to a host that had accepted this guest.
     func hostLeft(effects: inout [Effect]) {
         if neighbours.values.contains(where: \.hasAccepted) {
             return askToRegister(owners, effects: &effects)
@@ -61,7 +61,8 @@ extension TopicTable {
         effects += owners.map { .send($0, .guest(.disconnected)) }
     }
 
-    /// Has the sidecars announce themselves again, because a previous host is about to publish their last tombstones.
+    /// Asks the sidecars to announce themselves again, because the guest's previous host is about to publish their deposited
+    /// tombstones.
     func askToRegister(_ clients: [Client], effects: inout [Effect]) {
         guard isGuest,
             let host = sortedNeighbours.compactMap({ neighbours[$0] }).last(where: \.hasAccepted)?.host

@@ -1,5 +1,6 @@
-// The list of guests and their workloads, for commands. A host tells its neighbours when a guest arrives, changes or leaves,
-// so an idle guest costs them no traffic. No call depends on this list, and nothing of it is stored.
+// The list of guests and their workloads, which commands display. A host notifies its neighbours only when a guest arrives,
+// changes or leaves, so an idle guest causes them no traffic. Connections between workloads don't depend on this list, and it
+// isn't persisted.
 
 import Identity
 import Primitives
@@ -21,7 +22,8 @@ extension TopicTable {
         if !guest.version.isEmpty { list(link, effects: &effects) }
     }
 
-    /// A guest of `fbf1f80b` doesn't list its instances, so only those that it announces are known.
+    /// Derives a guest's instances from the tombstones that it has deposited. A guest built from commit `fbf1f80b` doesn't list
+    /// its instances, so only those that it announces are known.
     mutating func listDeposits(of link: Neighbour, effects: inout [Effect]) {
         guard let state = guests.links[link], !state.guest.renewsAnywhere else { return }
         let instances: [KnownGuest.Instance] = state.deposits.values.compactMap { bytes in
@@ -45,7 +47,7 @@ extension TopicTable {
 
     mutating func updateGuestList(_ message: GuestMessage, from neighbour: Neighbour) {
         switch message {
-        // A full host also lists the guests that have just left.
+        // Allow twice the guest limit, because a host at its limit also lists the guests that have just left.
         case .arrived(var guest) where neighbours[neighbour]?.guests.count ?? 0 < 2 * capacity.guests:
             guest.host = neighbours[neighbour]?.host ?? ""
             neighbours[neighbour]?.guests[guest.issuerKeyID] = guest

@@ -1,14 +1,14 @@
-// A host's side of its guests.
+// A host's side of the connections to its guests (containers that have joined the domain without being hosts).
 //
 // Theory of operation
 //
-//   A guest is no neighbour: it takes no part in gossip, and no list of hosts has it. Its host treats it almost like a
-//   sidecar. The host listens to the guest's topics, sends the guest what arrives on them, and spreads the announcements
-//   of the guest's own workloads. Other hosts, also those of earlier releases, see only these workloads.
+//   A guest isn't a neighbour: it takes no part in gossip, and doesn't appear in lists of hosts. Its host treats it almost like a
+//   sidecar. The host subscribes to the guest's topics, forwards their updates to the guest, and spreads the announcements of the
+//   guest's own workloads. Other hosts, including those of earlier releases, see only these workloads.
 //
-//   A container's processes are killed together, so no node is left to publish its tombstones. The guest therefore
-//   deposits them with its host, which publishes them if the connection ends and the guest doesn't return at once. A
-//   guest that has only moved announces its workloads again, with sequence numbers that these tombstones don't cover.
+//   A container's processes are killed together, so no node is left to publish its tombstones. The guest therefore deposits them
+//   with its host, which publishes them if the connection closes and the guest doesn't reconnect promptly. A guest that has only
+//   moved announces its workloads again, with sequence numbers that these tombstones don't cover.
 
 import Identity
 import Primitives
@@ -24,16 +24,17 @@ extension TopicTable {
         }
 
         var links: [Neighbour: Link] = [:]
-        /// Connections that have ended, in the order in which their deposits are due.
+        /// The closed guest connections, ordered by the time at which their deposited tombstones are to be published.
         var ended: [(link: Link, due: MonotonicTime)] = []
-        /// This host's guests as its neighbours know them, by key ID.
+        /// This host's guests as last reported to its neighbours, by issuer key ID.
         var listed: [[UInt8]: KnownGuest] = [:]
-        /// The guests of neighbours that were lost, by key ID, until they have had time to find another host.
+        /// The guests of lost neighbours, by issuer key ID. Each is retained until it has had time to find another host.
         var stranded: [[UInt8]: (guest: KnownGuest, until: MonotonicTime)] = [:]
-        /// No deposit is published before this time.
+        /// The earliest time at which tombstones deposited by guests may be published.
         private(set) var depositsHeldUntil = MonotonicTime(nanoseconds: 0)
 
-        /// The guests at this host's lost address are still running, and notice the loss only by its silence.
+        /// Delays publishing deposited tombstones after this host has lost an address. Guests connected to that address are still
+        /// running, and detect the loss only by a timeout.
         mutating func addressLost(at now: MonotonicTime) {
             depositsHeldUntil = now + Limits.guestMoveDuration
         }
@@ -48,7 +49,7 @@ extension TopicTable {
 
         var topics: HostTopics { links.values.reduce(HostTopics()) { $0.union($1.topics) } }
 
-        /// The connections in a fixed order, so that the same inputs have the same effects.
+        /// Returns the matching guest connections in a fixed order, so that the effects are deterministic.
         func connections(where isWanted: (Link) -> Bool) -> [Neighbour] {
             links.compactMap { isWanted($0.value) ? $0.key : nil }.sorted { $0.number < $1.number }
         }
@@ -58,7 +59,7 @@ extension TopicTable {
         guard !isGuest, case .host(let own)? = ownHost?.subject,
             var guest = KnownGuest(issuer, host: own, since: now.wall)
         else { return effects.append(.dismiss(link, because: "this node doesn't accept guests")) }
-        // A guest that finds no room needs the other hosts, too.
+        // Send the list of hosts first, because a guest that is rejected for lack of room needs it to find another host.
         sentChains[link] = []
         tellHosts(to: link, at: now, effects: &effects)
         let hasRoom: Bool = guests.links.count < capacity.guests
@@ -104,7 +105,7 @@ extension TopicTable {
                 state.deposits[announcement.instance] != nil,
                 isOwn(announcement.certificateHash, of: state.guest)
             else { return }
-            // The announcement may be known already, from the guest's previous connection.
+            // Record the route here, because the announcement may already be stored from the guest's previous connection.
             heard(of: announcement, from: link)
             receive(message, from: link, at: now, effects: &effects)
         case .tombstone(let bytes):
@@ -115,7 +116,7 @@ extension TopicTable {
             listDeposits(of: link, effects: &effects)
             receive(message, from: link, at: now, effects: &effects)
         case .trust:
-            // The guest may have refused announcements under roots that it knows only now.
+            // Send everything again, because the guest may have rejected announcements under roots that it has only now learned.
             sentChains[link] = []
             guests.links[link]?.topics = HostTopics()
             tellHosts(to: link, at: now, effects: &effects)
@@ -126,7 +127,7 @@ extension TopicTable {
         }
     }
 
-    /// Whether a certificate is the guest's own, and isn't for an instance ID that another issuer's workload uses.
+    /// Returns whether the guest issued the certificate, and no other issuer's workload uses the certificate's instance ID.
     private func isOwn(_ certificateHash: [UInt8], of guest: KnownGuest) -> Bool {
         guard let chain = store?.chain(certificateHash), chain.leaf.issuerKeyID == guest.issuerKeyID else {
             return false
@@ -152,7 +153,7 @@ extension TopicTable {
         reviewTopics(at: now.monotonic, effects: &effects)
     }
 
-    // MARK: Updates
+    // MARK: Forwarding updates to guests
 
     /// Sends a workload's announcement to the guests that listen to it, and a host's announcement to all guests.
     mutating func tellGuests(
@@ -177,7 +178,7 @@ extension TopicTable {
         }
     }
 
-    // MARK: Departures
+    // MARK: Guest disconnection
 
     mutating func guestLeft(_ link: Neighbour, at now: MonotonicTime) {
         guard let state = guests.links.removeValue(forKey: link) else { return }
@@ -202,8 +203,8 @@ extension TopicTable {
 }
 
 extension Limits {
-    /// The time in which a guest may reconnect before its workloads count as ended.
+    /// How long a guest has to reconnect before its workloads are considered terminated.
     static let guestReturnDelay: MonotonicTime.Duration = .seconds(2)
-    /// The time in which a guest notices a silent host, and connects to another.
+    /// The time that a guest needs to detect an unresponsive host and connect to another.
     static let guestMoveDuration: MonotonicTime.Duration = Limits.silenceTimeout + .seconds(15)
 }

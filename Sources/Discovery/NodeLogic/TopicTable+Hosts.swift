@@ -1,5 +1,5 @@
-// Hosts: they announce themselves on a topic of their own, as workloads do on theirs, and so every node hears of
-// every host, also through those between them.
+// Host discovery. Hosts announce themselves on a dedicated topic, as workloads do on theirs, so every node learns of every host,
+// directly or through intermediate nodes.
 
 import Identity
 import Primitives
@@ -27,7 +27,8 @@ extension TopicTable {
         tellNeighbours(of: announcement, except: nil, at: now, effects: &effects)
     }
 
-    /// Verified by its signatures, like a neighbour's messages. Unauthenticated peers' noise isn't logged.
+    /// Stores and forwards a LAN announcement if its signatures are valid. Invalid ones aren't logged, because unauthenticated
+    /// peers can send them.
     mutating func discovered(_ lanAnnouncement: LANAnnouncement, at now: Now, effects: inout [Effect]) {
         guard (try? store?.admit(leaf: lanAnnouncement.leaf, issuer: lanAnnouncement.issuer, at: now)) != nil,
             case .stored(let announcement)? = store?.accept(lanAnnouncement.announcement, at: now)
@@ -36,7 +37,7 @@ extension TopicTable {
         tellNeighbours(of: announcement, except: nil, at: now, effects: &effects)
     }
 
-    /// An announcement was stored: perhaps it is a host's.
+    /// Updates the known hosts from a newly stored announcement. Does nothing for a workload's announcement.
     mutating func saw(_ announcement: Announcement, at now: Now, effects: inout [Effect]) {
         guard case .host(let name) = announcement.identity.subject,
             let chain = store?.chain(announcement.certificateHash)
@@ -76,7 +77,7 @@ extension TopicTable {
         }
     }
 
-    /// A host's node is connected, or has just been.
+    /// Records that a connection to a host's node has opened or closed.
     mutating func hostIsLinked(
         _ name: String, issuerKeyID: [UInt8], _ isLinked: Bool, at now: Now, effects: inout [Effect]
     ) {
@@ -85,16 +86,16 @@ extension TopicTable {
         if linkedHosts[name] != nil {
             lostHosts.remove(name)
         } else if !isGuest {
-            // Hosts of a large domain part from each other though both are well.
+            // In a large domain, healthy hosts also disconnect from each other, so only a small domain marks the host as lost.
             if !isLarge { lostHosts.insert(name) }
             seek(name, at: now.monotonic)
         }
         saw(KnownHost(name: name, issuerKeyID: issuerKeyID, at: now.wall), effects: &effects)
-        // The time at which the host was last seen matters from now on.
+        // Persist the hosts on disconnection, because the host's last-seen time matters from now on.
         if !isLinked { keepHosts(effects: &effects) }
     }
 
-    /// - Returns: whether the host is new or has changed.
+    /// Adds or updates a known host, unless its issuer is revoked. Returns whether the host is new or has changed.
     @discardableResult
     private mutating func saw(_ host: KnownHost, effects: inout [Effect]) -> Bool {
         guard !revokedIssuers.contains(host.issuerKeyID), knownHosts?.saw(host) == true else { return false }
@@ -133,7 +134,7 @@ extension TopicTable {
 
     // MARK: Removed hosts
 
-    /// Key ids of issuers that the policy in force revokes: their hosts are nobody's neighbours.
+    /// The key ids of the issuers that the current policy revokes. Their hosts aren't accepted as neighbours.
     package var revokedIssuers: Set<[UInt8]> {
         signedPolicies.revokedKeyIDs
     }
@@ -144,9 +145,9 @@ extension TopicTable {
         keepHosts(effects: &effects)
     }
 
-    // MARK: One port for all
+    // MARK: Endpoints shared by this host's sidecars
 
-    /// Others reach this host's sidecars through its node, at these addresses.
+    /// Records the node's endpoints, through which peers reach this host's sidecars, and notifies the sidecars of a change.
     mutating func reachable(at endpoints: [Endpoint], _ now: MonotonicTime, effects: inout [Effect]) {
         guard endpoints != reachableEndpoints else { return }
         if !reachableEndpoints.allSatisfy(endpoints.contains) { guests.addressLost(at: now) }
@@ -160,9 +161,9 @@ extension TopicTable {
         }
     }
 
-    // MARK: The zone
+    // MARK: This host's zone
 
-    /// The sources of this host's zone. Its config file decides, and else its labels.
+    /// The sources of this host's zone. The config file takes precedence over the host's labels.
     struct Zones: Sendable {
         var configured: Zone?
         var labelled: Zone?
@@ -179,13 +180,13 @@ extension TopicTable {
 }
 
 extension KnownHost {
-    /// A key in the announcement's extensions.
+    /// The keys of a host announcement's extensions.
     package static let versionKey = "version"
     package static let operatingKey = "operates"
     package static let sealsKey = "seals"
 }
 
 extension Endpoint {
-    /// The placeholder in the announcement of a host that nobody can connect to.
+    /// The placeholder endpoint in the announcement of a host that can't accept connections.
     package static let nowhere = Endpoint(IPAddress(v4: 0), JoinToken.Address.usualPort)
 }

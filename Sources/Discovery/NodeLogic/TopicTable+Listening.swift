@@ -1,38 +1,38 @@
-// Announcements go to the hosts that listen to their topics, and no further.
+// Topic subscriptions between hosts: announcements are forwarded only towards the hosts that listen to their topics.
 //
 // Theory of operation
 //
 //   a host's announcement, with its topics ──▶ all hosts
-//   a workload's announcement ──▶ neighbours that listen to its topic; all neighbours, where a host does that is none
+//   a workload's announcement ──▶ neighbours that listen to its topic; all neighbours if a non-neighbour listens to it
 //
-//   So hosts in the middle pass on what those behind them want, as everybody knows what everybody wants, and a ring of
-//   hosts keeps nobody's subscription alive. Hosts, tombstones and policies go to all.
+//   Every host knows every other host's topics, so intermediate hosts forward what the hosts behind them need, and a cycle of
+//   hosts can't keep a stale subscription alive. Host announcements, tombstones and policies go to all hosts.
 //
-//   A neighbour that never says what it listens to, as one of release 0.1.0, listens to everything, and so does this host
-//   for its sake.
+//   A neighbour that never declares its topics, such as one of release 0.1.0, is assumed to listen to everything, and this host
+//   then listens to everything on its behalf.
 //
-//   A host's new topics are announced at once, and answered with all that stands on these topics. What it no longer wants
-//   is said minutes later: whoever comes again soon finds its callees here.
+//   A host announces new topics immediately, and receives all current announcements on them in reply. It withdraws unused topics
+//   only minutes later, so that a workload that restarts soon finds its callees already known.
 
 import Identity
 import Primitives
 import SidecarProtocol
 
-/// The topics that the hosts of the domain listen to, and what they were told of it.
+/// The topics that the domain's hosts listen to, and the topics that this host has announced to them.
 struct Listening: Sendable {
-    /// The source of a host's latest announcement, and the topics on which it was sent everything.
+    /// The instance that sent a host's latest announcement, and the topics whose announcements that host has been sent.
     struct Heard: Sendable {
-        /// Nil before the host's first announcement.
+        /// The instance ID in the host's latest announcement; nil before its first announcement.
         var instance: InstanceID?
         var topics: HostTopics
     }
 
     var heard: [String: Heard] = [:]
-    /// The topics that others believe that this host listens to; nil while it hasn't announced itself.
+    /// The topics that this host has announced that it listens to; nil until it has announced itself.
     var said: HostTopics?
-    /// When to check whether those topics can be narrowed.
+    /// The time at which to check whether unused topics can be removed from this host's announcement.
     var narrows: MonotonicTime?
-    /// When neighbours that have come, and not said what they listen to, count as those who never will.
+    /// The deadline for new neighbours to declare their topics. After it, they are treated as hosts that never declare any.
     var silenceEnds: MonotonicTime?
 
     var nextDeadline: MonotonicTime? { [narrows, silenceEnds].compactMap { $0 }.min() }
@@ -44,7 +44,9 @@ struct TopicListeners {
     /// The topics of all hosts that aren't neighbours.
     var others = HostTopics()
 
-    /// - Parameter host: nil where it isn't known.
+    /// Returns whether announcements on `topic` should be sent to the neighbour `host`.
+    ///
+    /// - Parameter host: the neighbour's name; nil if unknown.
     func want(_ topic: TopicID, at host: String?) -> Bool {
         guard let topics = host.flatMap({ neighbours[$0] }) else { return true }
         return others.contains(topic) || topics.contains(topic)
@@ -60,7 +62,7 @@ extension TopicTable {
             guard case .host(let name) = identity.subject, identity != ownHost else { continue }
             let topics = HostTopics(of: entry.announcement)
             if linked.contains(name) {
-                // A restarted node may still have the announcement of its last run.
+                // Merge the topics, because the announcement from a restarted node's previous run may still be stored.
                 listeners.neighbours[name] = listeners.neighbours[name]?.union(topics) ?? topics
             } else {
                 listeners.others = listeners.others.union(topics)
@@ -69,23 +71,23 @@ extension TopicTable {
         return listeners
     }
 
-    /// The topics that are held by all hosts of a large domain.
+    /// Returns the union of all hosts' topics. In a large domain, every host stores the announcements on these topics.
     func listenedByAll(at now: MonotonicTime) -> HostTopics {
         (store?.hostAnnouncements ?? []).reduce(listening.said ?? HostTopics()) { topics, entry in
             now < entry.expires ? topics.union(HostTopics(of: entry.announcement)) : topics
         }
     }
 
-    // MARK: What others listen to
+    // MARK: Other hosts' topics
 
-    /// A neighbour that hasn't said what it listens to is sent everything when it comes.
+    /// Records that a new neighbour hasn't declared its topics. Such a neighbour is sent everything when it connects.
     mutating func noteSilence(of host: String?, _ listeners: TopicListeners, at now: MonotonicTime) {
         guard let host, listeners.neighbours[host] == nil else { return }
         listening.heard[host] = Listening.Heard(instance: nil, topics: .everything)
         listening.silenceEnds = listening.silenceEnds ?? now + Limits.hostSilenceTimeout
     }
 
-    /// A host has stated its topics: it is sent the announcements on those that are new to it.
+    /// Records the topics that a host has declared, and sends it the announcements on its newly added topics.
     mutating func listens(_ name: String, _ host: Announcement, at now: Now, effects: inout [Effect]) {
         let topics = HostTopics(of: host)
         spreadAgain(topics, at: now, effects: &effects)
@@ -95,7 +97,7 @@ extension TopicTable {
         listening.heard[name] = Listening.Heard(instance: host.instance, topics: topics)
         guard known?.isSuperset(of: topics) != true else { return }
         let own = neighbours.filter { $0.value.host == name }.keys
-        // The other neighbours got these with everything that all hosts hold.
+        // Skip neighbours that have already received these announcements through the updates that all hosts store.
         let ways = (own.isEmpty ? Array(neighbours.keys) : Array(own)).filter {
             !updates.isSparing || isToldAll($0)
         }.sorted { $0.number < $1.number }
@@ -108,7 +110,7 @@ extension TopicTable {
         }
     }
 
-    // MARK: What this host listens to
+    // MARK: This host's topics
 
     private func wanted(at now: MonotonicTime) -> HostTopics {
         guard !isGuest else { return HostTopics(subscribers.keys) }
@@ -119,7 +121,8 @@ extension TopicTable {
         return speaksForOthers ? .everything : HostTopics(subscribers.keys).union(guests.topics)
     }
 
-    /// Subscribers, or neighbours, have changed: new topics are announced at once, and dropped ones later.
+    /// Updates this host's topics after subscribers or neighbours have changed. New topics are announced immediately, and unused
+    /// ones are withdrawn later.
     mutating func reviewTopics(at now: MonotonicTime, effects: inout [Effect]) {
         guard let said = listening.said else { return }
         let wanted = wanted(at: now)
@@ -129,7 +132,7 @@ extension TopicTable {
 
     mutating func listeningDeadline(at now: MonotonicTime, effects: inout [Effect]) {
         if let end = listening.silenceEnds, end <= now {
-            // The deadline for neighbours that have connected since.
+            // Schedule the next deadline, for neighbours that connected later and still have time to declare their topics.
             let next = neighbours.values.map { $0.came + Limits.hostSilenceTimeout }.filter { now < $0 }.min()
             listening.silenceEnds = next
             reviewTopics(at: now, effects: &effects)
@@ -143,7 +146,7 @@ extension TopicTable {
 }
 
 extension Limits {
-    /// The time that a neighbour has to say what it listens to, before this host listens to everything for it.
+    /// How long a neighbour has to declare its topics, before this host listens to all topics on its behalf.
     static let hostSilenceTimeout = MonotonicTime.Duration.seconds(1)
     /// How long this host keeps receiving a topic that nobody here listens to any more.
     static let hostTopicsKept = MonotonicTime.Duration.seconds(600)

@@ -1,16 +1,16 @@
-// Nodes of other hosts: what they are told, and what becomes of what they say.
+// Gossip with neighbours (the connected nodes of other hosts): what they are sent, and how their messages are handled.
 //
 // Theory of operation
 //
-//   A neighbour is told, when it comes, what is known: the hosts, every tombstone, and on the topics that it listens
-//   to (TopicTable+Listening) what this host's own instances announce, and what was heard of others; then each
-//   change. In large domains it is told what it lacks (TopicTable+Updates). What it says in turn is verified as if it came from this host, stored, handed to the subscribers here and
-//   relayed to the other neighbours: once, since what is known already, or older, goes no further. So a ring of nodes
-//   carries each announcement once along each connection.
+//   A new neighbour is sent the known hosts, every tombstone, and the local and remote announcements on the topics that it
+//   listens to (TopicTable+Listening); after that, each change. In large domains it is sent only what it lacks
+//   (TopicTable+Updates). A neighbour's messages are verified like local ones, stored, delivered to local subscribers and relayed
+//   to the other neighbours. Duplicate and outdated messages aren't relayed, so even a cycle of nodes carries each announcement
+//   once along each connection.
 //
-//   The time to live runs from where an announcement began, and not again at each host: beside its own bytes,
-//   as they were signed, goes the age that it has reached. A node that understates the age gains what it
-//   could have by holding the bytes back: until its certificate ends, at most.
+//   An announcement's time to live starts at its origin, and doesn't restart at each host: its current age is sent along with its
+//   signed bytes. A node that understates the age gains no more than it could by delaying the bytes, and the expiry of the
+//   announcement's certificate limits that gain.
 
 import Identity
 import Primitives
@@ -22,14 +22,14 @@ extension TopicTable {
     ) {
         neighbours[neighbour] = NeighbourState(host: host, came: now.monotonic)
         sentChains[neighbour] = []
-        // A guest speaks once its host has accepted it.
+        // A guest sends nothing until its host has accepted it.
         guard !isGuest else { return }
         let isToldAll = beginUpdates(neighbour, host, at: now, effects: &effects)
         sendOpeningMessages(neighbour, effects: &effects)
         tellGuestList(to: neighbour, effects: &effects)
         noteSilence(of: host, listeners(at: now.monotonic), at: now.monotonic)
         if isToldAll { return tellEverything(to: neighbour, at: now, effects: &effects) }
-        // This host's announcement tells the neighbour what it listens to.
+        // Send this host's announcement, from which the neighbour learns this host's topics.
         for entry in store?.hostAnnouncements ?? [] where entry.announcement.identity == ownHost {
             tell(neighbour, entry, at: now, effects: &effects)
         }
@@ -38,7 +38,7 @@ extension TopicTable {
     mutating func tellEverything(to neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
         let host = neighbours[neighbour]?.host
         let listeners = listeners(at: now.monotonic)
-        // Hosts go first: their announcements tell the neighbour what this one listens to.
+        // Send host announcements first, because the neighbour learns this host's topics from them.
         tellHosts(to: neighbour, at: now, effects: &effects)
         for burial in store?.burials ?? [] { tell(neighbour, burial, effects: &effects) }
         for entry in store?.allEntries ?? [] where now.monotonic < entry.expires {
@@ -97,7 +97,7 @@ extension TopicTable {
         }
     }
 
-    /// Sends everything again to a neighbour that trusts other roots now.
+    /// Sends everything again to a neighbour whose trusted roots have changed.
     private mutating func tellAgain(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
         sendOpeningMessages(neighbour, effects: &effects)
         guard neighbours[neighbour]?.compared.take(at: now.monotonic) == true else { return }
@@ -129,10 +129,10 @@ extension TopicTable {
         }
     }
 
-    /// The tombstone's chain came before it. The tombstones of other hosts aren't kept on this one's disk: after a
-    /// restart, the neighbours tell of them again.
+    /// Stores and forwards a tombstone, whose certificate chain must have arrived first. Other hosts' tombstones aren't
+    /// persisted, because the neighbours send them again after a restart.
     ///
-    /// - Parameter neighbour: nil for a guest's deposit.
+    /// - Parameter neighbour: the sender; nil for a tombstone that a guest deposited.
     mutating func bury(
         _ bytes: [UInt8], from neighbour: Neighbour?, at now: Now, effects: inout [Effect]
     ) {
@@ -155,7 +155,7 @@ extension TopicTable {
         }
     }
 
-    // MARK: Telling
+    // MARK: Sending to neighbours
 
     mutating func tellNeighbours(
         of announcement: Announcement, except sender: Neighbour?, at now: Now,
@@ -164,7 +164,7 @@ extension TopicTable {
         let topic = announcement.topic
         guard let entry = store?.entry(announcement.instance, on: topic) else { return }
         guard !isGuest else { return tellHost(of: entry, at: now, effects: &effects) }
-        // Guests hear of a host only when it changes (`saw`).
+        // Host announcements are skipped here, because `saw` sends them to guests only when the host has changed.
         if topic != store?.hostsTopic {
             tellGuests(of: announcement, except: sender, at: now, effects: &effects)
         }
@@ -184,7 +184,8 @@ extension TopicTable {
         }
     }
 
-    /// Whether the neighbour doesn't support update ids. A silent one is sent what there is after its first message.
+    /// Returns whether the neighbour is sent every update in full, because it doesn't support update ids. A neighbour that has
+    /// sent nothing yet is brought up to date after its first message.
     func isToldAll(_ neighbour: Neighbour) -> Bool {
         !updates.knowsIDs(neighbour) && updates.silent[neighbour] == nil
     }
@@ -224,7 +225,8 @@ extension TopicTable {
         effects.append(.tell(neighbour, .tombstone(burial.bytes)))
     }
 
-    /// Sends a chain once; again if the list of the neighbour's known chains was full.
+    /// Sends a certificate chain unless the neighbour already has it. A chain may be sent again after the record of sent chains
+    /// has overflowed.
     mutating func tell(
         _ neighbour: Neighbour, _ chain: NodeMessage, _ hash: [UInt8], effects: inout [Effect]
     ) {

@@ -1,8 +1,8 @@
-// The signed policy on its way through a node: from its clients and from other nodes, to all of them.
+// Distribution of the signed policy through a node: it arrives from clients and other nodes, and is forwarded to all of them.
 //
-// The node decides nothing by it. It verifies, keeps and hands on the newest, so that a sidecar that starts
-// finds it on its own host, and one policy reaches a host once. A client hears of policies once it has
-// registered, or has said something about one itself, as `mesh policy apply` does.
+// The node doesn't evaluate the policy's rules. It verifies, stores and forwards the newest policy, so that a starting sidecar
+// finds it on its own host, and each policy reaches a host only once. A client receives policy messages once it has registered,
+// or has sent a policy message itself, as `mesh policy apply` does.
 
 import Identity
 import Primitives
@@ -14,16 +14,16 @@ extension TopicTable {
         case neighbour(Neighbour)
     }
 
-    /// The newest signed policy that is here, and counts.
+    /// The newest valid signed policy that this node holds.
     package var signedPolicy: SignedPolicy? { policy?.store.leading }
 
-    /// A concurrent policy, if there is one.
+    /// A policy that was signed concurrently with `signedPolicy`, if there is one.
     package var rivalPolicy: SignedPolicy? { policy?.store.rival }
 
     /// All held policies, the newest first.
     package var signedPolicies: [SignedPolicy] { policy?.store.policies ?? [] }
 
-    /// Replaced policies, which return if their successor's key is revoked.
+    /// The superseded policies, which apply again if their successor's signing key is revoked.
     package var replacedPolicies: [SignedPolicy] { policy?.store.replaced ?? [] }
 
     package mutating func recall(replacedPolicy bytes: [UInt8]) {
@@ -79,7 +79,7 @@ extension TopicTable {
         follow(policy?.deadline(at: now) ?? [], effects: &effects)
     }
 
-    /// Sends a new client the policy's heads and beacons.
+    /// Sends a new client the opening messages of the policy exchange: the policy heads (version summaries) and beacons.
     mutating func sendOpeningMessages(_ client: Client, effects: inout [Effect]) {
         clients[client]?.hearsPolicy = true
         for message in policy?.openingMessages ?? [] { effects.append(.send(client, .policy(message))) }
@@ -89,9 +89,9 @@ extension TopicTable {
         for message in policy?.openingMessages ?? [] { effects.append(.tell(neighbour, .policy(message))) }
     }
 
-    /// The messages for a host that the policy has removed. It may fetch that policy, and nothing else.
+    /// Returns the messages to send to a host that the policy has removed. Such a host may fetch that policy and nothing else.
     ///
-    /// - Parameter message: the host's last message; nil when it has just connected.
+    /// - Parameter message: the host's last message; nil if it has just connected.
     package func removalMessages(after message: NodeMessage?) -> [NodeMessage] {
         guard let policy else { return [] }
         switch message {
@@ -103,7 +103,7 @@ extension TopicTable {
         }
     }
 
-    // MARK: Results of the exchange
+    // MARK: Handling policy exchange events
 
     private mutating func follow(
         _ events: [PolicyExchange<PolicyPeer>.Event], effects: inout [Effect]
@@ -113,7 +113,7 @@ extension TopicTable {
             case .send(.client(let client), let message): effects.append(.send(client, .policy(message)))
             case .send(.neighbour(let neighbour), let message):
                 effects.append(.tell(neighbour, .policy(message)))
-            // A node reads at once: no bytes of flows wait for it.
+            // No action is needed, because a node always reads immediately: it has no flow data that could delay reading.
             case .toBeRead: break
             case .adopted(let signed):
                 effects.append(.log(.notice, "received policy \(signed.head)"))
@@ -158,7 +158,7 @@ extension TopicTable {
         }
     }
 
-    /// A client is told why; another node would only log it.
+    /// Sends the reason for a rejection to a client. Other nodes aren't notified, because they would only log it.
     private func refuse(_ reason: String, to peer: PolicyPeer, effects: inout [Effect]) {
         guard case .client(let client) = peer else { return }
         effects.append(.send(client, .refused("policy refused: \(reason)")))

@@ -1,17 +1,18 @@
-// Callees that can't be connected to: requests to call back find their way along the nodes, and calls that wait at a
-// relay are told to those whom they are for.
+// Reaching callees that can't accept connections. Callback requests are routed through the nodes, and callees are notified of
+// calls that are waiting for them at a relay.
 //
 // Theory of operation
 //
-//   A request goes to the neighbour from whom its callee was heard of, and where that one has left to all; each node
-//   passes it on once. The callee's node adds where it knows the caller's host to be, which the callee compares.
+//   A request is sent to the neighbour from which the callee's announcement came, or to all neighbours if that one has
+//   disconnected. Each node forwards a request once. The callee's node adds the known endpoints of the caller's host, which the
+//   callee compares with the request.
 
 import Identity
 import Primitives
 import SidecarProtocol
 
 extension TopicTable {
-    /// A sidecar of this host wants to be called back.
+    /// Forwards a local sidecar's request to be called back by its callee.
     mutating func call(_ route: CallRoute, from client: Client, effects: inout [Effect]) {
         guard passedCalls.insert(route.number) else { return }
         effects.append(.awaits(client, route.number))
@@ -31,7 +32,7 @@ extension TopicTable {
             } else if isBehindThis(callee) {
                 effects.append(.passOn(number, to: callee, from: neighbour))
             }
-        // From a node to its own sidecars.
+        // Ignore these messages, because a node sends them only to its own sidecars.
         case .requested, .fetch, .detours: break
         }
     }
@@ -55,7 +56,7 @@ extension TopicTable {
         }
     }
 
-    /// Whether an instance is on a host or guest that this host is connected with.
+    /// Returns whether an instance runs on a host or guest that is directly connected to this host.
     private func isBehindThis(_ instance: InstanceID) -> Bool {
         if let way = ways[instance], guests.links[way] != nil { return true }
         let entry = store?.allEntries.first { $0.announcement.instance == instance }
@@ -66,7 +67,7 @@ extension TopicTable {
         store?.chain(announcement.certificateHash)?.issuer.hostName
     }
 
-    /// The callees on hosts that this one isn't connected with. Empty in a large domain, whose hosts have few neighbours.
+    /// The callees on hosts that aren't connected to this host. Empty in a large domain, where each host has only a few neighbours.
     package var furtherCallees: [RelayedCallee] {
         guard !isLarge, !isGuest else { return [] }
         return (store?.allEntries ?? []).map(\.announcement).filter { announcement in
@@ -80,14 +81,15 @@ extension TopicTable {
         }
     }
 
-    /// Notes the neighbour from which an instance's announcement came.
+    /// Records the neighbour from which an instance's announcement came, as the route to that instance.
     mutating func heard(of announcement: Announcement, from neighbour: Neighbour) {
-        // Instances that have ended are forgotten all at once.
+        // When the route table is full, remove the routes of all instances that the store no longer remembers.
         if ways.count >= capacity.instances { ways = ways.filter { store?.memories[$0.key] != nil } }
         if ways.count < capacity.instances { ways[announcement.instance] = neighbour }
     }
 
-    /// Others reach this host's sidecars through these relays, where they can't connect to it.
+    /// Records the relays through which peers reach this host's sidecars if they can't connect directly, and notifies the
+    /// sidecars of changes.
     mutating func relayed(by relays: [Endpoint], _ detours: Detours, effects: inout [Effect]) {
         if detours != self.detours {
             self.detours = detours
@@ -98,7 +100,7 @@ extension TopicTable {
         tellReachable(effects: &effects)
     }
 
-    /// How this host's sidecars call those that it can't connect to.
+    /// The indirect routes by which this host's sidecars call hosts that they can't connect to directly.
     struct Detours: Equatable, Sendable {
         var endpoints: [Endpoint] = []
         var isOpen = false
@@ -106,6 +108,6 @@ extension TopicTable {
         var message: NodeMessage { .reach(.detours(endpoints, isOpen: isOpen)) }
     }
 
-    /// The connections of this host's sidecars.
+    /// The client connections of the sidecars that are registered with this node.
     var owners: [Client] { Set(registrations.values.map(\.owner)).sorted { $0.number < $1.number } }
 }

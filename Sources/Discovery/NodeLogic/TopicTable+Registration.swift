@@ -1,15 +1,15 @@
-// Instances: how they come, renew, withdraw and end.
+// The lifecycle of local instances: registration, renewal, withdrawal and exit.
 
 import Identity
 import Primitives
 import SidecarProtocol
 
-/// Why a registration isn't taken.
+/// The reason why a registration is rejected.
 enum RegistrationRefusal: Error, CustomStringConvertible {
     case noTrust
     case refused(StoreRefusal)
     case tombstone(AnnouncementError)
-    /// The tombstone, or an announcement, is of another instance or incarnation than the rest.
+    /// The tombstone or an announcement belongs to a different instance or incarnation than the rest of the registration.
     case inconsistent(String)
     case otherInstance(InstanceID)
 
@@ -25,7 +25,7 @@ enum RegistrationRefusal: Error, CustomStringConvertible {
 }
 
 extension TopicTable {
-    /// Takes all of a registration or nothing.
+    /// Registers an instance atomically: either all of the registration is accepted or none of it.
     mutating func register(
         _ request: NodeRegistration, from client: Client, at now: Now, effects: inout [Effect]
     ) throws(RegistrationRefusal) {
@@ -40,7 +40,8 @@ extension TopicTable {
             throw .refused(.full("registrations", limit: capacity.registrations))
         }
         let (topics, stored) = try store(request.announcements, at: now)
-        // Announcements that the instance has dropped, or made in a former incarnation, end now.
+        // Publish the previous tombstone, to withdraw announcements that the instance has dropped or that belong to an earlier
+        // incarnation.
         if let known, let former = known.tombstone,
             known.incarnation < tombstone.incarnation || !known.topics.isSubset(of: topics)
         {
@@ -70,7 +71,8 @@ extension TopicTable {
         }
     }
 
-    /// The store keeps chains for what is announced under them. An instance that announces nothing leaves none.
+    /// Verifies and returns the registration's certificate chain. The chain is stored only if the instance has announcements,
+    /// because the store retains chains for the announcements signed under them.
     private mutating func chain(
         of request: NodeRegistration, known: AnnouncementStore.Chain?, at now: Now
     ) throws(RegistrationRefusal) -> AnnouncementStore.Chain {
@@ -83,9 +85,9 @@ extension TopicTable {
         } catch { throw .refused(error) }
     }
 
-    /// Stores announcements that were checked before.
+    /// Stores announcements that have already been validated.
     ///
-    /// - Returns: the topics of all of them, and those that are new, to be relayed.
+    /// - Returns: the topics of all announcements, and the new announcements, which must be relayed.
     private mutating func store(
         _ announcements: [[UInt8]], at now: Now
     ) throws(RegistrationRefusal) -> (topics: Set<TopicID>, new: [(Announcement, [UInt8])]) {
@@ -151,7 +153,7 @@ extension TopicTable {
         return tombstone
     }
 
-    /// The instance says itself that it ends. Its directory still is its process's.
+    /// Publishes the tombstone that an instance sends when it shuts down. Its directory stays, because its process is still running.
     mutating func withdraw(
         _ tombstone: [UInt8], from client: Client, at now: Now, effects: inout [Effect]
     ) {
@@ -186,7 +188,7 @@ extension TopicTable {
         for topic in state.topics { removeSubscriber(client, from: topic) }
     }
 
-    /// Stores, persists and sends a tombstone. False where the tombstone isn't the instance's.
+    /// Stores, persists and sends a tombstone. Returns false if the tombstone is rejected, for example because it isn't the instance's.
     @discardableResult
     private mutating func publish(
         _ tombstone: [UInt8], chain: AnnouncementStore.Chain, at now: Now, effects: inout [Effect]

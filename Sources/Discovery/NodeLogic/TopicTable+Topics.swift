@@ -1,10 +1,11 @@
-// Topics: who subscribes, and what they are sent.
+// Local topic subscriptions, and the messages that subscribers are sent.
 
 import Identity
 import SidecarProtocol
 
 extension TopicTable {
-    /// Everything that is known of the topic, at once; later changes follow as they come.
+    /// Subscribes a client to a topic, and immediately sends it the topic's stored tombstones and announcements. Later changes
+    /// are sent as they arrive.
     mutating func subscribe(_ client: Client, to topic: TopicID, effects: inout [Effect]) {
         guard let state = clients[client] else { return }
         guard state.topics.contains(topic) || state.topics.count < capacity.subscriptions else {
@@ -35,13 +36,13 @@ extension TopicTable {
         if subscribers[topic]?.isEmpty == true { subscribers[topic] = nil }
     }
 
-    /// The chain, where this client hasn't had it, and then the announcement's own bytes.
+    /// Sends an announcement's original bytes, preceded by its certificate chain if the client hasn't been sent that yet.
     private mutating func send(
         _ announcement: Announcement, _ bytes: [UInt8], to client: Client, effects: inout [Effect]
     ) {
         let hash = announcement.certificateHash
         if let chain = store?.chain(hash), clients[client]?.certificates.contains(hash) == false {
-            // The client asks for certificates that it has forgotten.
+            // Bound the record of sent certificates. A client that has discarded a certificate requests it again.
             if clients[client]!.certificates.count >= capacity.certificates {
                 clients[client]?.certificates.removeAll()
             }
@@ -60,7 +61,7 @@ extension TopicTable {
         }
     }
 
-    /// Sends a tombstone to everyone who may have heard of the instance.
+    /// Sends a tombstone to every client that subscribes to one of the instance's topics.
     func tell(_ burial: AnnouncementStore.StoredTombstone, effects: inout [Effect]) {
         var told: Set<Client> = []
         for topic in burial.topics { told.formUnion(subscribers[topic] ?? []) }

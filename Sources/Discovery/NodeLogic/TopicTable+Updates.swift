@@ -1,15 +1,15 @@
-// How updates reach neighbours: by `Gossip` if they support update ids, and else in full as they come.
+// Delivery of updates to neighbours: through `Gossip` if they support update ids, and otherwise in full as the updates arrive.
 //
 // Theory of operation
 //
-//   sums of what is held ──▶ a neighbour that has come; it is the first that a node says
-//                            one that says anything else first, or nothing, knows no ids and is told everything
+//   A node's first message to a new neighbour is its inventory checksums. A neighbour that sends anything else first, or nothing,
+//   doesn't support ids and is sent everything.
 //
-//   Up to some 20 hosts everybody is told everything. Beyond, a neighbour that has come is sent what it lacks by those
-//   sums, and each update goes along a tree of links; the others hear its id.
+//   With up to about 20 hosts, every neighbour is sent everything. Above that, a new neighbour is sent only what its checksums
+//   show to be missing, and each update is pushed along a tree of links; the other neighbours receive only its id.
 //
-//   There all hosts hold what any host listens to, so that two of them can compare it. What is held is judged by its
-//   own signature and order: an id only says which bytes are meant.
+//   In a large domain, all hosts store the announcements that any host listens to, so that any two hosts can compare their
+//   inventories. An update is accepted on the basis of its own signature and ordering; its id only identifies the bytes.
 
 import Identity
 import Overlay
@@ -17,9 +17,9 @@ import Primitives
 import SidecarProtocol
 
 extension TopicTable {
-    // MARK: Neighbours that come
+    // MARK: New neighbours
 
-    /// - Returns: whether it is to be told everything at once.
+    /// Sends this node's inventory checksums to a new neighbour. Returns whether the neighbour must be sent everything immediately.
     mutating func beginUpdates(_ neighbour: Neighbour, _ host: String?, at now: Now, effects: inout [Effect])
         -> Bool
     {
@@ -30,7 +30,7 @@ extension TopicTable {
         return false
     }
 
-    /// A neighbour's first message shows whether it supports update ids.
+    /// Checks a neighbour's first message, and sends it everything if the message shows that it doesn't support update ids.
     mutating func heardFirst(
         _ message: NodeMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
@@ -48,20 +48,20 @@ extension TopicTable {
         act(at: now, effects: &effects) { $0.passTime(to: now.monotonic, effects: &$1) }
     }
 
-    /// Hosts have come, or gone.
+    /// Switches gossip between full updates and digests after the number of hosts has changed.
     mutating func reviewSize(at now: MonotonicTime) {
         let count = store?.hostAnnouncements.count ?? 0
         let least = Limits.hostsAllConnected - (updates.isSparing ? Limits.hostsSparedLess : 0)
         updates.gossip.spare(count > least, at: now)
     }
 
-    // MARK: Updates
+    // MARK: Spreading updates
 
-    /// Spreads an update to the neighbours that support ids.
+    /// Spreads an update to the neighbours that support update ids.
     ///
     /// - Parameters:
-    ///   - isRenewal: the update only repeats the one that it replaces.
-    ///   - isWanted: whether a neighbour is to have it.
+    ///   - isRenewal: whether the update only repeats the contents of the update that it replaces.
+    ///   - isWanted: returns whether a given neighbour should receive the update.
     mutating func spread(
         _ id: UpdateID, _ subject: UpdateIndex.Subject, from sender: Neighbour?, at now: Now,
         isRenewal: Bool = false, effects: inout [Effect], isWanted: (Neighbour) -> Bool
@@ -82,7 +82,7 @@ extension TopicTable {
         }
     }
 
-    /// Spreads the announcements on topics that had no listener, now that a host listens.
+    /// Spreads the stored announcements on topics that have just gained their first listening host.
     mutating func spreadAgain(_ topics: HostTopics, at now: Now, effects: inout [Effect]) {
         let before = updates.listened
         guard !before.isSuperset(of: topics) else { return }
@@ -99,9 +99,9 @@ extension TopicTable {
         }
     }
 
-    /// Something has come that is known already.
+    /// Handles a received update if it is a duplicate.
     ///
-    /// - Returns: false where it isn't, and has to be looked at.
+    /// - Returns: false if the update is new, and the caller must process it.
     mutating func isRepeated(
         _ bytes: [UInt8], from neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) -> Bool {
@@ -120,7 +120,7 @@ extension TopicTable {
         act(at: now, effects: &effects) { $0.repeated(id, from: neighbour.number, effects: &$1) }
     }
 
-    /// The neighbour has sent a forgery.
+    /// Counts a fault against a neighbour that has sent a forged update. Applies only in large domains.
     mutating func forged(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
         guard updates.isSparing else { return }
         act(at: now, effects: &effects) {
@@ -128,13 +128,13 @@ extension TopicTable {
         }
     }
 
-    /// Sends the tombstone to a neighbour that supports ids and still announces an ended instance.
+    /// Sends a terminated instance's tombstone to a neighbour that still announces the instance, if the neighbour supports update ids.
     mutating func tellEnd(of instance: InstanceID, to neighbour: Neighbour, effects: inout [Effect]) {
         guard updates.knowsIDs(neighbour), let burial = store?.burial(of: instance) else { return }
         tell(neighbour, burial, effects: &effects)
     }
 
-    // MARK: Neighbours' gossip
+    // MARK: Gossip messages from neighbours
 
     mutating func heard(
         _ message: OverlayMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
@@ -156,7 +156,7 @@ extension TopicTable {
             }
             hear(.have(missing.filter { updates.subject($0) == nil }), neighbour, at: now, effects: &effects)
         case .have(let ids):
-            // An update that is known, but no longer new, isn't missing.
+            // Drop the ids of updates that this node has seen but gossip no longer remembers, so that they aren't treated as missing.
             let open = ids.filter { updates.subject($0) == nil || updates.gossip.isKnown($0) }
             hear(.have(open), neighbour, at: now, effects: &effects)
         case .want(let ids):
@@ -178,18 +178,19 @@ extension TopicTable {
         }
     }
 
-    /// The neighbour supports update ids, and has sent the sums of what it holds.
+    /// Adds a neighbour to gossip after its first inventory checksums, which show that it supports update ids, and sends it what
+    /// it lacks.
     private mutating func meet(
         _ neighbour: Neighbour, _ sums: [UInt64], at now: Now, effects: inout [Effect]
     ) {
         let wasTold = updates.silent.removeValue(forKey: neighbour) == nil
         var none: [Gossip.Effect] = []
-        // The own sums have gone out before.
+        // The effects are discarded, because this node has already sent its own checksums.
         let isTaken = updates.gossip.came(neighbour.number, at: now.monotonic, effects: &none)
         guard !wasTold else { return }
         guard isTaken else { return tellEverything(to: neighbour, at: now, effects: &effects) }
         let inventory = inventory(at: now)
-        // The neighbour has nothing of these parts, so it needn't request them by id.
+        // Send the updates in the neighbour's empty inventory parts directly, so that it needn't request them by id.
         let empty = Set(sums.indices.filter { sums[$0] == 0 })
         for entry in heldByAll(at: now) where empty.contains(Inventory.part(of: entry.id)) {
             tell(neighbour, entry, at: now, effects: &effects)
@@ -208,7 +209,7 @@ extension TopicTable {
         effects.append(.tell(neighbour, .overlay(answer)))
     }
 
-    /// Rate-limited, since a comparison scans everything that is held.
+    /// Returns whether the neighbour is within its rate limit for inventory comparisons, each of which scans all stored updates.
     private mutating func mayCompare(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) -> Bool {
         if neighbours[neighbour]?.compared.take(at: now.monotonic) == true { return true }
         act(at: now, effects: &effects) {
@@ -224,7 +225,7 @@ extension TopicTable {
         }
     }
 
-    // MARK: What is held
+    // MARK: Inventory of stored updates
 
     private func heldByAll(at now: Now) -> [AnnouncementStore.Entry] {
         (store?.allEntries ?? []).filter { entry in
@@ -236,7 +237,7 @@ extension TopicTable {
 
     private func inventory(at now: Now) -> Inventory { Inventory(heldByAll(at: now).lazy.map(\.id)) }
 
-    // MARK: Effects
+    // MARK: Applying gossip effects
 
     mutating func act(
         at now: Now, effects: inout [Effect], _ body: (inout Gossip, inout [Gossip.Effect]) -> Void
@@ -264,7 +265,7 @@ extension TopicTable {
         }
     }
 
-    /// - Returns: false where the update is gone; its successor is sent in its place.
+    /// Sends an update to a neighbour. Returns false if the update is no longer stored; its successor, if any, is sent instead.
     private mutating func push(
         _ id: UpdateID, to neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) -> Bool {

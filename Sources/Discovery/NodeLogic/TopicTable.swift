@@ -1,19 +1,19 @@
-// The node's state machine: registrations, subscriptions, and when the node is no longer needed.
+// The node's state machine: registrations, subscriptions, and detecting when the node is no longer needed.
 //
 // Theory of operation
 //
-//   A client is a connection. A sidecar registers one instance on it: its announcements, and a tombstone
-//   that the node publishes the moment the sidecar's process ends. The end of a connection alone buries
-//   nobody: the sidecar lives, and comes back. The shell therefore tells of both, `disconnected` when
-//   the connection goes and `processEnded` when the process behind it does.
+//   A client is a connection. A sidecar registers one instance on it: its announcements, and a tombstone that the node publishes
+//   as soon as the sidecar's process exits. A closed connection alone doesn't publish the tombstone, because the sidecar may be
+//   alive and reconnect. The I/O layer therefore reports both events: `disconnected` when the connection closes, and
+//   `processEnded` when its process exits.
 //
-//   Subscribers get what there is at once, and then each change, as the original bytes. The chain that
-//   an announcement names goes before it, once per client.
+//   Subscribers immediately receive the stored announcements, and then each change, as the original bytes. An announcement's
+//   certificate chain is sent before it, once per client.
 //
-//   When a process has ended and its instance hasn't come back after `Limits.instanceReturnDelay`, the
-//   shell is told, and removes the instance's directory if its launcher is gone too.
+//   If a process has exited and its instance hasn't registered again after `Limits.instanceReturnDelay`, the I/O layer is
+//   notified, and removes the instance's directory if its launcher has exited too.
 //
-//   Files: AnnouncementStore (what is believed), TopicTable+Registration, TopicTable+Topics,
+//   Files: AnnouncementStore (the verified announcements), TopicTable+Registration, TopicTable+Topics,
 //   TopicTable+Neighbours, TopicTable+Updates, TopicTable+Listening, TopicTable+Hosts, TopicTable+Absence,
 //   TopicTable+Reach, TopicTable+Policy, TopicTable+Guests, TopicTable+GuestList, TopicTable+AsGuest.
 
@@ -23,13 +23,13 @@ import SidecarProtocol
 import Workloads
 
 package struct TopicTable: Sendable {
-    /// A connection, by the number that the shell gave it.
+    /// A local client's connection, identified by a number that the I/O layer assigns.
     package struct Client: Hashable, Sendable {
         package let number: UInt64
         package init(number: UInt64) { self.number = number }
     }
 
-    /// A connection to the node of another host, by the number that the shell gave it.
+    /// A connection to another host's node, identified by a number that the I/O layer assigns.
     package struct Neighbour: Hashable, Sendable {
         package let number: UInt64
         package init(number: UInt64) { self.number = number }
@@ -39,90 +39,91 @@ package struct TopicTable: Sendable {
         case connected(Client, userID: UInt32)
         case message(Client, ClientMessage)
         case disconnected(Client)
-        /// Told once for each client that registered, after or before `disconnected`.
+        /// A registered client's process has exited. Reported once per client, either before or after `disconnected`.
         case processEnded(Client)
-        /// The domain whose certificates are believed: before the first registration, and when it changes.
+        /// Sets the domain whose certificates are trusted. Sent before the first registration, and whenever the trust bundle changes.
         case trust(TrustBundle, DiscoveryKey)
-        /// The records that an earlier node has left; after `trust`.
+        /// Restores the instance records that a previous node process saved. Sent after `trust`.
         case saved([SavedMemory])
-        /// The saved signed policy, once for each of two that conflict; after `trust`.
+        /// Restores a saved signed policy. Sent after `trust`, and once for each policy if two conflict.
         case savedPolicy([UInt8])
-        /// A node of another host is connected, has proven to be that host's, says something, is gone.
+        /// Events of a connection to another host's node: it was established and authenticated, delivered a message, or closed.
         case neighbourCame(Neighbour, host: String? = nil)
         case neighbourSaid(Neighbour, NodeMessage)
         case neighbourLeft(Neighbour)
-        /// A guest's node has connected. Its messages and its end are reported like a neighbour's.
+        /// A guest's node has connected. Its messages and its disconnection are reported like a neighbour's.
         case guestCame(Neighbour, issuer: Certificate)
         /// This host's announcement, and its certificate chain.
         case announceHost([UInt8], CertificateChain)
-        /// Another host's announcement on the local network.
+        /// Another host's announcement was received on the local network.
         case discovered(LANAnnouncement)
-        /// A neighbour's host, by its certificate: it has come, or gone.
+        /// A connection to the host with this certified name has opened (true) or closed (false).
         case hostIsLinked(String, issuerKeyID: [UInt8], Bool)
-        /// A host has told its time.
+        /// A host has reported its wall-clock time.
         case hostClock(String, issuerKeyID: [UInt8], WallTime)
         /// The host was probed, and didn't answer.
         case hostIsSilent(String)
-        /// The hosts that an earlier node knew; after `trust`.
+        /// Restores the known hosts that a previous node process saved. Sent after `trust`.
         case savedHosts([UInt8])
-        /// Where others reach this host's sidecars through this node; empty where they can't.
+        /// The endpoints at which peers reach this host's sidecars through this node; empty if there are none.
         case reachable([Endpoint])
-        /// The relays for callers that can't connect to this host; the hosts through which its sidecars may call those
-        /// that it can't connect to; and whether others connect to this host.
+        /// Sets the relays for callers that can't connect to this host. `detours` are the hosts through which local sidecars may
+        /// call unreachable hosts, and `isOpen` is whether other hosts can connect to this one.
         case relays([Endpoint], detours: [Endpoint] = [], isOpen: Bool = false)
-        /// This host's zone by the config file.
+        /// Sets this host's zone as given in the config file.
         case zone(Zone?)
-        /// The zone by the host's labels, as an earlier node kept it.
+        /// Restores the zone from the host's labels, as saved by a previous node process.
         case savedZone(Zone?)
         case deadline
     }
 
     package enum Effect: Hashable, Sendable {
         case send(Client, NodeMessage)
-        /// Add this to what the next node must know (`SavedMemory`); completes before a `send` that follows it.
+        /// Append this `SavedMemory` record to the state for the next node process. The write completes before any later `send`.
         case persist([UInt8])
-        /// Keep this signed policy. A second one of the same epoch is kept beside the first.
+        /// Persist this signed policy. A second policy of the same epoch is stored alongside the first.
         case persistPolicy([UInt8])
-        /// The instance has come (again): keep its directory, and watch its launcher.
+        /// The instance has registered, or registered again: retain its directory, and watch its launcher process.
         case instanceCame(InstanceID, directory: String, launcher: Int32)
-        /// The instance hasn't come back: remove its directory once its launcher is gone.
+        /// The instance has exited and hasn't returned: remove its directory once its launcher has exited.
         case instanceLeft(InstanceID, directory: String)
         case tell(Neighbour, NodeMessage)
-        /// Take another neighbour in the place of this one, which isn't wanted for a while.
+        /// Replace this neighbour with another, and avoid it for a while.
         case replace(Neighbour, because: String)
-        /// Close a guest's connection, once the guest has had time to read what it was told.
+        /// Close a guest's connection, after giving the guest time to read the messages sent to it.
         case dismiss(Neighbour, because: String)
-        /// Announce this host again, as one that listens to these topics.
+        /// Announce this host again, with these as the topics that it listens to.
         case listen(HostTopics)
-        /// See whether any of this host's ports takes a connection.
+        /// Probe whether the named host accepts a connection at any of these endpoints.
         case seek(String, [Endpoint])
-        /// Announce this host again, as one that misses others.
+        /// Announce this host again, with these packed announcement ids of the hosts that it can't reach.
         case miss([UInt8])
         /// Persist the known hosts, whose set or addresses have changed.
         case persistHosts([UInt8])
-        /// Keep this host's zone by its labels, for the next node.
+        /// Persist the zone from this host's labels, for the next node process.
         case persistZone(Zone?)
-        /// A neighbour wants to know whether it can be reached at this port.
+        /// Test whether the neighbour can be reached at this port, as it has requested.
         case probe(Neighbour, port: UInt16)
-        /// A neighbour's issuer wants a new certificate of the root, or has got it.
+        /// Issuer renewal: a neighbour requests a new issuer certificate from the root, or this host has received its renewed
+        /// certificate.
         case renewIssuer(Neighbour, request: [UInt8])
         case takeIssuer([UInt8])
-        /// The neighbour has tried this port of ours, and sees this host there.
+        /// The neighbour reports whether it reached this host's port, and the endpoint at which it sees this host.
         case wasProbed(Neighbour, isReached: Bool, seenAt: Endpoint?)
-        /// First flights to this client's instance are made for this key.
+        /// Register the static key for which callers build their first handshake message to this client's instance.
         case answers(Client, TopicID, X25519PublicKey, of: InstanceID)
-        /// The connection that bears this number is this client's.
+        /// Hand the incoming callback connection with this call number to this client.
         case awaits(Client, CallNumber)
-        /// The neighbour wants its callees to be called through this node, or says whether it does that for us.
+        /// Relaying: the neighbour asks this node to relay calls to its callees, or reports whether it relays calls for this node.
         case relay(Neighbour, [RelayedCallee], isAll: Bool)
         case isRelay(Neighbour, Bool)
-        /// A call to this client waits at a neighbour's.
+        /// Notify this client that a call to it is waiting at the neighbour's relay.
         case fetch(Client, CallNumber, from: Neighbour)
-        /// A call to an instance of another neighbour's host waits there, and goes on through this one.
+        /// Forward a call that is waiting at this neighbour's relay to an instance on another neighbour's host.
         case passOn(CallNumber, to: InstanceID, from: Neighbour)
         /// Read the config file, and then answer this client.
         case reload(Client)
-        /// Let a host in by this secret, and then answer this client. A guest token has no duration.
+        /// Allow a host to join with this secret, and then answer this client. The duration is nil for a guest token.
         case invite(
             Client, InvitationSecret, for: MonotonicTime.Duration?, addresses: [JoinToken.Address] = [])
         case stop
@@ -132,9 +133,9 @@ package struct TopicTable: Sendable {
     struct ClientState: Sendable {
         var userID: UInt32
         var topics: Set<TopicID> = []
-        /// Whether it is told of policies.
+        /// Whether the client is sent policy messages.
         var hearsPolicy = false
-        /// Hashes of the leaves that it was sent.
+        /// The hashes of the leaf certificates that the client has been sent.
         var certificates: Set<[UInt8]> = []
     }
 
@@ -142,19 +143,19 @@ package struct TopicTable: Sendable {
         var owner: Client
         var incarnation: UInt64
         var chain: AnnouncementStore.Chain
-        /// Nil once it was published at the instance's own request.
+        /// The tombstone to publish when the instance exits; nil once it has been published at the instance's own request.
         var tombstone: [UInt8]?
         var topics: Set<TopicID>
         var directory: String
     }
 
     struct NeighbourState: Sendable {
-        /// The host's name, by its certificate.
+        /// The neighbour's host name, from its certificate.
         let host: String?
         let came: MonotonicTime
         /// The neighbour's guests, by key ID.
         var guests: [[UInt8]: KnownGuest] = [:]
-        /// On a guest: whether this host has accepted it.
+        /// Whether the remote host has accepted this node as its guest. Used only on guest nodes.
         var hasAccepted: Bool = false
         /// Rate limits on the neighbour's requests for updates, and on its comparisons of inventories.
         var asked = TokenBucket(burst: Limits.updatesAskedBurst, perSecond: Limits.updatesAskedPerSecond)
@@ -173,36 +174,36 @@ package struct TopicTable: Sendable {
     var clients: [Client: ClientState] = [:]
     var subscribers: [TopicID: Set<Client>] = [:]
     var neighbours: [Neighbour: NeighbourState] = [:]
-    /// For each neighbour and guest, the hashes of the leaves that it was sent, or has sent.
+    /// For each neighbour and guest, the hashes of the leaf certificates that have been exchanged with it in either direction.
     var sentChains: [Neighbour: Set<[UInt8]>] = [:]
     var guests = Guests()
-    /// Whether this node is itself a guest's.
+    /// Whether this node runs in a guest container rather than on a host.
     var isGuest: Bool = false
     var listening = Listening()
     var updates = UpdateIndex()
-    /// Nil before the trust domain is known.
+    /// The state of signed policy distribution; nil until the trust domain is known.
     var policy: PolicyExchange<PolicyPeer>?
     var bundle: TrustBundle?
     var registrations: [InstanceID: Registration] = [:]
     var departures: [InstanceID: Departure] = [:]
-    /// Nil before the trust domain is known.
+    /// The domain's hosts that this node has seen; nil until the trust domain is known.
     var knownHosts: KnownHosts?
     var ownHost: SPIFFEIdentity?
-    /// Connections with each host's node.
+    /// The number of open connections to each host's node, by host name.
     var linkedHosts: [String: Int] = [:]
-    /// Hosts whose connection has ended, until they say something new.
+    /// The hosts that are considered down until they reconnect or publish a new announcement.
     var lostHosts: Set<String> = []
     var absences = Absences()
     var reachableEndpoints: [Endpoint] = []
     var zones = Zones()
     var relays: [Endpoint] = []
     var detours = Detours()
-    /// The neighbour from whom each instance was last heard of.
+    /// The route to each instance: the neighbour from which its latest announcement came.
     var ways: [InstanceID: Neighbour] = [:]
     var passedCalls = PassedCalls()
     private var nextForgetting: MonotonicTime?
 
-    /// - Parameter ownUserID: the node's; only this user, or root, may stop it.
+    /// - Parameter ownUserID: the user that runs the node. Only this user or root may stop it.
     package init(ownUserID: UInt32, capacity: NodeCapacity = NodeCapacity()) {
         self.ownUserID = ownUserID
         self.capacity = capacity
@@ -306,7 +307,7 @@ package struct TopicTable: Sendable {
         }
     }
 
-    /// Whether the client is the node's own user or root; any other is sent a refusal.
+    /// Returns whether the client runs as the node's own user or as root. Any other client is sent a refusal.
     private func isOperator(_ client: Client, _ what: String, effects: inout [Effect]) -> Bool {
         guard let user = clients[client]?.userID, user == ownUserID || user == 0 else {
             effects.append(.send(client, .refused("only user \(ownUserID) or root may \(what)")))
@@ -315,7 +316,7 @@ package struct TopicTable: Sendable {
         return true
     }
 
-    /// The process id is the shell's to fill in.
+    /// The node's statistics. The process id is left at 0 for the I/O layer to fill in.
     package var status: NodeStatus {
         NodeStatus(
             processID: 0, registrations: UInt64(registrations.count),
@@ -327,21 +328,21 @@ package struct TopicTable: Sendable {
             neighbours: UInt64(neighbours.values.count { !isGuest || $0.hasAccepted }))
     }
 
-    /// Nobody is connected or registered, and nothing is left to be done for those who were.
+    /// Whether the node has no clients, no registrations, and no pending cleanup for exited instances.
     package var isIdle: Bool { clients.isEmpty && registrations.isEmpty && departures.isEmpty }
 
     package var hasTrust: Bool { store != nil }
 
     var sortedNeighbours: [Neighbour] { neighbours.keys.sorted { $0.number < $1.number } }
 
-    /// All that the next node must know, to be rewritten in place of what was added bit by bit.
+    /// Returns all records that the next node process needs, as a compacted replacement for the incrementally appended ones.
     package func savedMemories(at now: Now) -> [UInt8] {
         (store?.memories ?? [:]).flatMap { instance, memory in
             memory.tombstone == nil ? [] : SavedMemory(instance, memory, at: now).encoded()
         }
     }
 
-    // MARK: Time
+    // MARK: Timers
 
     package var nextDeadline: MonotonicTime? {
         [
@@ -373,7 +374,7 @@ package struct TopicTable: Sendable {
         _ bundle: TrustBundle, _ discoveryKey: DiscoveryKey, at now: Now, effects: inout [Effect]
     ) {
         if store != nil { effects.append(.log(.notice, "the trust bundle has changed")) }
-        // Updates that were refused may be trusted now.
+        // Forget the seen update ids, because updates that were rejected may be valid under the new bundle.
         updates.forgetSubjects()
         policyTrust(bundle)
         if store?.follow(bundle, discoveryKey, at: now) == true { return }

@@ -10,16 +10,16 @@ struct UpdateIndex: Sendable {
         case end(InstanceID)
     }
 
-    /// Sends only ids on some links while the domain is large.
+    /// The gossip state. While the domain is large, it sends only update ids on some links.
     var gossip = Gossip(isSparing: false, hurries: true)
-    /// The topics that any host of the domain listens to, as far as this one knows: all hosts of a large domain hold that.
+    /// The union of all hosts' topics, as far as this node knows. In a large domain, every host stores the announcements on them.
     var listened = HostTopics()
-    /// Includes superseded updates, so that they are recognized when they come again.
+    /// The subject of each seen update. Superseded updates are included, so that they are recognized if they arrive again.
     private var subjects: [UpdateID: Subject] = [:]
-    /// Neighbours that haven't said anything yet, and when they count as those who know no ids.
+    /// The neighbours that haven't sent anything yet, each with the deadline after which it is assumed not to support update ids.
     var silent: [TopicTable.Neighbour: MonotonicTime] = [:]
 
-    /// Whether some neighbours hear by ids alone.
+    /// Whether gossip saves traffic by sending only update ids to some neighbours.
     var isSparing: Bool { gossip.isSparing }
 
     func knowsIDs(_ neighbour: TopicTable.Neighbour) -> Bool { gossip.knows(neighbour.number) }
@@ -31,7 +31,9 @@ struct UpdateIndex: Sendable {
 
     func subject(_ id: UpdateID) -> Subject? { subjects[id] }
 
-    /// - Parameter held: all that stands now; the rest is forgotten once there is too much.
+    /// Records the subject of an update.
+    ///
+    /// - Parameter held: returns the currently stored updates. When the index is full, all other entries are discarded.
     mutating func note(_ id: UpdateID, _ subject: Subject, held: () -> [(UpdateID, Subject)]) {
         if subjects.count >= Limits.updateSubjectsMaximum {
             subjects = Dictionary(held(), uniquingKeysWith: { first, _ in first })
@@ -45,14 +47,14 @@ struct UpdateIndex: Sendable {
 }
 
 extension Limits {
-    /// Ids that a node knows the subjects of: twice what it can hold.
+    /// The maximum number of update ids in the index: twice the number of updates that a node can store.
     static let updateSubjectsMaximum = 2 * (nodeAnnouncementsMaximum + nodeInstancesMaximum)
     /// Hysteresis: gossip by ids begins above `hostsAllConnected` hosts, and ends this many below it.
     static let hostsSparedLess = 4
-    /// Updates that a neighbour may request at once (as many as can exist), and each second after those.
+    /// A neighbour's rate limit for requesting updates: the burst (as many updates as can exist), and the refill per second.
     static let updatesAskedBurst = nodeAnnouncementsMaximum + nodeInstancesMaximum
     static let updatesAskedPerSecond: UInt64 = 64
-    /// Comparisons of all that is held that a neighbour may want at once, and each second after those.
+    /// A neighbour's rate limit for inventory comparisons: the burst, and the refill per second.
     static let updatesComparedBurst = 8
     static let updatesComparedPerSecond: UInt64 = 1
 }

@@ -11,7 +11,7 @@ extension Gossip {
         switch message {
         case .have(let ids): for id in ids { has(id, position, at: now, effects: &effects) }
         case .want(let ids):
-            // A neighbour that asks gets updates pushed from now on, within the limit of pushes.
+            // Push future updates to a neighbour that has requested some, unless the limit on pushed neighbours is reached.
             if peers[position]?.isPushedTo == false, pushes < Limits.gossipPushesMaximum {
                 peers[position]?.isPushedTo = true
             }
@@ -28,19 +28,19 @@ extension Gossip {
             }
         case .slower: if isSparing { peers[position]?.isPushedTo = false }
         case .later: break
-        // The shell handles these, since it knows which updates it holds.
+        // The caller handles inventory messages, because only it knows which updates are stored.
         case .sums, .holds: break
         }
     }
 
-    /// A neighbour says that it has something.
+    /// Records that a neighbour has an update, and tracks the update as missing if this node lacks it.
     private mutating func has(
         _ id: UpdateID, _ position: Int, at now: MonotonicTime, effects: inout [Effect]
     ) {
         let bit: UInt64 = 1 << UInt64(position)
         if let index = ids.firstIndex(of: id) {
             updates[index].knownBy |= bit
-            // Only one copy has arrived: if its sender fails, the next update is late.
+            // If only one copy has arrived, ask this neighbour to push too, so that one failed sender doesn't delay the next update.
             if updates[index].copies < Limits.gossipCopiesWanted, nextGraft <= now,
                 now - updates[index].learned >= Limits.gossipGapDuration, let link = peers[position]?.link
             {
@@ -118,22 +118,22 @@ extension Gossip {
         }
     }
 
-    /// Picks one of the holders, varying by update, so that no neighbour has to answer all requests.
+    /// Picks one of the neighbours that hold an update. The choice varies by update, so that no neighbour has to answer all requests.
     private static func position(among holders: UInt64, by id: UpdateID) -> Int {
         var rest = holders
         for _ in 0..<Int(id >> 32) % holders.nonzeroBitCount { rest &= rest - 1 }
         return rest.trailingZeroBitCount
     }
 
-    // MARK: Faults
+    // MARK: Neighbour faults
 
-    /// A neighbour has sent something that isn't genuine.
+    /// Counts a fault against a neighbour that has sent a forged update.
     package mutating func refused(from link: Link, at now: MonotonicTime, effects: inout [Effect]) {
         guard let position = position(of: link) else { return }
         fault(.junk, at: position, now, effects: &effects)
     }
 
-    /// A neighbour asks for more than anybody needs.
+    /// Counts a fault against a neighbour that has exceeded a request rate limit.
     package mutating func flooded(by link: Link, at now: MonotonicTime, effects: inout [Effect]) {
         guard let position = position(of: link) else { return }
         fault(.floods, at: position, now, effects: &effects)
@@ -173,6 +173,6 @@ extension Gossip {
 }
 
 extension Limits {
-    /// Control messages that a neighbour may send per second.
+    /// The maximum number of control messages that a neighbour may send per second.
     package static let gossipWordsPerSecond: UInt16 = 128
 }

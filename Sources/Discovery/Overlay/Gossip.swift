@@ -1,38 +1,38 @@
-// How updates spread between the nodes of a large domain, each of which has a few neighbours.
+// Spreads updates between the nodes of a large domain, each of which has a few neighbours.
 //
 // Theory of operation
 //
-//   updates ──▶ some neighbours at once       by these links they come first: they are a tree, nearly
-//        └─▶ the others by a digest        a node that sees an update only there requests it
+//   updates ──▶ pushed to some neighbours       these are the fastest links, and roughly form a tree
+//           └─▶ listed in digests to the rest   a node that sees an update only in a digest requests it
 //
-//   Each node wants two copies. A neighbour that sends a third is told `slower`, and sends digests from then on. A node that had
-//   to request an update, or got only one copy, asks a neighbour that had it to push future ones. So the fast links carry the
-//   updates, and the others only a few bytes; when a node fails, its neighbours switch to others.
+//   Each node aims to receive two copies of an update. A neighbour that sends a third is sent `slower`, and sends digests from
+//   then on. A node that had to request an update, or got only one copy, asks a neighbour that had it to push future ones. So the
+//   fast links carry the updates, and the others only a few bytes; when a node fails, its neighbours switch to others.
 //
-//   Every half minute a node compares all that it holds with one neighbour (Inventory). That finds updates that both pushes and
-//   digests missed.
+//   Every half minute a node compares all its stored updates with one neighbour (Inventory). That finds updates that both pushes
+//   and digests missed.
 //
-//   A neighbour gets a fault for naming updates that it lacks, sending forged ones, or flooding this node with requests. After
+//   A neighbour gets a fault for offering updates that it lacks, sending forged ones, or flooding this node with requests. After
 //   several faults it is replaced; an honest neighbour cancels its faults with good answers.
 //
-//   Where a domain is small enough for all to be connected, every update is pushed to every node.
+//   If a domain is small enough to be fully connected, every update is pushed to every node.
 //
-//   This type only orders the events. Its caller verifies, stores and sends the updates.
+//   This type only decides what to send and when. Its caller verifies, stores and sends the updates.
 //
 //   After Leitão, Pereira and Rodrigues: Epidemic Broadcast Trees (2007).
 
 import Primitives
 
 package struct Gossip: Sendable {
-    /// A neighbour, by the number that the shell gave it.
+    /// A connection to a neighbour, identified by a number that the I/O layer assigns.
     package typealias Link = UInt64
 
     package enum Effect: Equatable, Sendable {
         case push(UpdateID, to: Link)
         case say(OverlayMessage, to: Link)
-        /// Send this neighbour the inventory's sums.
+        /// Send the inventory's checksums to this neighbour.
         case compare(with: Link)
-        /// Take another neighbour in its place.
+        /// Replace this neighbour with another.
         case replace(Link, because: Fault)
     }
 
@@ -44,10 +44,10 @@ package struct Gossip: Sendable {
 
     struct Peer: Sendable {
         let link: Link
-        /// New updates are pushed to this neighbour at once.
+        /// Whether new updates are pushed to this neighbour immediately, rather than listed in digests.
         var isPushedTo: Bool
         var faults = 0
-        /// The number of updates that the neighbour named but didn't have when asked.
+        /// The number of updates that the neighbour offered but didn't have when they were requested.
         var lacks = 0
         /// The number of digests and requests from this neighbour in the current second.
         var words: UInt16 = 0
@@ -55,7 +55,7 @@ package struct Gossip: Sendable {
     }
 
     struct GossipUpdate: Sendable {
-        /// A bit for each neighbour, by index, that has the update or was told of it.
+        /// A bit mask, by neighbour index, of the neighbours that have the update or were notified of it.
         var knownBy: UInt64
         var copies: UInt8
         let learned: MonotonicTime
@@ -65,7 +65,7 @@ package struct Gossip: Sendable {
     struct Gap: Sendable {
         let id: UpdateID
         var holders: UInt64
-        /// The neighbour that was asked last and hasn't answered.
+        /// The index of the neighbour to which the outstanding request was sent, if any.
         var asked: Int?
         var due: MonotonicTime
     }
@@ -85,10 +85,10 @@ package struct Gossip: Sendable {
     var nextGraft = MonotonicTime(nanoseconds: 0)
     var nextReplacement = MonotonicTime(nanoseconds: 0)
     let capacity: Int
-    /// New updates go to all neighbours at once, and only renewals follow the tree: for domains of some hundred nodes, which have
-    /// few updates.
+    /// Whether new updates are pushed to all neighbours immediately, so that only renewals follow the tree. Intended for domains
+    /// of a few hundred nodes, which have few updates.
     private let hurries: Bool
-    /// Whether some neighbours hear by digests alone.
+    /// Whether gossip saves traffic by sending only digests to some neighbours.
     package private(set) var isSparing: Bool
 
     /// - Parameter capacity: how many updates are remembered.
@@ -100,11 +100,11 @@ package struct Gossip: Sendable {
         self.hurries = hurries
     }
 
-    /// The domain has become large, or small.
+    /// Enables digests when the domain has become large, or disables them when it has become small.
     package mutating func spare(_ isSparing: Bool, at now: MonotonicTime) {
         guard isSparing != self.isSparing else { return }
         self.isSparing = isSparing
-        // A neighbour for which digests are too slow will ask, and gets pushes from then on.
+        // Push to only the first few neighbours. A neighbour for which digests are too slow will request pushes.
         for index in peers.indices {
             peers[index]?.isPushedTo = !isSparing || index < Limits.gossipPushesMaximum
         }
@@ -120,7 +120,7 @@ package struct Gossip: Sendable {
 
     // MARK: Neighbours
 
-    /// - Returns: false if there are too many neighbours; this one is then sent every update.
+    /// Adds a neighbour. Returns false if there are too many, in which case the caller sends it every update.
     package mutating func came(_ link: Link, at now: MonotonicTime, effects: inout [Effect]) -> Bool {
         guard position(of: link) == nil else { return true }
         let isPushedTo = !isSparing || pushes < Limits.gossipPushesMaximum
@@ -157,7 +157,7 @@ package struct Gossip: Sendable {
 
     var pushes: Int { peers.reduce(0) { $0 + ($1?.isPushedTo == true ? 1 : 0) } }
 
-    /// Staggers the comparisons of links that came up at the same time.
+    /// Returns the delay before a link's first inventory comparison. It varies by link, to stagger links that came up together.
     func comparisonDuration(_ link: Link) -> MonotonicTime.Duration {
         let half = Limits.gossipComparisonDuration.nanoseconds / 2
         return MonotonicTime.Duration(nanoseconds: half + (link &* 0x9E37_79B9_7F4A_7C15) % half * 2)
@@ -167,12 +167,12 @@ package struct Gossip: Sendable {
 
     package func isKnown(_ id: UpdateID) -> Bool { ids.contains(id) }
 
-    /// Records a new, verified update.
+    /// Records a new, verified update, and pushes it or schedules a digest.
     ///
     /// - Parameters:
-    ///   - sender: nil for this node's own.
-    ///   - isRenewal: the update only renews known data, so its digest can wait.
-    ///   - wants: whether a neighbour is interested at all.
+    ///   - sender: the neighbour that sent the update; nil if it originated at this node.
+    ///   - isRenewal: whether the update only renews known data, so that its digest can wait.
+    ///   - wants: returns whether a given neighbour is interested in the update.
     package mutating func learned(
         _ id: UpdateID, from sender: Link?, at now: MonotonicTime, isRenewal: Bool = false,
         effects: inout [Effect],
@@ -183,13 +183,13 @@ package struct Gossip: Sendable {
         let origin = sender.flatMap { position(of: $0) }
         if let gap = gaps.firstIndex(where: { $0.id == id }) {
             knownBy = gaps[gap].holders
-            // Only a requested update cancels a fault.
+            // Cancel one of the sender's faults, but only if the update was requested from it.
             if let asked = gaps[gap].asked, asked == origin { peers[asked]?.pardon() }
             gaps.remove(at: gap)
         }
         if let origin {
             knownBy |= 1 << UInt64(origin)
-            // A link that carries updates one way carries them the other way, too: so the tree has no dead ends.
+            // Push to the sender too, so that tree links carry updates in both directions and the tree has no dead ends.
             if isSparing, pushes < Limits.gossipPushesMaximum + Limits.gossipPushesReturned {
                 peers[origin]?.isPushedTo = true
             }
@@ -217,7 +217,7 @@ package struct Gossip: Sendable {
     /// Offers an update again, for neighbours that weren't interested before.
     package mutating func tellAgain(_ id: UpdateID, at now: MonotonicTime, effects: inout [Effect]) {
         if let index = ids.firstIndex(of: id) {
-            // The slot stays blank until a later update reuses it.
+            // Clear the update's ring buffer entry, so that it counts as new. The entry stays blank until a later update reuses it.
             ids[index] = 0
             updates[index] = GossipUpdate(knownBy: .max, copies: .max, learned: now)
         }

@@ -18,16 +18,16 @@ package struct Inventory: Sendable {
 
     package static func part(of id: UpdateID) -> Int { Int(id % UInt64(Limits.inventoryParts)) }
 
-    /// Handles the other node's sums.
+    /// Compares the other node's checksums with this node's.
     ///
-    /// - Returns: what to answer; nil where both hold the same.
+    /// - Returns: a reply with the local ids in the parts that differ, or nil if both nodes hold the same updates.
     package func answer(to sums: [UInt64]) -> OverlayMessage? {
         guard sums.count == self.sums.count else { return nil }
         var parts: UInt64 = 0
         var held: [UpdateID] = []
         for part in sums.indices where sums[part] != self.sums[part] {
             let some = ids.filter { Inventory.part(of: $0) == part }
-            // The rest is compared the next time, when these parts are the same.
+            // Stop when the message is full. The remaining parts are compared in a later round, once these parts match.
             guard held.isEmpty || held.count + some.count <= Limits.gossipIDsInMessage else { break }
             held += some.prefix(Limits.gossipIDsInMessage)
             parts |= 1 << UInt64(part)
@@ -37,7 +37,7 @@ package struct Inventory: Sendable {
 
     /// Compares the ids that the other node holds in some parts with the local ones.
     ///
-    /// - Returns: what it has and this node lacks, and the other way round.
+    /// - Returns: the ids that only the other node has (`missing`), and those that only this node has (`surplus`).
     package func difference(
         from held: [UpdateID], parts: UInt64
     ) -> (missing: [UpdateID], surplus: [UpdateID]) {

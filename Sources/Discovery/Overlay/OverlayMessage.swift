@@ -2,19 +2,19 @@
 
 import Primitives
 
-/// A hash of the signed bytes.
+/// The identifier of an update: a hash of its signed bytes.
 package typealias UpdateID = UInt64
 
 package enum OverlayMessage: Hashable, Sendable {
-    /// The sender has these updates. An empty list says that it understands digests.
+    /// The sender has these updates. An empty list signals that the sender supports digests.
     case have([UpdateID])
     /// Requests these updates, and pushes of new ones from now on.
     case want([UpdateID])
     /// The sender no longer has these requested updates.
     case lack([UpdateID])
-    /// Others are faster: digests are enough.
+    /// Asks the recipient to send digests instead of pushes, because other neighbours deliver updates faster.
     case slower
-    /// A sum for each part of all that the sender holds.
+    /// The checksum of each part of the sender's inventory of updates.
     case sums([UInt64])
     /// The ids that the sender holds in the parts whose sums differ; `parts` is a bit mask.
     case holds([UpdateID], parts: UInt64)
@@ -25,7 +25,7 @@ package enum OverlayMessage: Hashable, Sendable {
 // MARK: - Encoding
 
 extension OverlayMessage {
-    /// An unsigned integer, a byte string, and a set of parts where there is one.
+    /// The message's CBOR items: its kind as an unsigned integer, a byte string, and for `holds` the bit mask of parts.
     package var items: [CBOR] {
         switch self {
         case .have(let ids): [.unsigned(0), .bytes(OverlayMessage.packed(ids))]
@@ -59,7 +59,7 @@ extension OverlayMessage {
         }
     }
 
-    /// The wire form of ids: eight bytes each.
+    /// Encodes ids for the wire, as eight big-endian bytes each.
     package static func packed(_ numbers: [UInt64]) -> [UInt8] {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(numbers.count * 8)

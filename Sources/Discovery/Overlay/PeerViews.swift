@@ -1,15 +1,15 @@
-// Which few nodes of a large domain one node is linked with.
+// Chooses the few nodes of a large domain that this node is linked with.
 //
 // Theory of operation
 //
-//   heard of ──▶ candidates ──fewer than 6 links──▶ wished for ──▶ linked ──more than 9──▶ no longer wished for
-//                                                       │             │
-//                                                       └── lost ◀────┘   one of these is tried now and then, also
-//                                                                         where there are links enough
+//   discovered ──▶ candidates ──fewer than 6 links──▶ desired ──▶ linked ──more than 9──▶ no longer desired
+//                                                       │           │
+//                                                       └── lost ◀──┘   one lost node is retried periodically,
+//                                                                       even if there are enough links
 //
-//   Each node maintains only its own links, and keeps those that others have made. With six random links per node, a domain stays
-//   connected when a third of it fails at once. After a partition each side has enough links of its own, so only the retries of
-//   lost nodes reunite them.
+//   Each node manages only the links that it initiated, and leaves incoming links open. With six random links per node, a domain
+//   stays connected when a third of it fails at once. After a partition each side has enough links of its own, so only the
+//   retries of lost nodes reunite them.
 //
 //   After Leitão, Pereira and Rodrigues: HyParView (2007).
 
@@ -24,7 +24,7 @@ package struct PeerViews: Sendable {
         let until: MonotonicTime
     }
 
-    /// Every link, whoever has made it.
+    /// The peers that are currently linked, regardless of which side initiated the link.
     package private(set) var linked: [Peer] = []
     /// The peers that this node wants links to, whether or not they are linked.
     package private(set) var desired: [Peer] = []
@@ -39,8 +39,8 @@ package struct PeerViews: Sendable {
 
     /// - Parameters:
     ///   - chance: a random seed, so that others can't predict the choice.
-    ///   - capacity: the most candidates to keep.
-    ///   - links: the node adds links below the first number, and drops its own above the second.
+    ///   - capacity: the maximum number of candidates to retain.
+    ///   - links: the target number of links. Below this range the node adds links, and above it drops links that it initiated.
     package init(
         chance: UInt64, capacity: Int = Limits.overlayCandidatesMaximum,
         links: ClosedRange<Int> = Limits.overlayLinksMinimum...Limits.overlayLinksMaximum
@@ -50,13 +50,13 @@ package struct PeerViews: Sendable {
         self.links = links
     }
 
-    /// When `review` has something to do again, though nothing has happened.
+    /// The time at which `review` should be called again if no other event occurs.
     package var nextDeadline: MonotonicTime? {
         linked.count > links.upperBound && linked.contains(where: desired.contains)
             ? .earlier(nextParting, nextCheck) : nextCheck
     }
 
-    // MARK: What happens
+    // MARK: Peer events
 
     /// Records that a node exists, as reported by itself or by another.
     package mutating func heard(of peer: Peer) {
@@ -74,9 +74,9 @@ package struct PeerViews: Sendable {
         if let index = lost.firstIndex(of: peer) { lost.remove(at: index) }
     }
 
-    /// A link has ended, or never came about.
+    /// Records that a link has closed, or couldn't be established.
     ///
-    /// - Parameter isLost: it may be there again later.
+    /// - Parameter isLost: whether the peer may return, and should be retried later.
     package mutating func left(_ peer: Peer, isLost: Bool) {
         linked.removeAll { $0 == peer }
         desired.removeAll { $0 == peer }
@@ -107,9 +107,9 @@ package struct PeerViews: Sendable {
         refused.contains { $0.peer == peer && now < $0.until }
     }
 
-    // MARK: The choice
+    // MARK: Choosing peers
 
-    /// - Returns: whom to connect to, and whose link to end.
+    /// Returns the peers to connect to, and the peers to disconnect from.
     package mutating func review(at now: MonotonicTime) -> (dial: [Peer], part: [Peer]) {
         var dial: [Peer] = []
         let count = linked.count + desired.reduce(0) { $0 + (linked.contains($1) ? 0 : 1) }

@@ -19,7 +19,7 @@ package indirect enum Bencode: Hashable, Sendable {
         .dictionary(pairs.compactMap { key, value in value.map { Pair(key: Array(key.utf8), value: $0) } })
     }
 
-    /// Nil also for what isn't a dictionary.
+    /// Returns the dictionary's value for `key`, or nil if the key is missing or this value isn't a dictionary.
     subscript(key: String) -> Bencode? {
         guard case .dictionary(let pairs) = self else { return nil }
         return pairs.first { $0.key.elementsEqual(key.utf8) }?.value
@@ -62,7 +62,7 @@ package indirect enum Bencode: Hashable, Sendable {
 
     // MARK: Reading
 
-    /// Nil for bytes that aren't one value, or one that is nested deeper than any message.
+    /// Decodes a value. Returns nil unless the bytes are exactly one value that is within the nesting limit for messages.
     package init?(_ bytes: [UInt8]) {
         var reader = BencodeReader(bytes: bytes)
         guard let value = reader.value(depth: 0), reader.offset == bytes.count else { return nil }
@@ -115,7 +115,7 @@ private struct BencodeReader {
     }
 
     private mutating func number(until end: UInt8) -> Int64? {
-        // 19 digits and a sign are the longest.
+        // Bound the search for the terminator, because a number has at most 19 digits and a sign.
         guard let stop = bytes[offset...].prefix(21).firstIndex(of: end) else { return nil }
         defer { offset = stop + 1 }
         return Int64(String(decoding: bytes[offset..<stop], as: UTF8.self))

@@ -47,7 +47,7 @@ package struct DHTEndpoint: Hashable, Sendable {
         static func < (left: Reach, right: Reach) -> Bool { left.rawValue < right.rawValue }
     }
 
-    /// Nil for an endpoint that no node can have.
+    /// The scope within which this endpoint is reachable; nil if no node can have it, such as a multicast address or port 0.
     var reach: Reach? {
         guard port != 0 else { return nil }
         if isIPv4 {
@@ -66,8 +66,8 @@ package struct DHTEndpoint: Hashable, Sendable {
         return high >> 57 == 0x7E || high >> 54 == 0x3FA ? .localNetwork : .everywhere
     }
 
-    /// Whether to trust a node at this endpoint when it names `other`. Outside nodes must not direct this host to addresses on
-    /// its own networks.
+    /// Returns whether a node at this endpoint may refer this host to `other`. Outside nodes must not direct this host to
+    /// addresses on its own networks.
     func mayName(_ other: DHTEndpoint) -> Bool {
         guard let reach, let named = other.reach else { return false }
         return named >= reach

@@ -59,11 +59,11 @@ package struct DHTKey: Hashable, Comparable, Sendable {
     }
 }
 
-// MARK: - Keys that follow from addresses
+// MARK: - Keys derived from addresses
 
 extension DHTKey {
-    /// A node's key may be bound to its address (BEP-42), so that an attacker can't place nodes near a chosen key. Nodes on local
-    /// networks are exempt.
+    /// Returns whether this node key is derived from the endpoint's address (BEP-42), which prevents an attacker from placing
+    /// nodes near a chosen key. Nodes on local networks are exempt.
     func isBound(to endpoint: DHTEndpoint) -> Bool {
         guard endpoint.reach == .everywhere else { return true }
         let wanted = DHTKey.binding(of: endpoint, chance: UInt8(truncatingIfNeeded: low))
@@ -78,7 +78,7 @@ extension DHTKey {
         self.init(first, free.middle, free.low)
     }
 
-    /// Only the first 21 bits of the result count.
+    /// Returns the BEP-42 checksum of an address. Only its first 21 bits are used in the node key.
     private static func binding(of endpoint: DHTEndpoint, chance: UInt8) -> UInt32 {
         let mask: [UInt8] =
             endpoint.isIPv4

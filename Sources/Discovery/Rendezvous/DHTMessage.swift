@@ -5,7 +5,7 @@ package struct DHTMessage: Hashable, Sendable {
         case ping
         case nodes(near: DHTKey)
         case peers(of: DHTKey)
-        /// - Parameter port: nil where it is the one that the question comes from.
+        /// Announces the sender as a peer under the key. A nil `port` means the query's source port.
         case announce(DHTKey, port: UInt16?, token: [UInt8])
     }
 
@@ -19,13 +19,13 @@ package struct DHTMessage: Hashable, Sendable {
     }
 
     package enum Content: Hashable, Sendable {
-        /// - Parameter onlyAsks: the sender answers nobody.
+        /// A query. `onlyAsks` marks a read-only sender, which doesn't answer queries.
         case question(Question, of: DHTKey, onlyAsks: Bool)
         case answer(Answer)
         case refusal(code: Int64)
     }
 
-    /// The id that matches an answer to its question.
+    /// The transaction id, which matches a response to its query.
     package var transaction: [UInt8]
     package var content: Content
 
@@ -38,7 +38,9 @@ package struct DHTMessage: Hashable, Sendable {
 // MARK: - Writing
 
 extension DHTMessage {
-    /// - Parameter endpoint: the recipient's, which may not know its own address.
+    /// Returns the bencoded message.
+    ///
+    /// - Parameter endpoint: the recipient's endpoint. Responses include it, because the recipient may not know its public address.
     package func encoded(to endpoint: DHTEndpoint) -> [UInt8] {
         let transaction = Bencode.bytes(transaction)
         switch content {
@@ -92,7 +94,7 @@ extension DHTMessage.Question {
 // MARK: - Reading
 
 extension DHTMessage {
-    /// Nil for anything but a DHT message.
+    /// Decodes a datagram. Returns nil if it isn't a valid DHT message.
     package init?(_ bytes: [UInt8]) {
         guard bytes.count <= RendezvousLimits.datagramBytesMaximum, let message = Bencode(bytes),
             let transaction = message["t"]?.bytes,

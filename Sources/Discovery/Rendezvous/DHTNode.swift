@@ -1,15 +1,15 @@
-// A node of the DHT, for one family of addresses: finds the peers that are announced under a key, and announces this host there.
+// A DHT node for one address family. It finds the peers that are announced under a key, and announces this host under that key.
 //
 // Theory of operation
 //
-//   search ──▶ questions to ever nearer nodes ──▶ peers that they name (found)
-//                                            └──▶ the nearest get the announcement ──▶ ended
+//   search ──▶ queries to ever closer nodes ──▶ peers that they return (found)
+//                                          └──▶ the closest nodes get the announcement ──▶ ended
 //
-//   Each question has an unguessable number, and an answer counts only if it has that number and comes from the endpoint that was
-//   asked. All other input is dropped, unless this node serves others. A host of a domain is read-only, and says so, so that no
-//   node relies on it.
+//   Each query has an unguessable transaction id, and a response is accepted only if it has that id and comes from the queried
+//   endpoint. All other input is dropped, unless this node serves others. A domain's hosts run read-only nodes, and flag that in
+//   their queries, so that no other node relies on them.
 //
-//   Time and random numbers are arguments; the messages to send are returned.
+//   The time and random numbers are passed in, and the messages to send are returned.
 
 import Primitives
 
@@ -24,7 +24,7 @@ package struct DHTNode: Sendable {
     package struct Outcome: Hashable, Sendable {
         package var asked = 0
         package var answered = 0
-        /// Nodes that have taken the announcement.
+        /// The number of nodes that accepted the announcement.
         package var kept = 0
 
         package init(asked: Int = 0, answered: Int = 0, kept: Int = 0) {
@@ -37,14 +37,14 @@ package struct DHTNode: Sendable {
     private enum Purpose: Hashable {
         case search(DHTKey)
         case announcement(DHTKey)
-        /// Checks that a node which sent a question is reachable.
+        /// A ping to check that a node that sent a query is reachable.
         case acquaintance
     }
 
     private struct Question {
         let endpoint: DHTEndpoint
         let purpose: Purpose
-        /// The answer is overdue, and no longer holds up the next question.
+        /// Whether the response is overdue, so that this query no longer delays the next one.
         var isLate = false
     }
 
@@ -60,14 +60,14 @@ package struct DHTNode: Sendable {
     private var entries: [DHTEndpoint] = []
     private var questions: [UInt32: Question] = [:]
     private var searches: [DHTKey: Search] = [:]
-    /// Announcements that are on their way.
+    /// The announcements in progress, by key: the number of outstanding queries, and the outcome so far.
     private var announced: [DHTKey: (open: Int, outcome: Outcome)] = [:]
     private var timers = TimerQueue<Timer, MonotonicTime>()
     private var store: PeerStore
     private var allowance = TokenBucket(
         burst: RendezvousLimits.questionsBurst, perSecond: RendezvousLimits.questionsPerSecond)
 
-    /// - Parameter serves: answers others, and keeps what they announce.
+    /// - Parameter serves: whether this node answers other nodes' queries and stores their announcements.
     package init(_ key: DHTKey, serves: Bool = false, using numbers: inout some RandomNumberGenerator) {
         self.key = key
         self.serves = serves
@@ -77,7 +77,7 @@ package struct DHTNode: Sendable {
 
     package var nextDeadline: MonotonicTime? { mutating get { timers.next } }
 
-    /// The most recently heard nodes come first.
+    /// The endpoints of the known nodes, with the most recently responsive first.
     package var knownEndpoints: [DHTEndpoint] { nodes.endpoints }
     package var knownCount: Int { nodes.count }
     package var storedKeyCount: Int { store.keyCount }
@@ -89,9 +89,9 @@ package struct DHTNode: Sendable {
 
     // MARK: Searches
 
-    /// Looks for the peers that are announced under `target`.
+    /// Starts a search for the peers that are announced under `target`.
     ///
-    /// - Parameter port: announces this host there, with this port; nil: only looks.
+    /// - Parameter port: the port with which to announce this host under `target`; nil to search without announcing.
     package mutating func search(
         _ target: DHTKey, announcing port: UInt16? = nil, at now: MonotonicTime,
         using numbers: inout some RandomNumberGenerator
@@ -107,7 +107,7 @@ package struct DHTNode: Sendable {
         return proceed(target, at: now, using: &numbers)
     }
 
-    /// Introduces this node to the nodes near its own key, and learns of them; later upkeep is automatic.
+    /// Joins the DHT by searching for this node's own key, which finds the nodes close to it. The search then repeats periodically.
     package mutating func join(
         at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
@@ -167,7 +167,7 @@ package struct DHTNode: Sendable {
         return .send(message.encoded(to: endpoint), to: endpoint)
     }
 
-    // MARK: What comes
+    // MARK: Incoming datagrams
 
     package mutating func receive(
         _ datagram: [UInt8], from endpoint: DHTEndpoint, at now: MonotonicTime,
@@ -197,7 +197,9 @@ package struct DHTNode: Sendable {
         timers.remove(.answer(number))
     }
 
-    /// - Parameter answer: nil where none came, or a refusal.
+    /// Completes a query.
+    ///
+    /// - Parameter answer: the response; nil after a timeout or an error response.
     private mutating func conclude(
         _ question: Question, answer: DHTMessage.Answer?, at now: MonotonicTime,
         using numbers: inout some RandomNumberGenerator
@@ -249,7 +251,7 @@ package struct DHTNode: Sendable {
         }
         let reply = DHTMessage(transaction, content ?? .answer(answer))
         var effects: [Effect] = [.send(reply.encoded(to: contact.endpoint), to: contact.endpoint)]
-        // The sender's address may be forged, so it has to answer a ping first.
+        // Ping the sender before adding it to the known nodes, because its address may be forged.
         let isWelcome = !onlyAsks && contact.endpoint.reach != nil && nodes.hasRoom(for: contact, at: now)
         if isWelcome, !questions.values.contains(where: { $0.endpoint == contact.endpoint }) {
             effects.append(ask(.ping, contact.endpoint, for: .acquaintance, at: now, using: &numbers))
@@ -257,7 +259,7 @@ package struct DHTNode: Sendable {
         return effects
     }
 
-    // MARK: Time
+    // MARK: Timers
 
     package mutating func passTime(
         to now: MonotonicTime, using numbers: inout some RandomNumberGenerator

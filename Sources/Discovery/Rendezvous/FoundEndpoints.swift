@@ -1,10 +1,11 @@
-// Which of the addresses that were found in the DHT are dialled, and when.
+// Decides which of the addresses found in the DHT are dialled, and when.
 //
 // Theory of operation
 //
-//   Anybody may put addresses there. So a few are tried at once and then one every ten seconds, starting with those that the most
-//   nodes have named: an honest host's announcement is on eight nodes or more, while a liar is a single voice. An address that
-//   fails waits for half a minute, and twice as long each time; it is forgotten once the DHT no longer names it.
+//   Anybody may publish addresses in the DHT. So a few are tried immediately and then one every ten seconds, starting with those
+//   that the most nodes have returned: an honest host's announcement is stored on eight nodes or more, while a malicious node is
+//   a single source. An address that fails is retried after half a minute, with the delay doubling each time; it is forgotten
+//   once the DHT no longer returns it.
 
 import Primitives
 
@@ -23,7 +24,7 @@ package struct FoundEndpoints: Sendable {
     }
 
     private var entries: [String: Entry] = [:]
-    /// The dials that are allowed now, and when that allowance last grew.
+    /// The rate limit's token bucket: the number of dials allowed now, and the time of the last refill.
     private var allowed = FoundEndpoints.burst
     private var allowedSince: MonotonicTime?
     package private(set) var tried = 0
@@ -31,7 +32,7 @@ package struct FoundEndpoints: Sendable {
 
     package init() {}
 
-    /// The addresses that are to be connected, or dialled.
+    /// The addresses that are being dialled or are connected.
     package var wanted: [String] {
         entries.filter { $0.value.standing == .tried || $0.value.standing == .met }.keys.sorted()
     }
@@ -50,9 +51,9 @@ package struct FoundEndpoints: Sendable {
         }
     }
 
-    /// Drops the address that the fewest nodes have named; on a tie, the one named longest ago.
+    /// Drops the unused address that the fewest nodes have returned; on a tie, the one returned longest ago.
     ///
-    /// - Returns: false where all are connected or being dialled.
+    /// - Returns: false if all addresses are connected or being dialled.
     private mutating func dropWorst() -> Bool {
         let worst = entries.filter { $0.value.standing != .met && $0.value.standing != .tried }
             .min { ($0.value.namings, $0.value.named, $0.key) < ($1.value.namings, $1.value.named, $1.key) }
@@ -66,12 +67,12 @@ package struct FoundEndpoints: Sendable {
         entries[address]?.pause = FoundEndpoints.pauseMinimum
     }
 
-    /// A dial led nowhere, or a connection has ended.
+    /// Records that a dial has failed or a connection has closed, and schedules a retry with backoff.
     package mutating func parted(_ address: String, at now: MonotonicTime) {
         guard var entry = entries[address], entry.standing == .tried || entry.standing == .met else { return }
         if entry.standing == .tried {
             refused += 1
-            // Halve the count, so that a liar gains no weight by repeating an address.
+            // Halve the address's report count, so that a malicious node can't raise its priority by repeating it.
             entry.namings = (entry.namings + 1) / 2
         }
         if now - entry.named > FoundEndpoints.memory {
@@ -83,7 +84,7 @@ package struct FoundEndpoints: Sendable {
         entries[address] = entry
     }
 
-    // MARK: Time
+    // MARK: Timers
 
     package var nextDeadline: MonotonicTime? {
         let due = entries.values.compactMap { entry in
@@ -113,6 +114,6 @@ package struct FoundEndpoints: Sendable {
     package static let dialTimeout = MonotonicTime.Duration.seconds(10)
     package static let pauseMinimum = MonotonicTime.Duration.seconds(30)
     package static let pauseMaximum = MonotonicTime.Duration.seconds(60 * 60)
-    /// How long an unreachable address is kept after the DHT last named it.
+    /// How long an unreachable address is retained after the DHT last returned it.
     package static let memory = MonotonicTime.Duration.seconds(60 * 60)
 }

@@ -4,11 +4,9 @@ import Primitives
 
 /// A message to the DHT process, which knows neither names nor keys: its search targets are 20 opaque bytes.
 package enum RendezvousOrder: Hashable, Sendable {
-    /// The bootstrap endpoints, which are used while no node is known.
+    /// Sets the bootstrap endpoints, which are used while no DHT node is known.
     case begin(at: [DHTEndpoint])
-    /// Looks for the peers that are announced under the key.
-    ///
-    /// - Parameter port: announces this host, with this port; nil: only looks.
+    /// Searches for the peers that are announced under the key. If `port` isn't nil, also announces this host with that port.
     case search(DHTKey, port: UInt16?)
 
     package func encoded() -> [UInt8] {
@@ -83,7 +81,7 @@ package enum RendezvousReport: Hashable, Sendable {
 }
 
 extension [DHTEndpoint] {
-    /// The endpoints concatenated, separately for IPv4 and IPv6.
+    /// The CBOR encoding: two byte strings of concatenated compact endpoints, one for IPv4 and one for IPv6.
     package var item: CBOR {
         .array([
             .bytes(filter(\.isIPv4).flatMap(\.compact)), .bytes(filter { !$0.isIPv4 }.flatMap(\.compact)),

@@ -18,13 +18,13 @@ struct KnownNodes: Sendable {
 
     var count: Int { entries.count }
 
-    /// The most recently heard nodes come first.
+    /// The nodes' endpoints, with the most recently responsive first.
     var endpoints: [DHTEndpoint] {
         entries.sorted { $0.isSilent == $1.isSilent ? $0.heard > $1.heard : $1.isSilent }.map(
             \.contact.endpoint)
     }
 
-    /// Records that a node has answered. Known nodes stay as long as they keep answering.
+    /// Records that a node has answered, and adds it if there is room. Known nodes stay in the table as long as they keep answering.
     mutating func heard(_ contact: DHTContact, at now: MonotonicTime) {
         guard contact.key != own else { return }
         if let index = entries.firstIndex(where: { $0.contact == contact }) {

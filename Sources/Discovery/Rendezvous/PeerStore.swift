@@ -5,7 +5,7 @@ import Primitives
 struct PeerStore: Sendable {
     private var peers: [DHTKey: [DHTEndpoint: MonotonicTime]] = [:]
     private var swept: MonotonicTime?
-    /// Tokens made with the current or the previous secret are valid.
+    /// The secrets from which announce tokens are derived. Tokens of both the current and the previous secret are valid.
     private var secrets: (current: UInt64, last: UInt64)
     private var secretEnds: MonotonicTime?
 
@@ -13,7 +13,7 @@ struct PeerStore: Sendable {
 
     var keyCount: Int { peers.count }
 
-    /// False where there is no room.
+    /// Stores or refreshes a peer's announcement. Returns false if the store is full.
     mutating func keep(_ endpoint: DHTEndpoint, under key: DHTKey, at now: MonotonicTime) -> Bool {
         sweep(at: now)
         let isNew = peers[key]?[endpoint] == nil
@@ -25,7 +25,7 @@ struct PeerStore: Sendable {
         return true
     }
 
-    /// Returns an arbitrary subset if there are more peers than fit an answer.
+    /// Returns the unexpired peers under `key`, or an arbitrary subset if there are more than fit in a response.
     func peers(
         of key: DHTKey, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [DHTEndpoint] {
@@ -45,7 +45,7 @@ struct PeerStore: Sendable {
 
     // MARK: Tokens
 
-    /// A token proves that its bearer has received an answer at this address.
+    /// Returns an announce token, which proves that its bearer has received a response at this address.
     mutating func token(
         for endpoint: DHTEndpoint, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [UInt8] {
@@ -59,7 +59,7 @@ struct PeerStore: Sendable {
             || token == PeerStore.token(for: endpoint, secrets.last)
     }
 
-    /// Uses Swift's `Hasher`, a SipHash with a random key for each process.
+    /// Derives the token for an address with Swift's `Hasher`, which is SipHash with a random per-process key.
     private static func token(for endpoint: DHTEndpoint, _ secret: UInt64) -> [UInt8] {
         var hasher = Hasher()
         hasher.combine(secret)

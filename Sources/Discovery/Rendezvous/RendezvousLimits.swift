@@ -6,40 +6,40 @@ package enum RendezvousLimits {
     // MARK: Messages
 
     package static let datagramBytesMaximum = 2_048
-    /// A message has 3 levels.
+    /// The maximum nesting depth of a bencoded value. A regular message has 3 levels.
     static let depthMaximum = 6
     static let transactionBytesMaximum = 32
     static let tokenBytesMaximum = 64
     static let nodesOfAnswerMaximum = 16
-    /// As many hosts as a domain may have; some nodes send more peers.
+    /// The maximum number of peers read from one response: as many as a domain may have hosts. Some nodes send more.
     static let peersOfAnswerMaximum = 128
 
-    // MARK: Asking
+    // MARK: Sending queries
 
-    /// Kademlia's k: how many nodes near a key keep what belongs to it.
+    /// Kademlia's k: the number of nodes closest to a key that store its announcements.
     static let nearest = 8
-    /// Questions of one search that are open at once.
+    /// The maximum number of concurrent queries in one search.
     static let questionsAtOnce = 4
-    /// A node that hasn't answered by then doesn't hold the next question up.
+    /// The time after which an unanswered query no longer delays the search's next query.
     static let timeout = MonotonicTime.Duration.seconds(1)
     static let answerTimeout = MonotonicTime.Duration.seconds(4)
     static let questionsOfSearchMaximum = 128
     static let questionsToUnboundMaximum = 48
     static let candidatesMaximum = 256
     static let searchesMaximum = 8
-    /// Bootstrap nodes, at which a search begins if no node is known.
+    /// The maximum number of bootstrap nodes, at which a search begins if no node is known.
     package static let entriesMaximum = 64
     static let knownNodesMaximum = 512
 
-    // MARK: Answering
+    // MARK: Answering queries
 
-    /// A node that has been silent for this long can be replaced.
+    /// How long a node must have been silent before it can be replaced in the routing table.
     static let nodeLife = MonotonicTime.Duration.seconds(15 * 60)
     static let questionsBurst = 200
     static let questionsPerSecond: UInt64 = 50
     static let storedKeysMaximum = 4_096
     static let storedPeersMaximum = 128
-    /// The time for which other DHT nodes keep an announcement, too.
+    /// How long this node stores an announcement. Other DHT nodes use the same duration.
     static let announcementLife = MonotonicTime.Duration.seconds(30 * 60)
     static let tokenDuration = MonotonicTime.Duration.seconds(5 * 60)
     static let peersAnswered = 50

@@ -13,7 +13,7 @@ package struct RendezvousWorker: Sendable {
     /// The outcomes of searches that have ended in only one address family so far.
     private var halves: [DHTKey: DHTNode.Outcome] = [:]
 
-    /// - Parameter isIPv4: one entry for each family that this host has a socket of.
+    /// - Parameter isIPv4: one entry for each address family in which this host has a socket: true for IPv4, false for IPv6.
     package init(_ isIPv4: [Bool], using numbers: inout some RandomNumberGenerator) {
         self.isIPv4 = isIPv4
         nodes = []

@@ -2,11 +2,11 @@
 //
 // Theory of operation
 //
-//   Two sets of the named nodes matter: the eight nearest, and the eight nearest whose keys are bound to their addresses. An
-//   attacker can choose keys near the target and fill the first set, but would need thousands of addresses for the second. The
-//   search ends once every node in both has answered or is given up.
+//   The search tracks two sets of candidates: the eight nearest, and the eight nearest whose keys are derived from their
+//   addresses (BEP-42). An attacker can choose keys near the target and fill the first set, but would need thousands of addresses
+//   for the second. The search ends once every node in both sets has answered or timed out.
 //
-//   A liar can still name nodes that don't exist. Each costs one of the search's limited questions.
+//   A malicious node can still return nodes that don't exist. Each costs one of the search's limited number of queries.
 
 struct Search: Sendable {
     enum Standing: Hashable, Sendable {
@@ -24,13 +24,13 @@ struct Search: Sendable {
     }
 
     let target: DHTKey
-    /// The port that is to be announced there, once the nodes are found.
+    /// The port to announce to the nearest nodes once they are found; nil for a search without an announcement.
     var port: UInt16?
     private var candidates: [Candidate] = []
-    /// Bootstrap endpoints to ask if too few nodes are known.
+    /// The bootstrap endpoints to query if too few nodes are known.
     private var entries: ArraySlice<DHTEndpoint>
     private(set) var asked = 0
-    /// The number of asked nodes whose keys aren't bound to their addresses.
+    /// The number of queried nodes whose keys aren't derived from their addresses (BEP-42).
     private var askedFreely = 0
     private(set) var answered = 0
     private var openEntries: Set<DHTEndpoint> = []
@@ -54,7 +54,8 @@ struct Search: Sendable {
         if candidates.count > RendezvousLimits.candidatesMaximum { dropOne() }
     }
 
-    /// Drops the farthest candidate that isn't awaited, preferring unbound ones, which a liar can make up.
+    /// Drops the farthest candidate that is unqueried or unresponsive. Prefers nodes whose keys aren't derived from their
+    /// addresses, because an attacker can invent those.
     private mutating func dropOne() {
         func isIdle(_ candidate: Candidate) -> Bool {
             candidate.standing == .unasked || candidate.standing == .silent
@@ -73,7 +74,7 @@ struct Search: Sendable {
                 standing: standing), at: index)
     }
 
-    /// The indices in `candidates` of the two sets of nearest nodes.
+    /// The indices in `candidates` of the nearest nodes overall, and of the nearest nodes whose keys are derived from their addresses.
     private var frontier: [Int] {
         var (indices, count, boundCount): ([Int], Int, Int) = ([], 0, 0)
         for (index, candidate) in candidates.enumerated() where candidate.standing != .silent {
@@ -89,17 +90,18 @@ struct Search: Sendable {
 
     enum Step {
         case ask(DHTEndpoint)
-        /// Somebody's answer is awaited.
+        /// Wait for an outstanding query's response.
         case wait
         case done
     }
 
-    /// Returns the next step. A node that it names is marked as asked.
+    /// Returns the search's next step. If the step is a query, its node is marked as queried.
     mutating func next() -> Step {
         let frontier = frontier
         let mayAsk = asked < RendezvousLimits.questionsOfSearchMaximum
         let unasked = frontier.filter { candidates[$0].standing == .unasked }
-        // Bound nodes, which a liar can't make up, come first; unbound ones may use only some of the questions.
+        // Prefer nodes whose keys are derived from their addresses, which an attacker can't invent. Other nodes get only a
+        // limited share of the queries.
         let bound = unasked.first { candidates[$0].isBound }
         let free = askedFreely < RendezvousLimits.questionsToUnboundMaximum ? unasked.first : nil
         if mayAsk, let index = bound ?? free {
@@ -122,7 +124,7 @@ struct Search: Sendable {
         answered += 1
         openEntries.remove(contact.endpoint)
         if let index = candidates.firstIndex(where: { $0.contact.endpoint == contact.endpoint }) {
-            // A node that answers with a different key than it was named with is ranked by the key in its answer.
+            // A node whose response has a different key than the one it was listed under is ranked by the key in its response.
             if candidates[index].contact.key == contact.key {
                 candidates[index].standing = .answered(token: token)
                 return
@@ -140,7 +142,7 @@ struct Search: Sendable {
         openEntries.remove(endpoint)
     }
 
-    /// The nodes that would keep an announcement.
+    /// The nearest nodes that have responded with an announce token, and so can store an announcement.
     var holders: [(endpoint: DHTEndpoint, token: [UInt8])] {
         frontier.compactMap { index in
             guard case .answered(let token?) = candidates[index].standing else { return nil }

@@ -4,19 +4,19 @@
 import Primitives
 
 package struct SearchPlan: Sendable {
-    /// When to ask next; nil while a search is under way.
+    /// The time of the next search; nil while a search is in progress.
     package private(set) var next: MonotonicTime?
     private var isMissing = false
     private var pause = SearchPlan.pauseMinimum
 
     package init(at now: MonotonicTime) { next = now }
 
-    /// A search has begun.
+    /// Records that a search has started.
     package mutating func begin() { next = nil }
 
-    /// Records the end of a search.
+    /// Records the end of a search, and schedules the next one.
     ///
-    /// - Parameter hasFailed: no node of the table has answered.
+    /// - Parameter hasFailed: whether no DHT node answered.
     package mutating func end(hasFailed: Bool, at now: MonotonicTime) {
         guard isMissing || hasFailed else {
             next = now + SearchPlan.announcementDuration
@@ -26,21 +26,23 @@ package struct SearchPlan: Sendable {
         pause = min(pause * 2, SearchPlan.announcementDuration)
     }
 
-    /// - Parameter isMissing: a host that was seen isn't connected, or none was ever seen.
+    /// Records whether hosts are missing, and schedules an early search if that has just become true.
+    ///
+    /// - Parameter isMissing: whether a known host isn't connected, or no host is known yet.
     package mutating func note(isMissing: Bool, at now: MonotonicTime) {
         guard isMissing != self.isMissing else { return }
         self.isMissing = isMissing
-        // The missing host may reconnect by itself within moments.
+        // Search after a short pause rather than immediately, because the missing host may reconnect by itself within moments.
         if isMissing { hasten(at: now) }
     }
 
-    /// Something has changed, such as this host's addresses.
+    /// Resets the backoff and schedules a search soon, after a change such as new addresses of this host.
     package mutating func hasten(at now: MonotonicTime) {
         pause = SearchPlan.pauseMinimum
         if let next { self.next = min(next, now + pause) }
     }
 
     package static let pauseMinimum = MonotonicTime.Duration.seconds(5)
-    /// DHT nodes keep an announcement for half an hour.
+    /// The interval between announcements, well within the half hour for which DHT nodes store them.
     package static let announcementDuration = MonotonicTime.Duration.seconds(15 * 60)
 }

@@ -1,10 +1,10 @@
 import Primitives
 
 package enum CertificateError: VersionedFieldsError, Equatable, Sendable, CustomStringConvertible {
-    /// More than `Limits.certificateBytesMaximum`.
+    /// The certificate has more than `Limits.certificateBytesMaximum` bytes.
     case tooLong(Int)
     case malformed(CBORError)
-    /// A field that is missing, of a wrong type, impossible, or not allowed in this kind of certificate.
+    /// A field is missing, has the wrong type or an invalid value, or isn't allowed in this kind of certificate.
     case invalid(field: String)
     case unknownCriticalField(UInt64)
     case needsReader(version: UInt64)
@@ -27,18 +27,18 @@ package enum CertificateError: VersionedFieldsError, Equatable, Sendable, Custom
 
 /// A signed certificate: its bytes and their parsed contents.
 ///
-/// A value is only well formed: `TrustBundle.verify` decides whether to trust it.
+/// An instance is only known to be well formed: `TrustBundle.verify` decides whether to trust it.
 ///
-/// A class, since sessions and announcements hold certificates and are copied for each flow: each copy of a struct
-/// would retain its many fields.
+/// This is a class because sessions and announcements hold certificates and are copied for each flow, and each copy of a struct
+/// would have to retain all of its many fields.
 @dynamicMemberLookup
 package final class Certificate: Hashable, Sendable {
     package let contents: CertificateContents
-    /// Canonical; at most `Limits.certificateBytesMaximum`.
+    /// The canonical encoding, of at most `Limits.certificateBytesMaximum` bytes.
     package let encoded: [UInt8]
-    /// SHA-256 of `encoded`: the name by which announcements refer to it.
+    /// The SHA-256 hash of `encoded`, by which announcements refer to the certificate.
     package let hash: [UInt8]
-    /// The identity as records print it.
+    /// The subject's SPIFFE identity as text, in the form that is printed in records.
     package let subjectText: String
     private let signed: SignedBytes
 
@@ -72,7 +72,7 @@ package final class Certificate: Hashable, Sendable {
 }
 
 extension Certificate {
-    /// The host that an issuer's certificate belongs to.
+    /// The subject's host name, as in an issuer's certificate; nil if the subject isn't a host.
     package var hostName: String? {
         if case .host(let name)? = contents.subject { name } else { nil }
     }

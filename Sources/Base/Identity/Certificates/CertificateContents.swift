@@ -4,7 +4,7 @@ import Primitives
 
 package struct CertificateContents: Hashable, Sendable {
     package enum Kind: UInt64, Hashable, Sendable {
-        /// A root of the trust domain; it signs itself, and lies in the trust bundle.
+        /// A self-signed root of the trust domain, stored in the trust bundle.
         case root = 0
         /// A host's issuer, signed by a root.
         case issuer = 1
@@ -14,20 +14,20 @@ package struct CertificateContents: Hashable, Sendable {
         case host = 3
         /// A policy key's certificate, signed by a root; it signs policies and nothing else.
         case policy = 4
-        /// An operator's certificate, signed by a root; it signs what other hosts are to run, within its names, and nothing else.
+        /// An operator key's certificate, signed by a root. The key signs only deployment orders, for the workloads that match `names`.
         case placement = 5
     }
 
     /// The digest of the executable, and who attests to it.
     package struct Executable: Hashable, Sendable {
         package enum Attestation: UInt64, Hashable, Sendable {
-            /// The sidecar said so.
+            /// The digest is self-reported by the sidecar.
             case own = 0
-            /// The issuer has read the file itself.
+            /// The issuer vouches for the digest, which root's launcher computed from the file that it executed.
             case issuer = 1
         }
 
-        /// SHA-256; for a script, of the script itself.
+        /// The SHA-256 digest of the executable. For a script, it is the digest of the script rather than its interpreter.
         package var digest: [UInt8]
         package var attested: Attestation
         /// The interpreter, if the executable is a script.
@@ -42,7 +42,7 @@ package struct CertificateContents: Hashable, Sendable {
 
     /// The right to hold a replica of the identity's state.
     package struct Replica: Hashable, Sendable {
-        /// 16 bytes, the same in every replica of a group.
+        /// The replica group's 16-byte id, which all replicas of the group share.
         package var group: [UInt8]
         package var slot: UInt32
 
@@ -54,34 +54,34 @@ package struct CertificateContents: Hashable, Sendable {
 
     package var kind: Kind
     package var trustDomain: String
-    /// Nil for a root and a policy key; the host for an issuer.
+    /// The certified workload or host. An issuer's subject is its host; roots, policy keys and operator keys have none.
     package var subject: SPIFFEIdentity.Subject?
-    /// Leaf and host only.
+    /// The certified instance; present only in leaf and host certificates.
     package var instance: InstanceID?
-    /// The static key of its Noise handshakes. Leaf and host only.
+    /// The subject's static key for Noise handshakes; present only in leaf and host certificates.
     package var staticKey: X25519PublicKey?
-    /// Signs announcements and records (leaf, host) or certificates (root, issuer).
+    /// The subject's public signing key. Leaf and host keys sign announcements and records; root and issuer keys sign certificates.
     package var signingKey: SigningPublicKey
-    /// Both times are precise to the millisecond.
+    /// The validity period. Both times have millisecond precision.
     package var notBefore: WallTime
     package var notAfter: WallTime
     package var serial: UInt64
-    /// Empty except in a workload's certificate.
+    /// The workload's version; empty except in a workload's certificate.
     package var workloadVersion: String = ""
     package var labels: [String: String] = [:]
-    /// Names of the topics that it may announce itself on.
+    /// The names of the topics on which the subject may announce itself.
     package var topics: [String] = []
     package var replica: Replica?
     package var executable: Executable?
-    /// The workloads that an issuer may name, its own host besides; or those that an operator may place.
+    /// The patterns of the workloads that an issuer may certify (in addition to its own host), or that an operator key may deploy.
     package var names: [IdentityPattern] = []
     /// For a policy or operator's key: the key id of its host's issuer. Revoking that issuer revokes this key.
     package var hostKeyID: [UInt8]?
 
-    /// `keyID` of the key that signed it; set by signing.
+    /// The `keyID` of the key that signed the certificate. Set when the contents are signed.
     package internal(set) var issuerKeyID: [UInt8] = []
     package internal(set) var version = StructureVersion()
-    /// Fields of a later version, kept as they came.
+    /// Fields from a later format version, preserved unchanged.
     package internal(set) var unknown: [CBOR.Pair] = []
 
     package init(
@@ -97,12 +97,12 @@ package struct CertificateContents: Hashable, Sendable {
         self.serial = serial
     }
 
-    /// Nil for a root.
+    /// The subject's SPIFFE identity; nil if the certificate has no subject, as for a root.
     package var identity: SPIFFEIdentity? {
         subject.map { SPIFFEIdentity(trustDomain: trustDomain, subject: $0) }
     }
 
-    /// Signs the contents. Refuses contents that no reader would accept.
+    /// Returns the signed certificate. Throws if the contents are invalid, so that no reader would accept them.
     package func signed(by issuer: SigningKeyPair) throws(CertificateError) -> Certificate {
         var contents = self
         contents.issuerKeyID = issuer.publicKey.keyID
@@ -130,13 +130,13 @@ extension CertificateContents {
         static let executable: UInt64 = 14
         static let issuerKeyID: UInt64 = 15
         static let names: UInt64 = 16
-        /// Not critical: a reader that doesn't know it still has the script's own digest.
+        /// A non-critical field: a reader that doesn't know it still has the script's own digest.
         static let interpreter: UInt64 = 70
-        /// Not critical either: earlier releases are told of each key that is revoked.
+        /// A non-critical field: earlier releases don't need it, because they are notified of each revoked key individually.
         static let hostKeyID: UInt64 = 72
     }
 
-    /// The canonical form that is signed. An empty or absent value is left out.
+    /// Returns the canonical encoding that is signed. Empty and absent values are omitted.
     func body() -> [UInt8] {
         var written = VersionedFields(version: version, unknown: unknown)
         written.known[Key.kind] = .unsigned(kind.rawValue)
@@ -181,11 +181,11 @@ extension CertificateContents {
         version = read.version
         unknown = read.unknown
         if let field = impossibleField { throw .invalid(field: field) }
-        // Each value has one encoding: an explicit empty list, for example, is refused.
+        // Require the canonical encoding, so that each value has only one. An explicit empty list, for example, is rejected.
         guard self.body() == body else { throw .invalid(field: "encoding") }
     }
 
-    /// The fields that every certificate has.
+    /// Decodes the fields that every certificate has.
     private init(fields: CBORFields) throws(CBORError) {
         let (trustDomain, subject) = try CertificateContents.subject(
             try fields.text(Key.subject, "subject"))
@@ -202,7 +202,7 @@ extension CertificateContents {
 // MARK: - Reading the fields
 
 extension CertificateContents {
-    /// `spiffe://<trust domain>` for a root, or an identity.
+    /// Parses a certificate's subject: either an identity, or `spiffe://<trust domain>` for a root.
     private static func subject(
         _ text: String
     ) throws(CBORError) -> (trustDomain: String, subject: SPIFFEIdentity.Subject?) {
@@ -255,7 +255,7 @@ extension CertificateContents {
 // MARK: - Consistency of the fields
 
 extension CertificateContents {
-    /// The first field that is invalid, regardless of the signer.
+    /// The name of the first field that is invalid regardless of the signer, or nil if there is none.
     private var impossibleField: String? {
         if notBefore >= notAfter { return "not-after" }
         if workloadVersion.utf8.count > Limits.versionBytesMaximum { return "workload version" }

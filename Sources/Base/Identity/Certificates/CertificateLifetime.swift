@@ -2,24 +2,24 @@
 
 import Primitives
 
-/// The life of a certificate, from its issue to the end of what it proves. All in wall time.
+/// A certificate's lifetime in wall-clock time, from its issue until it or its chain expires.
 package struct CertificateLifetime: Hashable, Sendable {
-    /// The time of issue: not-before without its backdating.
+    /// The time of issue: the certificate's `notBefore` without its backdating.
     package let begin: WallTime
     package let end: WallTime
 
-    /// - Parameter end: where the chain above it ends first; else its own not-after.
+    /// - Parameter end: the expiry of the certificate's chain, which applies if it is earlier than the certificate's own.
     package init(of certificate: Certificate, end: WallTime? = nil) {
         self.end = min(end ?? certificate.notAfter, certificate.notAfter)
         let issue = certificate.notBefore + Limits.certificateBackdating
         begin = issue < self.end ? issue : min(certificate.notBefore, self.end)
     }
 
-    /// Half of its life: it is renewed then, so that a renewal that fails has the other half to be repeated.
+    /// The midpoint of the lifetime, at which the certificate is renewed. That leaves the second half for retrying a failed renewal.
     package var half: WallTime { WallTime(milliseconds: begin.milliseconds + length / 2) }
 
-    /// From then on any manager renews the certificate. Before, only its signing root does, since hosts of earlier
-    /// releases are sure to know that root.
+    /// The time from which any manager may renew the certificate. Until then only the root that signed it does, because hosts of
+    /// earlier releases are sure to know that root.
     package var handover: WallTime { WallTime(milliseconds: begin.milliseconds + length / 100 * 58) }
 
     /// The time at which a missing renewal raises an alarm.
@@ -27,7 +27,7 @@ package struct CertificateLifetime: Hashable, Sendable {
         WallTime(milliseconds: begin.milliseconds + length / 100 * CertificateLifetime.alarmPercent)
     }
 
-    /// How much of the lifetime is over, in percent, 0 to 100.
+    /// Returns the elapsed share of the lifetime, from 0 to 100 percent.
     package func percentUsed(at now: WallTime) -> Int {
         guard length > 0, now < end else { return 100 }
         return Int(max(0, now.milliseconds - begin.milliseconds) / max(1, length / 100)).clampedToPercent
@@ -35,11 +35,11 @@ package struct CertificateLifetime: Hashable, Sendable {
 
     package func isAlarming(at now: WallTime) -> Bool { now >= alarm }
 
-    /// The remaining lifetime; zero after its end.
+    /// Returns the remaining lifetime, or zero after expiry.
     package func left(at now: WallTime) -> MonotonicTime.Duration { now.duration(until: end) }
 
-    /// When to renew. A clock earlier than the time of issue was set back: peers would refuse the certificate, so it is
-    /// renewed at once, as it is after half its life.
+    /// Returns the time at which to renew: normally the lifetime's midpoint. If the clock was set back to before the
+    /// certificate's validity, returns `now`, because peers would reject the certificate.
     package func renewal(at now: WallTime) -> WallTime {
         now + Limits.certificateBackdating < begin ? now : half
     }
@@ -56,7 +56,8 @@ package struct CertificateLifetime: Hashable, Sendable {
 }
 
 extension WallTime {
-    /// Zero where `end` isn't later. In milliseconds up to a bound: millennia would overflow as nanoseconds.
+    /// Returns the time until `end`, or zero if `end` isn't later. The result is capped, because millennia would overflow as
+    /// nanoseconds.
     package func duration(until end: WallTime) -> MonotonicTime.Duration {
         let (left, over) = end.milliseconds.subtractingReportingOverflow(milliseconds)
         return .milliseconds(over ? 1 << 42 : UInt64(clamping: min(max(0, left), 1 << 42)))

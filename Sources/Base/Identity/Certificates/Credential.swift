@@ -3,13 +3,13 @@ import Primitives
 /// The certificates and keys that prove a sidecar's identity; replaced at every renewal.
 package struct Credential: Sendable {
     package var certificate: Certificate
-    /// From the leaf's issuer upward, without the root.
+    /// The intermediate certificates, from the leaf's issuer upward, without the root.
     package var chain: [Certificate]
     package var bundle: TrustBundle
     package var staticKey: X25519KeyPair
     package var signingKey: SigningKeyPair
     package var policyHead: PolicyHead
-    /// Keys the topics' ids and the XX preambles of this domain.
+    /// The domain's secret key from which topic ids and the preambles of Noise XX handshakes are derived.
     package var discoveryKey: DiscoveryKey
 
     package init(
@@ -25,8 +25,7 @@ package struct Credential: Sendable {
         self.discoveryKey = discoveryKey
     }
 
-    /// The first of the not-afters of leaf, issuer and root; the beginning of time where the bundle has no
-    /// root for it.
+    /// The earliest expiry time of the leaf, issuer and root certificates; the Unix epoch if the trust bundle lacks the issuer's root.
     package var validUntil: WallTime {
         guard let issuer = chain.first,
             let root = bundle.roots.first(where: { $0.signingKey.keyID == issuer.issuerKeyID })

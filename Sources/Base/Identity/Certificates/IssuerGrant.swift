@@ -1,4 +1,4 @@
-// Grants: root's launcher says on the issuer's socket which other user may run as which workload.
+// Grants: a launcher running as root uses the issuer's socket to allow another user to run as a given workload.
 
 import Primitives
 
@@ -23,7 +23,7 @@ package struct IssuerGrant: Hashable, Sendable {
         ]).encoded()
     }
 
-    /// Nil where the message is something else, such as a certificate request.
+    /// Decodes a grant. Returns nil if the message is something else, such as a certificate request.
     package init?(canonical bytes: [UInt8]) {
         guard let (kind, fields) = try? CBORFields.message(bytes), kind == IssuerGrant.kind else {
             return nil
@@ -33,14 +33,14 @@ package struct IssuerGrant: Hashable, Sendable {
             executable: fields.unlessNull(3, as: GrantedExecutable.init))
     }
 
-    /// The answer to a grant that was taken; one that wasn't gets `IssuerAnswer.refused`.
+    /// The reply to an accepted grant. A rejected grant gets `IssuerAnswer.refused`.
     package static let taken = CBOR.array([.unsigned(kind)]).encoded()
 
     private static let kind: UInt64 = 1
 }
 
 package struct GrantedExecutable: Hashable, Sendable {
-    /// SHA-256.
+    /// The executable's SHA-256 digest.
     package var digest: [UInt8]
     package var interpreter: ScriptInterpreter?
 

@@ -1,5 +1,5 @@
-// Requests of a sidecar (or a node) to its host's issuer, and their answers: over the issuer's unix socket, each behind
-// a length of 4 bytes, big-endian. The issuer knows the asker's uid from the socket.
+// Requests from a sidecar or node to its host's issuer, and their answers. They are sent over the issuer's Unix socket, each
+// prefixed with a 4-byte big-endian length. The issuer gets the requester's uid from the socket.
 
 import Primitives
 
@@ -18,30 +18,30 @@ package enum IssuerMessageError: Error, Equatable, Sendable, CustomStringConvert
 
 /// A request for a certificate, signed by the signing key that it names: proof of possession.
 package struct IssuerRequest: Hashable, Sendable {
-    /// A workload's name, or the host's for a node's own certificate.
+    /// The subject to certify: a workload's name, or the host's name for a node's own certificate.
     package var subject: SPIFFEIdentity.Subject
-    /// False where the launcher made the name up: such a workload may not serve.
+    /// Whether the workload was named explicitly. A workload whose name the launcher generated may not accept connections.
     package var isNamed: Bool
     package var instance: InstanceID
     package var staticKey: X25519PublicKey
     package var signingKey: SigningPublicKey
     package var workloadVersion: String
-    /// SHA-256 of the configuration's canonical form: a second instance of a name needs the same one.
+    /// The SHA-256 hash of the configuration's canonical form. Instances of the same workload name must have the same hash.
     package var configurationHash: [UInt8]
-    /// `--join`: run beside other instances of the name even with another configuration.
+    /// Whether the instance may run alongside instances of the same name that have a different configuration (`--join`).
     package var joins: Bool
-    /// A runner manages the workload, which joins only while its instances change to another version.
+    /// Whether a runner manages the workload. A managed workload sets `joins` only during a rolling update to another version.
     package var isKept = false
-    /// The program has exited, so the instance no longer conflicts with one of another configuration.
+    /// Whether the program has exited, so that the instance no longer conflicts with instances of a different configuration.
     package var isDraining = false
-    /// Asks for the right to announce itself on its service topic.
+    /// Whether the workload requests the right to announce itself on its service topic.
     package var serves: Bool
-    /// SHA-256.
+    /// The SHA-256 digest of the workload's executable.
     package var executableDigest: [UInt8]?
     /// The interpreter, if the executable is a script.
     package var interpreter: ScriptInterpreter?
     package var labels: [String: String]
-    /// The slot of the state directory that the asker holds locked; nil for a workload without state.
+    /// The number of the state directory (replica slot) that the requester has locked; nil for a workload without state.
     package var replicaSlot: UInt32?
 
     package init(
@@ -69,7 +69,7 @@ package struct IssuerRequest: Hashable, Sendable {
 /// The issuer's answer to a certificate request.
 package enum IssuerAnswer: Hashable, Sendable {
     case issued(IssuedCertificate)
-    /// The reason, for the log and the launcher's message.
+    /// The request was refused. The reason appears in the log and in the launcher's error message.
     case refused(String)
 }
 
@@ -112,7 +112,9 @@ extension IssuerRequest {
         static let isDraining: UInt64 = 67
     }
 
-    /// - Parameter key: the pair of `signingKey`.
+    /// Returns the signed, encoded request.
+    ///
+    /// - Parameter key: the key pair whose public key is `signingKey`.
     package func signed(by key: SigningKeyPair) -> [UInt8] {
         SignedBytes(body: body(), context: .certificateRequest, signedBy: key).encoded()
     }

@@ -2,29 +2,29 @@
 //
 // Theory of operation
 //
-//   The kernel says which user asks. An issuer serves its own user, who may take any name: inside one
-//   user names are no boundary. In system mode (root's) it also serves the users that a
-//   launcher of root's has granted a name to, for as long as that launcher lives. Where it serves all users of the host,
-//   a file of root's says which names are whose (UserNames).
+//   The kernel identifies the requesting user. An issuer serves its own user, who may use any workload name, because names aren't
+//   a security boundary within one user. In system mode (as root) it also serves users to whom a root launcher has granted a
+//   name, for as long as that launcher runs. If it serves all users of the host, a root-owned file assigns names to users
+//   (UserNames).
 //
-//   An instance is live while a process lives that was given a certificate for it. Where an instance of a name
-//   serves or keeps state, a second live one needs the same configuration, or `--join`: callers and
-//   replicas take them for equal. Instances that only call may differ as they like, and one that joined keeps
-//   nobody out. Renewing one's own is neither.
+//   An instance is live while a process that received a certificate for it is running. If an instance serves or has state, a
+//   second live instance of that name needs the same configuration, or `--join`, because callers and replicas treat them as
+//   equivalent. Instances that only make calls may differ freely, and an instance started with `--join` excludes no others.
+//   Renewing an instance's own certificate never conflicts.
 //
-//   A managed workload changes one instance after the other, so that for a while two versions of one name run here.
-//   Such an instance joins, too, and keeps others out all the same.
+//   A managed workload is updated one instance at a time, so two versions of one name run here for a while. Such an instance also
+//   joins, but still excludes other configurations.
 //
-//   A certificate says of an executable what the asker says (`self`), unless root's launcher said the same
-//   with its grant: then it is the issuer's word.
+//   A certificate's executable digest is self-reported by the requester (`self`), unless a root launcher's grant contains the
+//   same digest, in which case the issuer attests to it.
 //
-//   A workload whose name was made up by its launcher gets a certificate without the right to announce
-//   itself: it may call, and nobody can find it.
+//   A workload whose name its launcher generated gets a certificate without the right to announce itself: it can make calls, but
+//   can't be discovered.
 
 import Primitives
 
 package struct IssuerPolicy: Sendable {
-    /// A process, by the number that the shell watches it under.
+    /// A requesting process, identified by the number under which the I/O layer watches it.
     package struct Process: Hashable, Sendable {
         package let number: UInt64
         package init(number: UInt64) { self.number = number }
@@ -33,9 +33,9 @@ package struct IssuerPolicy: Sendable {
     struct Instance: Sendable {
         var workload: WorkloadName
         var configurationHash: [UInt8] = []
-        /// Others may connect to the instance: it serves, or keeps state.
+        /// Whether peers may connect to the instance, because it serves or has state.
         var isSought = false
-        /// Somebody started it by `--join`.
+        /// Whether a user started the instance with `--join`.
         var hasJoined = false
         var isDraining = false
         var processes: Set<Process> = []
@@ -46,11 +46,11 @@ package struct IssuerPolicy: Sendable {
     private let leafLifetime: MonotonicTime.Duration
     let instancesMaximum: Int
     let grantsMaximum: Int
-    /// The newest policy that the issuer knows, as persisted; it goes with each certificate, so that a
-    /// new sidecar can't be given an older one. Nil before the first.
+    /// The newest policy version that the issuer has persisted; nil before the first policy. It is sent with each certificate, so
+    /// that a new sidecar can't be given an older policy.
     package var policyHead: PolicyHead?
-    /// Where all users of the host are served: which user may run which workloads. Nil where only their own launchers' grants
-    /// count.
+    /// The rules for which user may run which workloads, if the issuer serves all users of the host. Nil if other users are
+    /// served only through launchers' grants.
     package var userNames: UserNames?
     var instances: [InstanceID: Instance] = [:]
     var grants: [IssuerGrant: Set<Process>] = [:]
@@ -69,9 +69,11 @@ package struct IssuerPolicy: Sendable {
 
     // MARK: Certificates
 
+    /// Issues a certificate for the request, or refuses it.
+    ///
     /// - Parameters:
-    ///   - userID: the asking process's, as the kernel says.
-    ///   - serial: random.
+    ///   - userID: the requesting process's user, as reported by the kernel.
+    ///   - serial: a random serial number for the certificate.
     package mutating func answer(
         _ request: IssuerRequest, from process: Process, userID: UInt32, domain: IssuerDomain,
         at now: WallTime, serial: UInt64
@@ -103,7 +105,7 @@ package struct IssuerPolicy: Sendable {
                 discoveryKey: domain.discoveryKey))
     }
 
-    /// Why the request is refused, and what to do about it; nil where it isn't.
+    /// Returns why the request must be refused and how to fix that, or nil if it is acceptable.
     private func refusal(
         of request: IssuerRequest, userID: UInt32, domain: IssuerDomain, at now: WallTime
     ) -> String? {
@@ -190,14 +192,14 @@ package struct IssuerPolicy: Sendable {
         return contents
     }
 
-    // MARK: Grants and ends
+    // MARK: Grants and process exits
 
     private func isGranted(_ workload: WorkloadName, to userID: UInt32) -> Bool {
         isSystem && grants.keys.contains { $0.userID == userID && $0.workload == workload }
     }
 
-    /// The issuer attests to an executable only where root's launcher has said what it executes for another user: that
-    /// user's own processes, its sidecar among them, could say anything.
+    /// Returns the executable field for a certificate. The issuer attests to it only if a root launcher has reported what it
+    /// executes for another user, because that user's own processes, including the sidecar, could claim anything.
     private func executable(
         of request: IssuerRequest, _ workload: WorkloadName, userID: UInt32
     ) -> CertificateContents.Executable? {
@@ -212,7 +214,7 @@ package struct IssuerPolicy: Sendable {
             digest: digest, attested: isGranted ? .issuer : .own, interpreter: request.interpreter)
     }
 
-    /// - Returns: why the grant isn't taken; nil where it is.
+    /// Records a grant. Returns the reason if it is rejected, or nil if it is accepted.
     package mutating func take(
         _ grant: IssuerGrant, from process: Process, userID: UInt32
     ) -> String? {
@@ -229,7 +231,7 @@ package struct IssuerPolicy: Sendable {
         return nil
     }
 
-    /// The process has exited: it no longer keeps its instances live, and its grants end.
+    /// Handles a process's exit: drops its grants, and the instances for which it was the last process.
     package mutating func ended(_ process: Process) {
         for (id, instance) in instances where instance.processes.contains(process) {
             instances[id]?.processes.remove(process)

@@ -1,4 +1,4 @@
-// A trust domain that never leaves its host: created at the first use of a machine.
+// A local trust domain, which is confined to one host and is created when mesh is first used on a machine.
 
 import Primitives
 
@@ -8,12 +8,12 @@ package struct IssuerDomain: Sendable {
     package var discoveryKey: DiscoveryKey
     package var issuerKey: SigningKeyPair
     package var issuerCertificate: Certificate
-    /// Set only in a local domain; the root of every other one stays offline.
+    /// The root's key pair. Set only in a local domain; the root of any other domain stays offline.
     package var rootKey: SigningKeyPair?
-    /// The root of a host that joined. It may sign once the bundle admits it.
+    /// The root key pair of a host that has joined a domain. It may sign once the trust bundle admits it as a manager's root.
     package var managerKey: SigningKeyPair?
 
-    /// The root by which this host is a manager; nil where it is none.
+    /// The root key with which this host acts as a manager; nil if it isn't a manager.
     package var activeRoot: SigningKeyPair? {
         [rootKey, managerKey].compactMap { $0 }.first { bundle.roster.isActive($0.publicKey.keyID) }
     }
@@ -36,7 +36,7 @@ extension IssuerDomain {
         rootKey: SigningKeyPair, at now: WallTime
     ) throws(CertificateError) -> TrustBundle {
         let name = "local-" + rootKey.publicKey.keyID.prefix(4).hex
-        // Valid since 1970, in case the clock is wrong now and is corrected later.
+        // Make the root valid from 1970, in case the clock is wrong now and is corrected later.
         let root = try CertificateContents(
             kind: .root, trustDomain: name, subject: nil, signingKey: rootKey.publicKey,
             notBefore: WallTime(milliseconds: 0), notAfter: now + Limits.localRootLifetime, serial: 1
@@ -44,7 +44,7 @@ extension IssuerDomain {
         return try TrustBundle(firstOf: name, roots: [root])
     }
 
-    /// A certificate for a host's issuer, which may name every workload of the domain.
+    /// Returns a certificate for a host's issuer that may certify every workload of the domain.
     package static func issuerCertificate(
         of trustDomain: String, host: String, key: SigningPublicKey, rootKey: SigningKeyPair,
         at now: WallTime, serial: UInt64
@@ -57,8 +57,9 @@ extension IssuerDomain {
         return try contents.signed(by: rootKey)
     }
 
-    /// Whether half of the issuer's life is over, or it isn't valid by this clock. Only a manager's is renewed
-    /// on the spot; one that joined gives the root that signed it some time to do so.
+    /// Returns whether this host should renew its issuer certificate itself, which only a manager can do. Renewal is due at half
+    /// the lifetime, if the certificate isn't valid by this clock, or if its signing root is about to be forgotten. A manager
+    /// that joined the domain waits somewhat longer, so that the signing root can renew it first.
     package func needsRenewal(at now: WallTime) -> Bool {
         guard activeRoot != nil else { return false }
         if bundle.roster.forgetsSoon(issuerCertificate.issuerKeyID) { return true }
@@ -67,7 +68,7 @@ extension IssuerDomain {
         return now >= (rootKey == nil && due == life.half ? life.handover : due)
     }
 
-    /// The part that doesn't match the others, and the problem in words; nil if all match.
+    /// The component that is inconsistent with the others, and a description of the problem; nil if all are consistent.
     package var inconsistency: (part: Part, problem: String)? {
         guard issuerCertificate.kind == .issuer, issuerCertificate.trustDomain == bundle.trustDomain,
             bundle.roots.contains(where: { issuerCertificate.isSigned(by: $0.signingKey) })
@@ -87,7 +88,7 @@ extension IssuerDomain {
 }
 
 extension WorkloadName {
-    /// A host's name as one DNS label: lower case, its first part, other characters as `-`.
+    /// Converts a host name to one DNS label: its first component in lower case, with invalid characters replaced by `-`.
     package static func hostLabel(_ hostName: String) -> String {
         let first = hostName.lowercased().prefix { $0 != "." }
         var label = ""

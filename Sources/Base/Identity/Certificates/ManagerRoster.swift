@@ -1,40 +1,40 @@
-// The roots of a domain, as they follow from its first roots and from the statements that a host has heard.
+// The root certificates of a domain, derived from its founding roots and the manager statements that this host has received.
 //
 // Theory of operation
 //
-//   A statement stands if its signer is a first root, or was admitted by a statement that stands. The statements of a
-//   removed root stand only if its removal lists them. So a removal also undoes what the removed root did unheard: a
-//   root that a thief has added ends with the stolen one. Hosts offer each other all statements that stand, and so come
-//   to the same set in whatever order they hear them.
+//   A statement is valid if its signer is a founding root, or was admitted by a valid statement. The statements of a removed root
+//   stay valid only if its removal lists them. So a removal also undoes what the removed root did unnoticed: a root that a thief
+//   has added is removed with the stolen one. Hosts offer each other all valid statements, and so converge on the same set
+//   regardless of the order of arrival.
 //
-//   The exception is managers that remove each other. The first removal that a host hears stands there, since a removed
-//   root can't answer it. Each side keeps a manager.
+//   The exception is managers that remove each other. The first removal that a host receives wins on that host, because a removed
+//   root can't counter it. Each side keeps a manager.
 //
-//   A takeover is signed by nobody whom the domain trusts. Each host decides by itself whether it accepts one.
+//   A takeover isn't signed by any root that the domain trusts. Each host decides for itself whether to accept one.
 //
-//   The roster has to fit into a bundle and into a handshake. Once it is full, the root that was removed first is
-//   forgotten, with the keys that it still certified. Hosts replace their certificates before that (`forgetsSoon`).
+//   The roster has to fit into a trust bundle and into a handshake. Once it is full, the earliest removed root is forgotten, with
+//   the keys that it still certified. Hosts replace their certificates before that (`forgetsSoon`).
 
 import Primitives
 
 package struct ManagerRoster: Hashable, Sendable {
-    /// Roots that need no statement: the domain's first one, and its successor in a rotation.
+    /// The roots that are trusted without an admission statement: the domain's first root, and its successor in a root rotation.
     package private(set) var founding: [Certificate]
-    /// In the order in which this host took them.
+    /// The valid statements, in the order in which this host accepted them.
     package private(set) var statements: [ManagerStatement] = []
-    /// Key ids of roots that have left permanently, the newest last.
+    /// The key ids of the roots that were permanently dropped from the roster, newest last.
     private var forgotten: [[UInt8]] = []
 
     package init(founding: [Certificate]) { self.founding = founding }
 
     // MARK: Derived state
 
-    /// A statement for each host that is a manager now.
+    /// The admission or takeover statement of each current manager.
     package var managers: [ManagerStatement] {
         ManagerRoster.firstOfEach(statements.filter { $0.admits && !isRemoved($0.subject) })
     }
 
-    /// A statement for each host that may take over.
+    /// The standby statement of each host that may take over as manager.
     package var standbys: [ManagerStatement] {
         ManagerRoster.firstOfEach(
             statements.filter { $0.kind == .standby && !isRemoved($0.subject) && !isActive($0.subject) })
@@ -59,7 +59,7 @@ package struct ManagerRoster: Hashable, Sendable {
     /// Whether the root was removed, and two more replacements of managers could make the roster forget it.
     package func forgetsSoon(_ root: [UInt8]) -> Bool {
         guard isRemoved(root) else { return false }
-        // A replacement adds a removal, an admission, and possibly a statement about a standby.
+        // Replacing a manager adds a removal, an admission, and possibly a standby statement.
         let largest: Int = statements.map(\.encoded.count).max() ?? 0
         let admission: Int = statements.first(where: \.admits)?.encoded.count ?? largest
         return encodedSize + 2 * (largest + 2 * admission) > Limits.managerRosterBytesMaximum
@@ -75,7 +75,7 @@ package struct ManagerRoster: Hashable, Sendable {
 
     private var encodedSize: Int { statements.reduce(0) { $0 + $1.encoded.count + 3 } }
 
-    /// The active roots, and then the removed ones, the last removal first.
+    /// The active roots, followed by the removed roots with the most recently removed first.
     var roots: [Certificate] {
         var active = founding.filter { !isRemoved($0.signingKey.keyID) }
         for manager in managers where !active.contains(where: { $0.signingKey == manager.root.signingKey }) {
@@ -96,10 +96,10 @@ package struct ManagerRoster: Hashable, Sendable {
 
     // MARK: Changes
 
-    /// Takes all statements that can stand, in any order.
+    /// Accepts every offered statement that is valid, regardless of the order in which they are offered.
     ///
-    /// - Parameter accepts: whether this host accepts a takeover, given the roster as it is by then.
-    /// - Returns: how many were taken.
+    /// - Parameter accepts: returns whether this host accepts a takeover, given the roster at that point.
+    /// - Returns: the number of accepted statements.
     @discardableResult
     package mutating func take(
         _ offered: [ManagerStatement], accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in false }
@@ -137,7 +137,7 @@ package struct ManagerRoster: Hashable, Sendable {
         return true
     }
 
-    /// Whether the removal of the statement's signer doesn't list it.
+    /// Returns whether the statement is void, because its signer was removed and the removal doesn't list it.
     private func isVoid(_ statement: ManagerStatement) -> Bool {
         statements.contains {
             $0.kind == .removal && $0.subject == statement.signer && !$0.kept.contains(statement.id)
@@ -149,7 +149,8 @@ package struct ManagerRoster: Hashable, Sendable {
         isRemoved(statement.signer) && !isVoid(statement)
     }
 
-    /// Keeps the statements that can be reached from the first roots, so that roots which admit each other fall together.
+    /// Drops the statements that don't chain back to a founding root or a takeover, so that roots that admit each other are
+    /// dropped together.
     private mutating func dropWhatFalls() {
         var members = Set(founding.map(\.signingKey.keyID) + forgotten)
         var standing: Set<[UInt8]> = []
@@ -162,7 +163,8 @@ package struct ManagerRoster: Hashable, Sendable {
         statements.removeAll { !standing.contains($0.id) }
     }
 
-    /// - Returns: false where the last statement has no room.
+    /// Forgets the oldest removed roots until the roster fits its size limit. Returns false if the last statement can't be
+    /// accommodated.
     private mutating func makeRoom() -> Bool {
         guard let last = statements.last,
             last.kind == .removal || managers.count + standbys.count <= Limits.managerRootsMaximum
@@ -180,7 +182,7 @@ package struct ManagerRoster: Hashable, Sendable {
         forgotten = (forgotten + [root]).suffix(Limits.managerForgottenMaximum)
     }
 
-    /// A stage of a rotation. Managers that a leaving root has admitted stay.
+    /// Replaces the founding roots, as one stage of a root rotation. Managers that an outgoing root has admitted remain.
     mutating func found(on roots: [Certificate]) {
         for root in founding where !statements.isEmpty && !roots.contains(root) {
             forget(root.signingKey.keyID)
@@ -192,14 +194,14 @@ package struct ManagerRoster: Hashable, Sendable {
 // MARK: - Encoding
 
 extension ManagerRoster {
-    /// `[[first root…], [statement…], [forgotten key id…]]`; nil where the roots alone say it all.
+    /// The CBOR encoding, `[[founding root…], [statement…], [forgotten key id…]]`; nil if the roster consists only of founding roots.
     var item: CBOR? {
         guard !statements.isEmpty || !forgotten.isEmpty else { return nil }
         let lists = [founding.map(\.encoded), statements.map(\.encoded), forgotten]
         return .array(lists.map { .byteStrings($0) })
     }
 
-    /// A bundle is trusted because of where it was found, so no signature is checked again.
+    /// Decodes a roster without checking its signatures again, because a trust bundle is trusted on account of its source.
     init(_ item: CBOR) throws(CertificateError) {
         let lists = item.asArray?.prefix(3).compactMap { $0.asArray?.compactMap(\.asBytes) }
         guard let lists, lists.count == 3 else { throw .invalid(field: "managers") }
@@ -210,15 +212,16 @@ extension ManagerRoster {
 }
 
 extension Limits {
-    /// Hosts that become managers by an invitation, and hosts that may take over: the first host is one of them.
+    /// The limit up to which invited hosts become managers, or standbys that may take over. The domain's first host counts towards it.
     package static let managersByInvitation = 5
-    /// The limit for managers made by `mesh hosts promote`. Earlier releases read eight roots, and one place stays free for a
-    /// rotation.
+    /// The maximum number of managers that `mesh hosts promote` allows. Earlier releases read at most eight roots, and one is
+    /// reserved for a root rotation.
     package static let managersMaximum = 7
-    /// Managers that are partitioned from each other may each admit some.
+    /// The maximum number of managers and standbys in a roster. It exceeds `managersMaximum`, because partitioned managers may
+    /// each admit some.
     package static let managerRootsMaximum = 14
     package static let managerRosterBytesMaximum = 5_800
     package static let managerForgottenMaximum = 64
-    /// Statements that are read of one neighbour.
+    /// The maximum number of manager statements that are read from one neighbour.
     package static let managerStatementsMaximum = 64
 }

@@ -1,7 +1,7 @@
-// A signed change of a domain's managers: the hosts that have a root of their own.
+// A signed change to a domain's set of managers (the hosts that have their own root key).
 //
-// A statement can be checked by itself, so that a host which was off takes those that it has missed in any order.
-// `ManagerRoster` decides which statements stand.
+// Each statement is self-contained, so that a host that was offline can accept the missed ones in any order. `ManagerRoster`
+// decides which statements are valid.
 
 import Primitives
 
@@ -9,11 +9,11 @@ package struct ManagerStatement: Hashable, Sendable {
     package enum Kind: UInt64, Hashable, Sendable {
         /// The host is a manager, and its root is trusted.
         case admission = 1
-        /// The host may take over once no manager answers. Until then its root has no right.
+        /// The host may take over as manager once no manager answers. Until then, its root has no authority.
         case standby = 2
-        /// The host takes over. Its own root signs this.
+        /// The host takes over as manager. This statement is signed by the host's own root.
         case takeover = 3
-        /// The root has ended. It still certifies the keys in `kept`, and nothing else.
+        /// The root is removed. It still certifies the keys in `kept`, and nothing else.
         case removal = 4
     }
 
@@ -25,7 +25,7 @@ package struct ManagerStatement: Hashable, Sendable {
     package let hostKeyID: [UInt8]
     /// In a removal: the ids of the keys and of the statements that stay valid.
     package let kept: Set<[UInt8]>
-    /// The key id of the root that signed it.
+    /// The key id of the root that signed this statement.
     package let signer: [UInt8]
     /// The key id of `root`.
     package let subject: [UInt8]
@@ -57,7 +57,7 @@ package struct ManagerStatement: Hashable, Sendable {
         try self.init(canonical: signed.encoded())
     }
 
-    /// Checks the form alone, and no signature.
+    /// Decodes a statement and validates its format, but doesn't verify any signature.
     package init(canonical bytes: [UInt8]) throws(CertificateError) {
         guard bytes.count <= Limits.managerStatementBytesMaximum else { throw .tooLong(bytes.count) }
         do { signed = try SignedBytes(canonical: bytes) } catch { throw CertificateError(error) }
@@ -90,16 +90,16 @@ package struct ManagerStatement: Hashable, Sendable {
         signed.isValid(context: .managerStatement, signedBy: key) && root.isSigned(by: root.signingKey)
     }
 
-    /// Whether it makes its root a trusted one.
+    /// Whether this statement makes its root trusted.
     var admits: Bool { kind == .admission || kind == .takeover }
 
-    /// 80 bits of the root's hash. A person carries them to the other hosts to confirm a takeover.
+    /// The first 80 bits of the root's key id, in hexadecimal. A person enters this code on the other hosts to confirm a takeover.
     package var code: String { subject.prefix(10).hex }
 }
 
 extension Limits {
-    /// A statement fits into a record between nodes.
+    /// The maximum size of a manager statement, chosen so that it fits into one record between nodes.
     package static let managerStatementBytesMaximum = 4_000
-    /// Keys and statements that one removal keeps.
+    /// The maximum number of keys and statements that one removal can keep valid.
     package static let managerKeptMaximum = 200
 }

@@ -1,12 +1,12 @@
 import Primitives
 
-/// The newest signed policy that a sidecar holds.
+/// Identifies the newest signed policy that a sidecar holds, by its epoch and hash.
 package struct PolicyHead: Hashable, Sendable, CustomStringConvertible {
     package let epoch: UInt64
-    /// 32 bytes.
+    /// The policy's 32-byte hash.
     package let hash: [UInt8]
 
-    /// Nil unless `hash` has 32 bytes.
+    /// Returns nil unless `hash` has 32 bytes.
     package init?(epoch: UInt64, hash: [UInt8]) {
         guard hash.count == 32 else { return nil }
         self.epoch = epoch
@@ -18,7 +18,7 @@ package struct PolicyHead: Hashable, Sendable, CustomStringConvertible {
         hash = domain.bytes
     }
 
-    /// Before any signed policy: epoch 0, and the domain's id for a hash.
+    /// Returns the head that applies before any policy is signed: epoch 0, with the domain's id as the hash.
     package static func initial(of domain: TrustDomainID) -> PolicyHead { PolicyHead(domain: domain) }
 
     package var description: String { "\(epoch)/\(hash.prefix(4).hex)" }

@@ -1,21 +1,21 @@
-// How the keys are certified by which a host operates its domain: its policy key and its operator's key.
+// Certification of the keys with which a host administers its domain: its policy key and its operator key.
 //
-// A root that is kept offline signs by hand, as it does for a host's issuer (TrustExchange), but what comes back is the
-// certificate alone. A root that lies on a host signs automatically for the hosts that it admitted (HostRegister).
+// An offline root signs requests manually, as it does for a host's issuer (TrustExchange), but returns only the certificate. A
+// root that is stored on a host signs automatically for the hosts that it admitted (HostRegister).
 
 import Primitives
 
-/// A request for the certificate of a policy key, or of an operator's key, signed with that key: proof that the asker
-/// holds it.
+/// A request for the certificate of a policy key or an operator key. It is signed with that key, as proof of possession.
 package struct PolicyKeyRequest: Hashable, Sendable {
-    /// A root signs for its own domain only.
+    /// The requester's trust domain. A root signs only for its own domain.
     package let domain: TrustDomainID
     package let key: SigningPublicKey
-    /// The issuer of the host on which the key lies, which has signed that, too. Nil in requests of earlier releases.
+    /// The issuer key of the host that stores `key`. That issuer has signed `key` too. Nil in requests of earlier releases.
     package let host: SigningPublicKey?
     /// The kind of certificate requested; nil lets the signer decide.
     package let kind: CertificateContents.Kind?
-    /// The key's last certificate, by which any manager can renew it. A root that is offered comes with its own.
+    /// The key's previous certificate, which lets any manager renew it. A request that offers a root key carries that root's own
+    /// certificate.
     package let former: Certificate?
 
     package init(
@@ -39,9 +39,11 @@ package struct PolicyKeyRequest: Hashable, Sendable {
         static let former: UInt64 = 100
     }
 
+    /// Returns the signed, encoded request.
+    ///
     /// - Parameters:
-    ///   - key: the pair of `self.key`.
-    ///   - issuer: the pair of `host`.
+    ///   - key: the key pair whose public key is `self.key`.
+    ///   - issuer: the key pair whose public key is `host`.
     package func signed(by key: SigningKeyPair, on issuer: SigningKeyPair? = nil) -> [UInt8] {
         var written = VersionedFields()
         written.known[Key.domain] = .bytes(domain.bytes)
@@ -87,9 +89,9 @@ package struct PolicyKeyRequest: Hashable, Sendable {
 }
 
 extension CertificateContents {
-    /// The certificate of a policy key, or of an operator's that may place `names`.
+    /// Creates the certificate contents for a policy key, or for an operator key that may deploy the workloads in `names`.
     ///
-    /// - Parameter host: the key id of the issuer on whose host the key lies; nil where that isn't known.
+    /// - Parameter host: the issuer key id of the host that stores the key; nil if unknown.
     package init(
         operating kind: Kind, in trustDomain: String, key: SigningPublicKey, names: [IdentityPattern] = [],
         on host: [UInt8]?, at now: WallTime, for life: MonotonicTime.Duration, serial: UInt64
@@ -103,7 +105,7 @@ extension CertificateContents {
 }
 
 extension IdentityPattern {
-    /// Every workload of the domain.
+    /// The pattern that matches every workload of the domain.
     package static let everything = IdentityPattern(namespace: .any, name: .any)
 }
 

@@ -1,10 +1,10 @@
-// The newest policy head that an issuer has seen, as it is saved. It goes into each leaf's answer, so that nobody can
-// show a new sidecar an older policy.
+// The persisted form of the newest policy head (epoch and hash) that an issuer has seen. The head is sent with each leaf
+// certificate, so that nobody can present an older policy to a new sidecar.
 
 import Primitives
 
 package struct SavedPolicyHead: Hashable, Sendable {
-    /// Another domain on the same disk starts without a head.
+    /// The domain that the head belongs to. Another domain that uses the same disk starts without a head.
     package let domain: TrustDomainID
     package let head: PolicyHead
 

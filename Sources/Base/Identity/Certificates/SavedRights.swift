@@ -1,15 +1,15 @@
-// The state that an issuer saves for its successor: which processes hold which names. It lies in the runtime directory,
-// and so ends with the machine, as the processes do.
+// The state that an issuer saves for its successor: which processes hold which workload names. It is stored in the runtime
+// directory, so it lasts only until reboot, like the processes.
 //
 // Theory of operation
 //
-//   The file is a log of lines, each a change: a process holds an instance, has a grant, or has ended. A line is
-//   the change in hexadecimal CBOR, a space, and the first 8 bytes of the CBOR's SHA-256. It is appended before
-//   the answer that it is about is sent; nothing is waited for but the kernel, since the file needn't outlive
-//   the machine. The next issuer reads the log and writes it again, with what still holds.
+//   The file is a log with one change per line: a process holds an instance, has a grant, or has exited. A line is the change in
+//   hexadecimal CBOR, a space, and the first 8 bytes of the CBOR's SHA-256. It is appended before the corresponding answer is
+//   sent. The file isn't synced to disk, because it needn't survive a reboot. The next issuer reads the log and rewrites it with
+//   the entries that are still valid.
 //
-//   A last line without its end is what the former issuer was writing as it died: nobody had its answer, and it
-//   is left out. Any other line that isn't whole has been changed by somebody, and the file is refused.
+//   An unterminated last line was being written when the previous issuer died. Its answer was never sent, so it is ignored. Any
+//   other damaged line means that the file was modified, and the file is rejected.
 
 import Primitives
 
@@ -27,7 +27,7 @@ package struct SavedRights: Hashable, Sendable {
     }
 
     package var processID: Int32
-    /// In the kernel's ticks since boot: with it, the id names one process only.
+    /// The process's start time, in kernel ticks since boot. Together with the process id, it identifies the process uniquely.
     package var startTime: UInt64
     package var instances: [Instance]
     package var grants: [IssuerGrant]
@@ -40,7 +40,7 @@ package struct SavedRights: Hashable, Sendable {
     }
 }
 
-/// A line of the log.
+/// A change to a process's rights, stored as one line of the issuer's log.
 package enum SavedRight: Hashable, Sendable {
     case instance(SavedRights.Instance)
     case grant(IssuerGrant)
@@ -48,7 +48,7 @@ package enum SavedRight: Hashable, Sendable {
 }
 
 package enum SavedRightsError: Error, Equatable, Sendable, CustomStringConvertible {
-    /// Counted from 1.
+    /// A log line is corrupt. Lines are numbered from 1.
     case corrupt(line: Int)
 
     package var description: String {
@@ -85,9 +85,9 @@ extension SavedRights {
 
     private static func checksum(_ bytes: [UInt8]) -> String { SHA256.hash(bytes).prefix(8).hex }
 
-    /// Reads from a log the rights of the processes that haven't ended, in no particular order.
+    /// Replays a log.
     ///
-    /// - Returns: also whether its last line was torn.
+    /// - Returns: the rights of the processes that haven't exited, in no particular order, and whether the last line was torn.
     package static func read(
         log: [UInt8]
     ) throws(SavedRightsError) -> (rights: [SavedRights], isTorn: Bool) {
@@ -141,7 +141,7 @@ extension SavedRights {
 }
 
 extension IssuerPolicy {
-    /// The instances and grants of a process, which would be lost with this issuer.
+    /// Returns the instances and grants that a process holds, which would be lost if this issuer exited without saving them.
     package func rights(
         of process: Process
     ) -> (instances: [SavedRights.Instance], grants: [IssuerGrant]) {
@@ -154,7 +154,7 @@ extension IssuerPolicy {
         return (held, grants.compactMap { $0.value.contains(process) ? $0.key : nil })
     }
 
-    /// Takes over what an earlier issuer knew of a process that lives.
+    /// Restores the rights that a previous issuer saved for a process that is still running.
     package mutating func restore(_ rights: SavedRights, to process: Process) {
         for saved in rights.instances where instances.count < instancesMaximum {
             instances[

@@ -1,13 +1,13 @@
 import Primitives
 
-/// The program that a script's first line names, or that runs one without such a line.
+/// The interpreter of a script: the program on its `#!` line, or the program that runs a script without such a line.
 package struct ScriptInterpreter: Hashable, Sendable {
-    /// As the script names it; at most `Limits.interpreterPathBytesMaximum`.
+    /// The interpreter's path as written in the script; at most `Limits.interpreterPathBytesMaximum` bytes.
     package var path: String
-    /// SHA-256 of the program; nil where it couldn't be read.
+    /// The interpreter's SHA-256 digest; nil if its file couldn't be read.
     package var digest: [UInt8]?
 
-    /// Nil where the path is empty or too long, or the digest isn't one.
+    /// Returns nil if the path is empty or too long, or the digest doesn't have 32 bytes.
     package init?(path: String, digest: [UInt8]?) {
         guard (1...Limits.interpreterPathBytesMaximum).contains(path.utf8.count),
             digest == nil || digest?.count == 32
@@ -26,8 +26,8 @@ package struct ScriptInterpreter: Hashable, Sendable {
 }
 
 extension ScriptInterpreter {
-    /// The interpreter and its argument that a file's first bytes name (execve(2): `#!`, at most 255 bytes);
-    /// nil where it isn't a script.
+    /// Parses the interpreter and its argument from a file's first bytes (execve(2): `#!`, at most 255 bytes). Returns nil if the
+    /// file isn't a script.
     package static func named(in head: some Sequence<UInt8>) -> (path: String, argument: String?)? {
         let line = head.prefix(256).prefix { $0 != UInt8(ascii: "\n") && $0 != 0 }
         guard line.count > 2, line.starts(with: Array("#!".utf8)) else { return nil }

@@ -1,47 +1,48 @@
-// A trust domain's anchors: its roots, and the chain from a root to a leaf.
+// A trust domain's trust anchors, and verification of the chain from a root to a leaf.
 //
 // Theory of operation
 //
-//   A bundle names the domain and holds the self-signed certificates of its roots, several at once so
-//   that one can follow another. The hash of the first bundle that a domain ever had is the domain's
-//   id. Later bundles carry that id as a field, and so go on being the same domain.
+//   A bundle names the domain and holds the self-signed certificates of its roots. It can hold several, so that roots can be
+//   rotated. The domain's id is the hash of its first bundle. Later bundles carry that id as a field, and so identify the same
+//   domain.
 //
-//   A chain has two certificates: the leaf (or a node's own), and its host's issuer, which a root has
-//   signed. An issuer may name only the workloads that its certificate's patterns match, its own host,
-//   and the service topics of those workloads. All three must be valid at the time of the question, and
-//   the identity ends when the first of the three does.
+//   A chain has two certificates: the leaf (or a node's own certificate), and its host's issuer, which a root has signed. An
+//   issuer may certify only the workloads that its certificate's patterns match, its own host, and the service topics of those
+//   workloads. Leaf, issuer and root must all be valid at the time of verification, and the identity expires when the first of
+//   them does.
 //
-//   A bundle isn't signed: it is trusted because of where it was found (the operator's directory, or the
-//   issuer's socket on one's own host), never because of who sent it. It changes by an operator's hand,
-//   or by signed statements about managers (ManagerRoster), which it keeps in a field that earlier releases pass over.
+//   A bundle isn't signed: it is trusted because of where it was found (the operator's directory, or the local issuer's socket),
+//   never because of who sent it. An operator changes it manually, or it changes through signed statements about managers
+//   (ManagerRoster), which it stores in a field that earlier releases ignore.
 
 import Primitives
 
 package struct TrustBundle: Hashable, Sendable {
     package let trustDomain: String
-    /// 1 for the first, one more for each that follows.
+    /// The bundle's version number, which starts at 1 and increases with each change.
     package let sequence: UInt64
     package let id: TrustDomainID
-    /// Includes removed roots while they certify keys: `root(of:)` says whether a certificate is trusted.
+    /// The root certificates, including removed roots that still certify some keys. Use `root(of:)` to check whether a
+    /// certificate is trusted.
     package let roots: [Certificate]
     package let roster: ManagerRoster
     package let encoded: [UInt8]
 
-    /// The first bundle of a domain: its hash becomes the domain's id.
+    /// Creates the first bundle of a domain. Its hash becomes the domain's id.
     package init(firstOf trustDomain: String, roots: [Certificate]) throws(CertificateError) {
         try self.init(
             trustDomain: trustDomain, sequence: 1, firstID: nil, roster: ManagerRoster(founding: roots))
     }
 
-    /// The bundle that follows this one, with other first roots. The roots of later managers stay.
+    /// Returns the next bundle, with its founding roots replaced. The roots of managers that were admitted later remain.
     package func following(roots: [Certificate]) throws(CertificateError) -> TrustBundle {
         var next = roster
         next.found(on: roots)
         return try TrustBundle(trustDomain: trustDomain, sequence: sequence + 1, firstID: id, roster: next)
     }
 
-    /// The bundle with those of the statements that can stand; this one where none can. Its number rises by one for
-    /// each, so that hosts which have heard the same have the same number.
+    /// Returns the bundle with the valid statements applied, or this bundle if none is valid. The sequence number increases by
+    /// one per statement, so that hosts that have received the same statements have the same number.
     package func taking(
         _ statements: [ManagerStatement],
         accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in false }
@@ -53,7 +54,7 @@ package struct TrustBundle: Hashable, Sendable {
             trustDomain: trustDomain, sequence: sequence + UInt64(count), firstID: id, roster: next)
     }
 
-    /// Whether the domain began on a host, and not with a root that is kept offline.
+    /// Whether the domain was created on a host, rather than with an offline root.
     package var isLocal: Bool { trustDomain.hasPrefix("local-") }
 
     private init(
@@ -62,7 +63,7 @@ package struct TrustBundle: Hashable, Sendable {
         var written = VersionedFields()
         written.known[Key.trustDomain] = .text(trustDomain)
         written.known[Key.sequence] = .unsigned(sequence)
-        // Earlier releases read no more than eight, and find the others nowhere.
+        // List at most eight roots here, because earlier releases read no more. Those releases can't see the remaining roots.
         let roots =
             roster.item == nil ? roster.roots : Array(roster.roots.prefix(Limits.trustBundleRootsMaximum))
         written.known[Key.roots] = .byteStrings(roots.map(\.encoded))
@@ -79,7 +80,7 @@ extension TrustBundle {
         static let trustDomain: UInt64 = 2
         static let sequence: UInt64 = 3
         static let roots: UInt64 = 4
-        /// Absent from the first bundle, which can't contain its own hash.
+        /// The field with the domain's id. It is absent from the first bundle, which can't contain its own hash.
         static let firstID: UInt64 = 5
         static let roster: UInt64 = 64
     }
@@ -160,7 +161,7 @@ package struct CertificateChain: Hashable, Sendable {
 package struct VerifiedIdentity: Hashable, Sendable {
     package let identity: SPIFFEIdentity
     package let chain: CertificateChain
-    /// The earliest not-after of leaf, issuer and root, without skew: a sidecar's own flows are cut then.
+    /// The earliest expiry of the leaf, issuer and root, without allowance for clock skew. A sidecar closes its own flows at this time.
     package let validUntil: WallTime
 
     package var certificate: Certificate { chain.leaf }
@@ -170,7 +171,7 @@ package struct VerifiedIdentity: Hashable, Sendable {
 }
 
 extension TrustBundle {
-    /// The root that has signed this certificate, where the domain trusts it for that key.
+    /// Returns the root that signed the certificate, or nil if no root that is trusted for the certificate's key did.
     package func root(of certificate: Certificate) -> Certificate? {
         guard !isCutOff(certificate) else { return nil }
         return roots.first { certificate.isSigned(by: $0.signingKey) }
@@ -181,23 +182,24 @@ extension TrustBundle {
         roster.isActive(certificate.issuerKeyID) && root(of: certificate) != nil
     }
 
-    /// Whether a host should ask for the next certificate: after half of its life, or before its root is forgotten.
+    /// Returns whether a host should request a new certificate: after half of its lifetime, or if its root may soon be dropped
+    /// from the bundle.
     package func isDueForRenewal(_ certificate: Certificate, at now: WallTime) -> Bool {
         now >= CertificateLifetime(of: certificate).renewal(at: now)
             || roster.forgetsSoon(certificate.issuerKeyID)
     }
 
-    /// Whether the certificate's root was removed, and the removal doesn't keep its key.
+    /// Returns whether the certificate's root was removed without the certificate's key being listed as still valid.
     package func isCutOff(_ certificate: Certificate) -> Bool {
         roster.isRemoved(certificate.issuerKeyID)
             && !roster.keeps(certificate.signingKey.keyID, of: certificate.issuerKeyID)
     }
 
-    /// Whether the domain trusts this chain now.
+    /// Verifies that the domain trusts the chain at `now`, and returns the identity that it proves.
     ///
     /// - Parameters:
-    ///   - skew: what the clocks may differ by; zero for one's own chain.
-    ///   - staticKey: the one that the Noise handshake proved; nil where there was none.
+    ///   - skew: the allowed clock difference; zero for the caller's own chain.
+    ///   - staticKey: the key that the Noise handshake proved; nil if there was no handshake.
     package func verify(
         _ chain: CertificateChain, at now: WallTime,
         skew: MonotonicTime.Duration = Limits.peerClockSkew, staticKey: X25519PublicKey? = nil
@@ -242,7 +244,7 @@ extension Certificate {
         }
     }
 
-    /// Whether this issuer may say what `leaf` says.
+    /// Checks that this issuer is authorized to certify the leaf's identity and topics, and returns that identity.
     fileprivate func checkRight(toIssue leaf: Certificate) throws(TrustError) -> SPIFFEIdentity {
         guard let identity = leaf.identity else { throw .wrongKind(leaf.kind) }
         switch identity.subject {

@@ -6,12 +6,12 @@ package enum TrustError: Error, Equatable, Sendable, CustomStringConvertible {
     case wrongDomain(String, expected: String)
     case unknownRoot(keyID: [UInt8])
     case removedRoot(keyID: [UInt8])
-    /// The leaf names another issuer than the one beside it.
+    /// The leaf names a different issuer than the one that was sent with it.
     case wrongIssuer
     case badSignature(CertificateContents.Kind)
-    /// By how much the clock stands before not-before, skew taken off.
+    /// The certificate isn't valid yet. `milliseconds` is the time until it is, after subtracting the allowed clock skew.
     case notYetValid(CertificateContents.Kind, milliseconds: Int64)
-    /// By how much the clock stands past not-after.
+    /// The certificate has expired. `milliseconds` is the time since its expiry.
     case expired(CertificateContents.Kind, milliseconds: Int64)
     case issuerMayNotName(SPIFFEIdentity)
     case issuerMayNotGrant(topic: String)

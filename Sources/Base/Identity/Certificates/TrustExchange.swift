@@ -1,17 +1,17 @@
-// How a second host joins a domain whose root is kept offline:
+// The exchange by which a host joins a domain that has an offline root:
 //
-//     host          mesh trust request  ──▶  TrustRequest: the issuer's public key, signed with it
-//     root's place  mesh trust sign     ──▶  TrustGrant: bundle, discovery key, issuer's certificate
-//     host          mesh trust install
+//     host            mesh trust request  ──▶  TrustRequest: the issuer's public key, self-signed
+//     root's machine  mesh trust sign     ──▶  TrustGrant: bundle, discovery key, issuer's certificate
+//     host            mesh trust install
 //
-// The private keys stay where they were made. The grant holds the discovery key, which is the domain's
-// to know and nobody else's; without a certificate it opens nothing.
+// The private keys never leave the machines that generated them. The grant contains the discovery key, which must stay secret
+// within the domain, but which gives no access without a certificate.
 
 import Primitives
 
 /// A host's request for an issuer certificate.
 package struct TrustRequest: Hashable, Sendable {
-    /// A single DNS label.
+    /// The host's name, which is a single DNS label.
     package let host: String
     package let issuerKey: SigningPublicKey
 
@@ -25,7 +25,7 @@ package struct TrustRequest: Hashable, Sendable {
         static let issuerKey: UInt64 = 3
     }
 
-    /// Signed with the issuer's key, which proves that the host holds it.
+    /// Returns the encoded request, signed with the issuer's key to prove that the host holds it.
     package func signed(by key: SigningKeyPair) -> [UInt8] {
         var written = VersionedFields()
         written.known[Key.host] = .text(host)
@@ -79,7 +79,8 @@ package struct TrustGrant: Hashable, Sendable {
         self.issuer = try Certificate(canonical: issuer)
     }
 
-    /// Nil where one of the bundle's roots vouches for the issuer, whose key is `key`, at `now`; otherwise what is wrong.
+    /// Returns why the grant is unusable, or nil if it contains an unexpired issuer certificate for `key` that a root of its
+    /// bundle has signed.
     package func objection(to key: SigningPublicKey, at now: WallTime) -> String? {
         if issuer.kind != .issuer { return "the grant contains no issuer certificate" }
         if issuer.signingKey != key { return "the grant was issued for another request" }

@@ -1,19 +1,17 @@
-// The ciphers of records: ChaCha20-Poly1305 and AES-256-GCM, each with the nonces that Noise gives it.
+// The record ciphers: ChaCha20-Poly1305 and AES-256-GCM, each with the nonce format that Noise specifies.
 //
 // Theory of operation
 //
-//   Two libraries give the same bytes. libsodium is quicker to call; libcrypto is 2 to 2.5 times
-//   faster over a large record, but costs 2 MB and a few milliseconds to load. So what is smaller than
-//   `bulkByteCountMinimum` goes to libsodium, what isn't goes to libcrypto, which is loaded when the
-//   first such record comes. Where it can't be loaded, libsodium does all.
+//   Two libraries produce identical output. libsodium has less overhead per call; libcrypto is 2 to 2.5 times faster on a large
+//   record, but costs 2 MB and a few milliseconds to load. So records smaller than `bulkByteCountMinimum` use libsodium, and the
+//   others use libcrypto, which is loaded for the first such record. If it can't be loaded, libsodium handles all records.
 //
-//   The forms on arrays serve handshakes and small control messages. They never load libcrypto.
+//   The overloads that take arrays are for handshakes and small control messages. They never load libcrypto.
 
 import CCrypto
 import CSodium
 
-/// A key of one of the ciphers, and its schedules in libcrypto once it has met a large record. For one thread at
-/// a time.
+/// An AEAD key, and its libcrypto key schedules, which are created for the first large record. Not thread-safe.
 package class AEAD {
     package static let keyByteCount = 32
     package static let tagByteCount = 16
@@ -33,8 +31,8 @@ package class AEAD {
     }
 
     /// - Parameters:
-    ///   - key: 32 bytes; another length is a programmer's error.
-    ///   - usesBulkCipher: false keeps to libsodium, for tests and for keys that never see much.
+    ///   - key: the 32-byte key; any other length is a programmer error.
+    ///   - usesBulkCipher: false to use only libsodium, for tests and for keys that encrypt little data.
     package init(_ cipher: NoiseCipher, key: SecretBytes, usesBulkCipher: Bool = true) {
         _ = sodium
         precondition(key.count == AEAD.keyByteCount, "a key has 32 bytes")
@@ -43,7 +41,7 @@ package class AEAD {
         self.usesBulkCipher = usesBulkCipher
     }
 
-    /// 32 bytes that tell nothing of this key, nor of those with another label.
+    /// Derives a 32-byte key that reveals nothing about this key, or about keys derived with other labels.
     package func derivedKey(_ label: [UInt8]) -> SecretBytes {
         SecretBytes(count: AEAD.keyByteCount) { out in
             key.withUnsafeBytes {
@@ -59,8 +57,8 @@ package class AEAD {
 
     // MARK: The data path
 
-    /// Writes the ciphertext of `header` and `payload`, joined, and then the tag. No byte is copied on
-    /// the way. The payload may lie in `out` already, at `header.count`; nothing else may overlap.
+    /// Encrypts `header` followed by `payload` into `out`, and appends the tag, without an intermediate buffer. The payload may
+    /// already be in `out` at offset `header.count`; nothing else may overlap.
     ///
     /// - Parameter out: at least `header.count + payload.count + 16` bytes.
     package func seal(
@@ -78,7 +76,7 @@ package class AEAD {
             precondition(sealed == 1, "libcrypto can't encrypt")
             return
         }
-        // libsodium takes one piece: the two are joined where the ciphertext will stand.
+        // libsodium needs contiguous input, so join the header and payload in the output buffer and encrypt in place.
         let body = UnsafeMutableRawBufferPointer(rebasing: out[header.count...])
         if payload.count > 0, payload.baseAddress != UnsafeRawPointer(body.baseAddress) {
             body.copyMemory(from: payload)
@@ -87,7 +85,7 @@ package class AEAD {
         sealWithSodium(nonce, associatedData, UnsafeRawBufferPointer(rebasing: out[..<count]), out)
     }
 
-    /// Writes the ciphertext of `plaintext`, which may lie at the start of `out`, and then the tag.
+    /// Encrypts `plaintext` into `out`, and appends the tag. `plaintext` may be located at the start of `out`.
     package func seal(
         nonce: UInt64, associatedData: UnsafeRawBufferPointer = .empty, plaintext: UnsafeRawBufferPointer,
         into out: UnsafeMutableRawBufferPointer
@@ -96,10 +94,10 @@ package class AEAD {
             nonce: nonce, associatedData: associatedData, header: .empty, payload: plaintext, into: out)
     }
 
-    /// Checks the tag at the end of `ciphertext` and writes the plaintext, `ciphertext.count - 16`
-    /// bytes. `out` may begin where `ciphertext` begins, and mustn't overlap it otherwise.
+    /// Checks the tag at the end of `ciphertext`, and writes the `ciphertext.count - 16` bytes of plaintext. `out` may begin
+    /// where `ciphertext` begins, and mustn't overlap it otherwise.
     ///
-    /// On an error what was written is zeros: no byte of an unauthenticated plaintext is left.
+    /// On failure the output is zeroed, so that no unauthenticated plaintext remains.
     package func open(
         nonce: UInt64, associatedData: UnsafeRawBufferPointer = .empty,
         ciphertext: UnsafeRawBufferPointer, into out: UnsafeMutableRawBufferPointer
@@ -125,7 +123,7 @@ package class AEAD {
 
     // MARK: Small messages
 
-    /// The ciphertext and tag of a small message; libcrypto isn't used.
+    /// Encrypts a small message with libsodium, and returns the ciphertext followed by the tag.
     package func seal(nonce: UInt64, associatedData: [UInt8], plaintext: [UInt8]) -> [UInt8] {
         let count = plaintext.count + AEAD.tagByteCount
         return [UInt8](unsafeUninitializedCapacity: count) { out, written in
@@ -138,7 +136,7 @@ package class AEAD {
         }
     }
 
-    /// The plaintext of a small message; libcrypto isn't used.
+    /// Authenticates and decrypts a small message with libsodium.
     package func open(
         nonce: UInt64, associatedData: [UInt8], ciphertext: [UInt8]
     ) throws(CryptoError) -> [UInt8] {
@@ -171,12 +169,12 @@ extension UnsafeRawBufferPointer {
     }
 }
 
-/// Loads libcrypto now, rather than while the first large record waits. False where it is missing;
-/// libsodium then does its work, at about 40 % of its speed.
+/// Loads libcrypto now, so that the first large record isn't delayed. Returns false if libcrypto is missing; libsodium is then
+/// used instead, at about 40 % of the speed.
 @discardableResult
 package func prepareBulkCipher() -> Bool { mesh_bulk_load() == 1 }
 
-// MARK: - Which library
+// MARK: - Library selection
 
 extension AEAD {
     private func sealingCipher() -> OpaquePointer? {

@@ -3,15 +3,15 @@
 import CSodium
 
 package enum CryptoError: Error, Equatable, Sendable {
-    /// A Diffie-Hellman with this public key gives zeros: it is a point of small order.
+    /// The public key is a point of small order, so Diffie-Hellman with it yields all zeros.
     case weakPublicKey
-    /// Wrong key, nonce or associated data, or the bytes were changed.
+    /// The key, nonce or associated data is wrong, or the ciphertext was modified.
     case authenticationFailed
-    /// A message shorter than its tag.
+    /// The message is shorter than an authentication tag.
     case truncated
 }
 
-/// libsodium picks its implementations for this processor at the first use of a key or hash.
+/// Initializes libsodium on the first use of a key or hash, so that it selects its implementations for this processor.
 let sodium: Void = {
     precondition(sodium_init() >= 0, "libsodium can't be initialised")
 }()
@@ -26,7 +26,7 @@ package enum SHA256 {
         }
     }
 
-    /// A hash of bytes that come in pieces.
+    /// A SHA-256 computation whose input is supplied in pieces.
     package struct Incremental: Sendable {
         private var state = crypto_hash_sha256_state()
 
@@ -56,9 +56,11 @@ package enum SHA256 {
 
 /// BLAKE2b (RFC 7693).
 package enum BLAKE2b {
+    /// Returns the BLAKE2b hash of `bytes`.
+    ///
     /// - Parameters:
-    ///   - key: at most 64 bytes; empty for a plain hash.
-    ///   - count: bytes of the hash, 16 to 64.
+    ///   - key: at most 64 bytes; empty for an unkeyed hash.
+    ///   - count: the length of the hash in bytes, 16 to 64.
     package static func hash(_ bytes: [UInt8], key: [UInt8] = [], count: Int = 32) -> [UInt8] {
         _ = sodium
         precondition((16...64).contains(count) && key.count <= 64)
@@ -69,8 +71,7 @@ package enum BLAKE2b {
         }
     }
 
-    /// - Parameter key: at most 64 bytes.
-    /// - Returns: 32 bytes.
+    /// Returns the 32-byte BLAKE2b hash of `bytes`, with a `key` of at most 64 bytes.
     package static func hash(_ bytes: UnsafeRawBufferPointer, key: [UInt8]) -> [UInt8] {
         _ = sodium
         precondition(key.count <= 64)

@@ -1,4 +1,4 @@
-// Key pairs. Their secrets come in as arguments: the core has no randomness of its own.
+// Key pairs. Their secrets are passed in as arguments, because the core modules have no source of randomness.
 
 import CSodium
 import Primitives
@@ -7,7 +7,7 @@ import Primitives
 package struct X25519PublicKey: Hashable, Sendable, CustomStringConvertible {
     package let bytes: [UInt8]
 
-    /// Nil unless `bytes` are 32.
+    /// Returns nil unless there are exactly 32 bytes.
     package init?(_ bytes: [UInt8]) {
         guard bytes.count == 32 else { return nil }
         self.bytes = bytes
@@ -20,7 +20,7 @@ package struct X25519KeyPair: Sendable {
     package let publicKey: X25519PublicKey
     private let secret: SecretBytes
 
-    /// - Parameter seed: 32 random bytes; another length is a programmer's error.
+    /// - Parameter seed: 32 random bytes; any other length is a programmer error.
     package init(secret seed: [UInt8]) { self.init(secret: SecretBytes(copying: seed)) }
 
     package init(secret: SecretBytes) {
@@ -36,7 +36,7 @@ package struct X25519KeyPair: Sendable {
         publicKey = X25519PublicKey(point)!
     }
 
-    /// The shared secret, 32 bytes. A result of zeros is refused: it doesn't depend on our key.
+    /// Returns the 32-byte Diffie-Hellman shared secret. Throws if it is all zeros, because it then doesn't depend on this key pair.
     package func agree(with other: X25519PublicKey) throws(CryptoError) -> SecretBytes {
         try SecretBytes(count: 32) { (out) throws(CryptoError) in
             let status = secret.withUnsafeBytes {
@@ -53,13 +53,13 @@ package struct X25519KeyPair: Sendable {
 package struct SigningPublicKey: Hashable, Sendable, CustomStringConvertible {
     package let bytes: [UInt8]
 
-    /// Nil unless `bytes` are 32.
+    /// Returns nil unless there are exactly 32 bytes.
     package init?(_ bytes: [UInt8]) {
         guard bytes.count == 32 else { return nil }
         self.bytes = bytes
     }
 
-    /// False for a signature of another length, too.
+    /// Returns whether the signature is valid for the message. A signature of the wrong length is invalid.
     package func isValid(signature: [UInt8], over message: [UInt8]) -> Bool {
         _ = sodium
         return signature.count == 64
@@ -73,7 +73,7 @@ package struct SigningKeyPair: Sendable {
     package let publicKey: SigningPublicKey
     private let seed: SecretBytes
 
-    /// - Parameter seed: 32 random bytes; another length is a programmer's error.
+    /// - Parameter seed: 32 random bytes; any other length is a programmer error.
     package init(seed: [UInt8]) { self.init(seed: SecretBytes(copying: seed)) }
 
     package init(seed: SecretBytes) {
@@ -91,9 +91,9 @@ package struct SigningKeyPair: Sendable {
         publicKey = SigningPublicKey(point)!
     }
 
-    /// The signature, 64 bytes; the same one for the same message.
+    /// Returns the deterministic 64-byte signature of `message`.
     package func sign(_ message: [UInt8]) -> [UInt8] {
-        // As libsodium wants it: the seed, and the public key behind it.
+        // Build the secret key in libsodium's format: the seed followed by the public key.
         let secret = SecretBytes(count: 64) { out in
             seed.withUnsafeBytes { out.copyMemory(from: $0) }
             UnsafeMutableRawBufferPointer(rebasing: out[32...]).copyBytes(from: publicKey.bytes)

@@ -1,12 +1,12 @@
 import CCrypto
 
-/// ML-KEM-768 (FIPS 203) by libcrypto 3.5 or later. Seeds come in as arguments; one of a wrong length is a
-/// programmer's error.
+/// ML-KEM-768 (FIPS 203), provided by libcrypto 3.5 or later. Seeds are passed in as arguments; a seed of the wrong length is a
+/// programmer error.
 package struct MLKEM: Sendable {
     package static let keyByteCount = Int(MESH_MLKEM_KEY_BYTES)
     package static let ciphertextByteCount = Int(MESH_MLKEM_CIPHERTEXT_BYTES)
 
-    /// Nil where this host's libcrypto lacks it. The first use loads that library.
+    /// The implementation in this host's libcrypto; nil if that lacks ML-KEM. The first use loads the library.
     package static let system = MLKEM(library: "libcrypto.so.3")
 
     private nonisolated(unsafe) let functions: OpaquePointer
@@ -16,7 +16,7 @@ package struct MLKEM: Sendable {
         self.functions = functions
     }
 
-    /// A ciphertext for the key's owner, and the secret in it; nil where the key isn't valid.
+    /// Returns a shared secret and the ciphertext that encapsulates it for the key's owner, or nil if the key is invalid.
     ///
     /// - Parameter seed: 32 random bytes.
     package func encapsulate(to key: [UInt8], seed: SecretBytes) -> (
@@ -39,7 +39,7 @@ package struct MLKEM: Sendable {
         private let kem: MLKEM
         private let pair: OpaquePointer
 
-        /// Nil where there is no memory.
+        /// Generates a key pair. Returns nil if memory is exhausted.
         ///
         /// - Parameter seed: 64 random bytes.
         package init?(_ kem: MLKEM, seed: SecretBytes) {
@@ -54,7 +54,7 @@ package struct MLKEM: Sendable {
 
         deinit { mesh_mlkem_free(kem.functions, pair) }
 
-        /// Nil for a ciphertext of another length. A changed one gives another secret.
+        /// Returns the shared secret, or nil if the ciphertext has the wrong length. A modified ciphertext yields a different secret.
         package func decapsulate(_ ciphertext: [UInt8]) -> SecretBytes? {
             guard ciphertext.count == MLKEM.ciphertextByteCount else { return nil }
             var isDone = false

@@ -1,16 +1,16 @@
-// The hash functions of Noise (§4.3), as libsodium gives them.
+// The hash functions of Noise (§4.3), implemented with libsodium.
 
 import CSodium
 
 /// A hash function that Noise can run on.
 package protocol NoiseHash {
-    /// As protocol names spell it: `SHA256`.
+    /// The hash's name in Noise protocol names, such as `SHA256`.
     static var noiseName: String { get }
-    /// HASHLEN: 32 or 64.
+    /// The hash length in bytes (Noise's HASHLEN): 32 or 64.
     static var hashByteCount: Int { get }
-    /// BLOCKLEN, of the inner block that HMAC pads its key to: at most 128.
+    /// The size of the internal block to which HMAC pads its key (Noise's BLOCKLEN): at most 128 bytes.
     static var blockByteCount: Int { get }
-    /// Writes the hash of the two pieces, joined: `hashByteCount` bytes.
+    /// Writes the hash of `first` followed by `second` to `out`, as `hashByteCount` bytes.
     static func hash(
         _ first: UnsafeRawBufferPointer, _ second: UnsafeRawBufferPointer,
         into out: UnsafeMutableRawBufferPointer)
@@ -47,15 +47,15 @@ extension NoiseHash {
         }
     }
 
-    /// HMAC-HASH (RFC 2104) of the two pieces, joined; the key is no longer than a block.
+    /// Writes the HMAC (RFC 2104) of `first` followed by the optional byte `last`. The key must not be longer than a block.
     ///
-    /// Intermediate values are overwritten.
+    /// Intermediate values are zeroed afterwards.
     package static func authenticationCode(
         key: UnsafeRawBufferPointer, _ first: UnsafeRawBufferPointer, _ last: UInt8?,
         into out: UnsafeMutableRawBufferPointer
     ) {
         precondition(key.count <= blockByteCount && first.count <= 64)
-        // The padded key, and behind it what the inner hash reads.
+        // The scratch buffer holds the padded key, followed by the inner hash's message.
         withScratch(count: blockByteCount + 65) { scratch in
             let pad = UnsafeMutableRawBufferPointer(rebasing: scratch[..<blockByteCount])
             let text = UnsafeMutableRawBufferPointer(rebasing: scratch[blockByteCount...])
@@ -78,7 +78,7 @@ extension NoiseHash {
         }
     }
 
-    /// HKDF (§4.3): `outputCount` values of `hashByteCount` bytes, 2 or 3.
+    /// Returns `outputCount` (2 or 3) keys of `hashByteCount` bytes each, derived with Noise's HKDF (§4.3).
     ///
     /// - Parameter input: 0, 32 or `hashByteCount` bytes.
     package static func hkdf(
@@ -107,7 +107,7 @@ extension NoiseHash {
     }
 }
 
-/// Zeroed bytes on the stack, overwritten with zeros afterwards.
+/// Calls `body` with a zeroed stack buffer, and zeroes the buffer again afterwards.
 private func withScratch<Result>(
     count: Int, _ body: (UnsafeMutableRawBufferPointer) -> Result
 ) -> Result {

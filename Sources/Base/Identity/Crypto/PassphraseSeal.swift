@@ -1,10 +1,10 @@
-// A stream of any length, encrypted under a passphrase.
+// A stream of any length, encrypted with a passphrase.
 //
 //     header   "mesh sealed 1\n", 16 bytes of salt
-//     piece…   4 bytes of length, big-endian, and so many bytes of ChaCha20-Poly1305
+//     piece…   a 4-byte big-endian length, and that many bytes of ChaCha20-Poly1305
 //
-// Argon2id makes the key. A piece's nonce is its number, so that none can be moved or left out. An empty piece ends the
-// stream, so that it can't be cut short either.
+// The key is derived with Argon2id. A piece's nonce is its sequence number, so that pieces can't be reordered or omitted. An
+// empty piece ends the stream, so that it can't be truncated either.
 
 import CSodium
 
@@ -24,7 +24,7 @@ package struct PassphraseSeal {
         bytes.count == headerByteCount && bytes.starts(with: mark)
     }
 
-    /// Nil if the header is invalid, or the 64 MiB that Argon2id needs aren't available.
+    /// Derives the key. Returns nil if the header is invalid, or the 64 MiB that Argon2id needs aren't available.
     package init?(header: [UInt8], passphrase: [UInt8]) {
         guard PassphraseSeal.isHeader(header), sodium_init() >= 0 else { return nil }
         var status: Int32 = -1
@@ -40,20 +40,20 @@ package struct PassphraseSeal {
         cipher = AEAD(.chaChaPoly, key: key)
     }
 
-    /// The next piece, with its length.
+    /// Encrypts the stream's next piece, and returns it with its length prefix.
     package mutating func seal(_ piece: [UInt8]) -> [UInt8] {
         defer { number += 1 }
         let sealed = cipher.seal(nonce: number, associatedData: header, plaintext: piece)
         return withUnsafeBytes(of: UInt32(sealed.count).bigEndian) { Array($0) } + sealed
     }
 
-    /// How many bytes follow these four; nil where no piece is so long.
+    /// Decodes a piece's 4-byte length prefix. Returns nil if the length exceeds the maximum.
     package static func length(_ bytes: [UInt8]) -> Int? {
         let length = bytes.reduce(0) { $0 << 8 | Int($1) }
         return bytes.count == 4 && length <= pieceBytesMaximum + AEAD.tagByteCount ? length : nil
     }
 
-    /// Nil where it isn't the next piece under this passphrase.
+    /// Decrypts the stream's next piece. Returns nil if the piece is damaged or out of order, or the passphrase is wrong.
     package mutating func open(_ sealed: [UInt8]) -> [UInt8]? {
         defer { number += 1 }
         return try? cipher.open(nonce: number, associatedData: header, ciphertext: sealed)

@@ -1,18 +1,18 @@
 import CCrypto
 import CSodium
 
-/// Bytes that nobody prints and that are overwritten with zeros when the last reference goes. Keys (up to 64 bytes) lie
-/// in memory that is neither swapped out nor dumped, as far as the process may lock it.
+/// Secret bytes that are never printed, and are zeroed when the last reference is released. Keys (up to 64 bytes) are stored in
+/// memory that is neither swapped out nor dumped, as far as the process may lock memory.
 package final class SecretBytes: Sendable, CustomStringConvertible, CustomReflectable {
     package let count: Int
     private nonisolated(unsafe) let storage: UnsafeMutableRawPointer
 
-    /// Takes a copy; the array that it came from is the caller's to forget.
+    /// Copies the bytes. The caller is responsible for wiping the source array.
     package convenience init(copying bytes: [UInt8]) {
         self.init(count: bytes.count) { $0.copyBytes(from: bytes) }
     }
 
-    /// `count` bytes, zero at first, that `fill` writes. They never change afterwards.
+    /// Allocates `count` zeroed bytes, and calls `fill` to initialize them. They are immutable afterwards.
     package init<Failure: Error>(
         count: Int, fill: (UnsafeMutableRawBufferPointer) throws(Failure) -> Void
     ) throws(Failure) {
@@ -33,10 +33,9 @@ package final class SecretBytes: Sendable, CustomStringConvertible, CustomReflec
     package var customMirror: Mirror { Mirror(self, children: []) }
 }
 
-/// The memory of all secrets of this process.
+/// The memory in which this process stores its secrets.
 package enum SecretMemory {
-    /// Bytes in pages that the kernel keeps in memory, and in pages for which the limit of locked memory
-    /// (RLIMIT_MEMLOCK) left no room: what lies there may be swapped out.
+    /// The number of bytes in locked pages, and in pages that couldn't be locked because of RLIMIT_MEMLOCK and so may be swapped out.
     package static var pages: (locked: Int, unlocked: Int) {
         var locked = 0
         var unlocked = 0
@@ -44,7 +43,7 @@ package enum SecretMemory {
         return (locked, unlocked)
     }
 
-    /// Overwrites bytes that a secret was copied from. They must have no other owner.
+    /// Zeroes an array that a secret was copied from. The array's storage must be uniquely referenced.
     package static func wipe(_ bytes: inout [UInt8]) {
         bytes.withUnsafeMutableBytes { if $0.count > 0 { sodium_memzero($0.baseAddress!, $0.count) } }
     }

@@ -1,10 +1,9 @@
 import Primitives
 
-/// A canonical structure and the Ed25519 signature over it: a CBOR array of two byte strings.
+/// A canonically encoded structure and its Ed25519 signature, as a CBOR array of two byte strings.
 ///
-/// The structure travels as the bytes that were signed, so that whoever relays or stores it never has to
-/// write it again. The signature covers a context too: what is signed as one structure is never valid
-/// as another.
+/// The structure is transmitted as the exact bytes that were signed, so that relaying or storing it never requires re-encoding.
+/// The signature also covers a context string, so that bytes signed as one kind of structure are never valid as another.
 package struct SignedBytes: Hashable, Sendable {
     package enum Context: String, Sendable {
         case certificate = "mesh/1 certificate"
@@ -29,7 +28,7 @@ package struct SignedBytes: Hashable, Sendable {
     }
 
     package let body: [UInt8]
-    /// 64 bytes.
+    /// The 64-byte Ed25519 signature.
     package let signature: [UInt8]
 
     package init(body: [UInt8], context: Context, signedBy key: SigningKeyPair) {
@@ -55,6 +54,6 @@ package struct SignedBytes: Hashable, Sendable {
 }
 
 extension SigningPublicKey {
-    /// The name of this key in the certificates that it has signed: 16 bytes of its SHA-256.
+    /// The first 16 bytes of the key's SHA-256 hash, which identify it in the certificates that it has signed.
     package var keyID: [UInt8] { Array(SHA256.hash(bytes).prefix(16)) }
 }

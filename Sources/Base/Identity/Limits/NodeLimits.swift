@@ -3,74 +3,74 @@ import Primitives
 /// The limits of the node and its issuer, and of their clients.
 extension Limits {
     package static let registeredHostsMaximum = 256
-    /// A local domain's root, which nobody renews.
+    /// The lifetime of a local domain's root certificate, which is never renewed.
     package static let localRootLifetime = MonotonicTime.Duration.seconds(20 * 365 * 86_400)
-    /// Certificate chains from its node that a sidecar caches.
+    /// The maximum number of certificate chains from its node that a sidecar caches.
     package static let clientCertificatesMaximum = 1024
-    /// Bytes queued for one client of the node; at this limit the client is disconnected.
+    /// The maximum number of bytes queued for one client of the node. At this limit, the client is disconnected.
     package static let nodeClientQueueBytesMaximum = 1 << 20
-    /// Connections to the node at once, and to the issuer.
+    /// The maximum number of concurrent client connections to the node, and likewise to the issuer.
     package static let nodeClientsMaximum = 1024
-    /// Topics that one client of the node subscribes to.
+    /// The maximum number of topics that one client of the node subscribes to.
     package static let nodeSubscriptionsMaximum = 512
     package static let nodeAnnouncementsMaximum = 8192
     package static let nodeCertificatesMaximum = 8192
-    /// Instances whose incarnations and tombstones a node remembers; past it, ended ones give way.
+    /// The maximum number of instances whose incarnations and tombstones a node remembers. Above it, terminated instances are evicted.
     package static let nodeInstancesMaximum = 8192
-    /// Announcements that wait for their certificate, and how long each does.
+    /// The maximum number of announcements that wait for their certificate to arrive, and how long each may wait.
     package static let nodeWaitingAnnouncementsMaximum = 256
     package static let nodeWaitingLife = MonotonicTime.Duration.seconds(30)
     /// The time that a replaced sidecar has to register again, before its instance's directory counts as abandoned.
     package static let instanceReturnDelay = MonotonicTime.Duration.seconds(3)
-    /// The interval at which a node sweeps its memory for entries that nobody can hold any more.
+    /// The interval at which a node discards its records of instances whose announcements no other party can still hold.
     package static let nodeForgettingDuration = MonotonicTime.Duration.seconds(60)
-    /// A node that nobody needs ends after this.
+    /// The idle time after which a node that is no longer needed exits.
     package static let nodeIdleDelay = MonotonicTime.Duration.seconds(10)
-    /// Descriptors that a node may have: several for each client, and files.
+    /// The node's file descriptor limit, which allows several descriptors per client, plus files.
     package static let nodeOpenFiles = 16_384
     /// The time that a node has to shut down.
     package static let nodeEndMilliseconds = 1_000
-    /// Failed starts of a node before a launch fails with the node's error.
+    /// The number of failed attempts to start a node after which a launch fails with the node's error.
     package static let nodeStartsMaximum = 2
-    /// How long the first certificate is waited for: less than a launch waits for its sidecar.
+    /// The timeout for a sidecar's first certificate. It is shorter than the time that a launch waits for its sidecar.
     package static let firstCertificateTimeout = MonotonicTime.Duration.seconds(25)
-    /// The timeout for a renewal, which is then retried.
+    /// The timeout for a certificate renewal, which is then retried.
     package static let certificateTimeout = MonotonicTime.Duration.seconds(10)
-    /// The delay before a sidecar that finds no node has one started; doubled each time. It differs between a waiting
-    /// launch and a running program, where all sidecars of a host may lose the node at once.
+    /// The delay before a sidecar that finds no node requests that one be started; it doubles each time. A waiting launch and a
+    /// running program use different delays, because all running sidecars of a host may lose their node together.
     package static let nodeRequestDelay = MonotonicTime.Duration.milliseconds(100)
     package static let nodeRequestDelayMaximum = MonotonicTime.Duration.seconds(1)
     package static let nodeRequestSpread = MonotonicTime.Duration.seconds(1)
     package static let nodeRequestSpreadMaximum = MonotonicTime.Duration.seconds(30)
-    /// The file that a node leaves on the disk for the next one.
+    /// The maximum size of the state file that a node saves for its successor.
     package static let nodeMemoryBytesMaximum = 32 << 20
-    /// Bytes appended to that file before it may be rewritten without its expired entries.
+    /// The number of bytes appended to the node's state file before it may be compacted by removing expired entries.
     package static let nodeMemoryBytesAdded = 1 << 20
-    /// Live instances that an issuer knows of, and rights that launchers gave to other users.
+    /// The maximum numbers of live instances that an issuer tracks, and of grants that launchers have made to other users.
     package static let issuerInstancesMaximum = 8192
     package static let issuerGrantsMaximum = 8192
     package static let issuerRightsBytesMaximum = 16 << 20
-    /// A line of the issuer's in its node's log.
+    /// The maximum length of a line that the issuer writes to its node's log.
     package static let logLineBytesMaximum = 2048
 
     // MARK: Between nodes
 
-    /// A sealed record: the longest message, a chain of two certificates, has room.
+    /// The maximum size of an encrypted record between nodes. It fits the longest message, a chain of two certificates.
     package static let nodeRecordBytesMaximum = 4_096
-    /// Records that a neighbour may send at once, and each second after those.
+    /// The rate limit for a neighbour's records: the burst, and the refill per second.
     package static let nodeRecordsBurst = 32_768
     package static let nodeRecordsPerSecond: UInt64 = 1_024
-    /// Seeds of one node.
+    /// The maximum number of seed addresses of one node.
     package static let nodeSeedsMaximum = 64
-    /// Connections to other nodes: established, and accepted ones that aren't yet.
+    /// The maximum numbers of established connections to other nodes, and of accepted connections that are still in their handshake.
     package static let neighboursMaximum = 128
     package static let neighbourHandshakesMaximum = 64
-    /// Bytes queued for one neighbour: all that a node holds, once.
+    /// The maximum number of bytes queued for one neighbour. It fits one copy of everything that a node stores.
     package static let neighbourQueueBytesMaximum = 32 << 20
     /// The delay between attempts to reach a seed; doubled each time.
     package static let seedDelayMinimum = MonotonicTime.Duration.milliseconds(100)
     package static let seedDelayMaximum = MonotonicTime.Duration.seconds(10)
-    /// A connection that ends sooner was refused.
+    /// The minimum duration of a successful connection. A connection that closes sooner counts as refused.
     package static let seedMeetingMinimum = MonotonicTime.Duration.seconds(1)
 
     /// Up to this many hosts are fully connected; in a larger domain each has a few neighbours.
@@ -80,15 +80,15 @@ extension Limits {
 
     // MARK: Guests
 
-    /// The guests that may be connected to one host. Further guests go to other hosts.
+    /// The maximum number of guests connected to one host. Further guests connect to other hosts.
     package static let hostGuestsMaximum: Int = 1_024
-    /// The instances that one guest may announce at the same time.
+    /// The maximum number of instances that one guest may announce at the same time.
     package static let guestInstancesMaximum: Int = 64
-    /// Keepalives are most of an idle guest's traffic, so they are rarer than between hosts.
+    /// The keepalive interval for guests. It is longer than between hosts, because keepalives are most of an idle guest's traffic.
     package static let guestPingInterval: MonotonicTime.Duration = .seconds(35)
 }
 
-/// The node's limits on what it holds, as one value, so that tests reach them sooner.
+/// The node's storage limits, grouped in one value so that tests can lower them.
 package struct NodeCapacity: Hashable, Sendable {
     package var registrations = Limits.nodeClientsMaximum
     package var subscriptions = Limits.nodeSubscriptionsMaximum

@@ -3,7 +3,7 @@ import Primitives
 /// A host of the trust domain, as the local node has verified it.
 package struct KnownHost: Hashable, Sendable {
     package var name: String
-    /// The key id of its issuer, by which the policy revokes the host.
+    /// The key id of the host's issuer, by which a policy can revoke the host.
     package var issuerKeyID: [UInt8]
     /// The endpoints of the host's node; empty if the host never announced any.
     package var endpoints: [Endpoint]
@@ -11,7 +11,7 @@ package struct KnownHost: Hashable, Sendable {
     package var version: String
     package var firstSeen: WallTime
     package var lastSeen: WallTime
-    /// Connected with this host's node, or heard of through others'.
+    /// Whether the host is online: connected to this host's node, or announced through other nodes.
     package var isHere = false
     package var isOwn = false
     /// The ids of the host's operator key and policy key; empty if the host has neither.
@@ -19,21 +19,23 @@ package struct KnownHost: Hashable, Sendable {
     /// The workloads that the host's issuer certificate allows; empty if unknown. This field and
     /// `readsSealedOrders` are stored only in the node's file.
     package var names: [IdentityPattern] = []
-    /// As the host's announcement states it.
+    /// Whether the host can read encrypted deployment orders, according to its announcement.
     package var readsSealedOrders = false
-    /// Whether guests may connect to the host. This is stored only in the node's file, too.
+    /// Whether guests may connect to the host. Stored only in the node's file.
     package var acceptsGuests = false
-    /// Whether its release knows the policy's request rules. This is stored only in the node's file, too.
+    /// Whether the host's release supports the policy's request rules. Stored only in the node's file.
     package var enforcesRequestRules: Bool = false
-    /// Whether it also reads their wildcard segments and extension methods. This is stored in the same way.
+    /// Whether the host's release supports wildcard segments and extension methods in request rules. Stored only in the node's file.
     package var readsWideSyntax: Bool = false
-    /// Whether it admits the guests of every manager's tokens. This is stored in the same way.
+    /// Whether the host admits guests with tokens from any manager. Stored only in the node's file.
     package var sharesGuestTokens: Bool = false
 
-    /// Seconds by which its clock was ahead of this host's when it last told it; 0 for less than two.
+    /// The number of seconds by which the host's clock was ahead of this host's at its last report; 0 for a difference of less
+    /// than two.
     package var clockAhead: Int64 = 0
 
-    /// Whether it can do all that the first host can, but let others in.
+    /// Whether the host has both an operator key and a policy key, so that it can do everything that the first host can except
+    /// admit hosts.
     package var mayOperate: Bool { keyIDs.count > 1 }
 
     package init(

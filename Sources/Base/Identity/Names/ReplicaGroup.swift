@@ -1,7 +1,7 @@
 /// Group ids, which keep the replicas of one state apart from those of another.
 package enum ReplicaGroup {
-    /// Under `eventual` any number of replicas of an identity is a group, so that its id follows from the
-    /// identity: 16 bytes of BLAKE2b, keyed with the domain's id.
+    /// Returns the group id for a workload's eventually consistent state. All replicas of one identity form a group, so the id is
+    /// derived from the identity: 16 bytes of BLAKE2b, keyed with the domain's id.
     package static func eventual(of workload: WorkloadName, in domain: TrustDomainID) -> [UInt8] {
         BLAKE2b.hash(
             Array("mesh/1 state \(workload.description)".utf8), key: domain.bytes, count: 16)

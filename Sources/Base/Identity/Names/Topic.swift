@@ -1,8 +1,7 @@
 import Primitives
 
-/// Names of topics: `svc/NAMESPACE/NAME` for the sidecars of a workload that serves,
-/// `state/NAMESPACE/NAME` for the replicas of its state, and `channels/NAMESPACE` for those who subscribe to others'
-/// channels.
+/// The names of discovery topics: `svc/NAMESPACE/NAME` for the sidecars of a workload that serves, `state/NAMESPACE/NAME` for the
+/// replicas of its state, and `channels/NAMESPACE` for workloads that subscribe to other workloads' channels.
 package enum TopicName {
     package static func service(_ workload: WorkloadName) -> String {
         "svc/\(workload.namespace)/\(workload.name)"
@@ -14,7 +13,7 @@ package enum TopicName {
 
     package static func channels(_ namespace: String) -> String { "channels/\(namespace)" }
 
-    /// Where the nodes of a domain's hosts announce themselves.
+    /// The topic on which the nodes of a domain's hosts announce themselves.
     package static let hosts = "hosts"
 
     /// The workload of a service topic; nil for another topic.
@@ -22,7 +21,7 @@ package enum TopicName {
         workload(of: topic, under: "svc")
     }
 
-    /// The workload whose topic it is, of either kind; nil for a topic that is no workload's own.
+    /// Returns the workload that a service or state topic belongs to, or nil for any other topic.
     package static func owner(of topic: String) -> WorkloadName? {
         workload(of: topic, under: "svc") ?? workload(of: topic, under: "state")
     }
@@ -33,7 +32,7 @@ package enum TopicName {
         return try? WorkloadName(namespace: parts[1], name: parts[2])
     }
 
-    /// 1 to 255 bytes; one that begins as a workload's own topics do must be one.
+    /// Returns whether `topic` is a valid name: it has 1 to 255 bytes, and names a valid workload if it starts with `svc/` or `state/`.
     package static func isName(_ topic: String) -> Bool {
         (1...Limits.topicNameBytesMaximum).contains(topic.utf8.count)
             && (!(topic.hasPrefix("svc/") || topic.hasPrefix("state/")) || owner(of: topic) != nil)
@@ -50,12 +49,12 @@ package struct DiscoveryKey: Hashable, Sendable {
     }
 }
 
-/// The id that the wire carries for a topic's name: 16 bytes of BLAKE2b of the name, keyed with the domain's discovery
-/// key, so that an observer of the wire or a rendezvous learns no name.
+/// A topic's id on the wire: 16 bytes of BLAKE2b of its name, keyed with the domain's discovery key, so that neither an
+/// eavesdropper nor a rendezvous service learns the name.
 package struct TopicID: Hashable, Sendable, CustomStringConvertible {
     package let bytes: [UInt8]
 
-    /// Nil unless `bytes` are 16.
+    /// Returns nil unless there are exactly 16 bytes.
     package init?(_ bytes: [UInt8]) {
         guard bytes.count == 16 else { return nil }
         self.bytes = bytes
@@ -65,7 +64,7 @@ package struct TopicID: Hashable, Sendable, CustomStringConvertible {
         bytes = BLAKE2b.hash(Array("mesh/1 topic\0".utf8) + Array(name.utf8), key: key.bytes, count: 16)
     }
 
-    /// The topic of the sidecars of a workload that serves.
+    /// Creates the id of the topic on which the sidecars of a serving workload announce themselves.
     package init(service workload: WorkloadName, discoveryKey: DiscoveryKey) {
         self.init(name: TopicName.service(workload), key: discoveryKey)
     }
