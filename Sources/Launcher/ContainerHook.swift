@@ -10,7 +10,7 @@ struct ContainerHook {
 
     private let method: String
     private let path: String
-    /// The beginning of an error message.
+    /// The prefix of this hook's error messages.
     private let failure: String
 
     func run() throws(LaunchFailure) -> Never {

@@ -1,4 +1,4 @@
-// Everything that a launch needs to know, gathered before anything is made.
+// All the information that a launch needs, gathered before the workload's namespaces and processes are created.
 
 import Glibc
 import Identity
@@ -7,7 +7,7 @@ import Workloads
 
 struct LaunchPlan {
     @Boxed var configuration: WorkloadConfiguration
-    /// The command that the program gets, byte for byte; the configuration has the form that is reported to others.
+    /// The exact command that is executed. `configuration` holds the form that is reported to others, which may be shortened.
     var command: [SystemText]
     /// The config file's real path.
     var configurationFile: String?
@@ -19,31 +19,32 @@ struct LaunchPlan {
     var instance: InstanceID
     /// The file that the command's first word resolves to.
     @Boxed var executable: ExecutableImage
-    /// The program's digests. Root takes them early for another user; else they are taken while the sidecar loads.
+    /// The digests of the executable. Root computes them early when launching for another user; otherwise they are computed while
+    /// the sidecar loads.
     var digest: GrantedExecutable?
     var sidecar: String
     /// The workload's environment.
     var environment: [SystemText]
     var workingDirectory: SystemText?
-    /// Set if the program runs in an image.
+    /// The image that the program runs in, or nil for a program on the host.
     @Boxed var image: ImagePlan?
-    /// The programs with images of their own, except the one whose image is the workload's.
+    /// The additional programs that have their own images. Excludes the program whose image is the workload's main image.
     var parts: [ImagePart] = []
-    /// Whether each program with an image of its own is process 1 of a namespace.
+    /// Whether each program that has its own image runs as PID 1 of its own PID namespace.
     var isProcessOne = false
-    /// Whether a runner starts the program again after every end.
+    /// Whether the runner restarts the program after every exit.
     var isService = false
-    /// Whether root's launcher has become another user, whose right to the workload's name only the running node knows.
+    /// Whether root's launcher has switched to another user. Only the running node knows that this user may use the workload's name.
     var isForOtherUser = false
     /// The signal that the program gets in place of SIGTERM.
     var stopSignal = SIGTERM
-    /// Descriptors of the caller's that the program keeps.
+    /// The caller's file descriptors that the program inherits.
     var handed: [Int32]
-    /// Listening sockets of the host, one for each line of `publish`.
+    /// The listening sockets on the host, one for each `publish` entry.
     var published: [Int32] = []
-    /// The program's standard output and error, where its log takes them; else none.
+    /// The descriptors for the program's stdout and stderr if its output is logged; otherwise empty.
     var output: [Int32] = []
-    /// Nil for a launch that no runner manages.
+    /// Reports the program's exit to the runner. Nil if the launch isn't managed by a runner.
     var exitNotice: ExitNoticeWriter?
     /// The control groups that limit the workload's processes; nil for no limits.
     var limited: LimitedGroup?
@@ -52,7 +53,7 @@ struct LaunchPlan {
     var joins: Bool
     var logsToStandardError: Bool
     var notify: NotifyPlan?
-    /// Set on a guest.
+    /// Renews the certificate if this launch runs on a guest (a container that has joined the domain); otherwise nil.
     @Boxed var guest: GuestRenewal?
     /// The command line's overrides of the config file.
     var flags = LaunchFlags()
@@ -60,11 +61,11 @@ struct LaunchPlan {
     var instanceDirectory: String { paths.instanceDirectory(instance) }
     var sharedMemory: [SharedMemory] { SharedMemory.all(configuration, in: instanceDirectory) }
 
-    /// The first message to a sidecar.
+    /// Returns the start message that the launcher sends to a new sidecar.
     ///
     /// - Parameters:
-    ///   - current: the configuration in force, where it isn't the one of the launch any more.
-    ///   - other: the id of a gateway that has started beside its predecessor.
+    ///   - current: the encoded configuration in effect, if it has changed since the launch.
+    ///   - other: the instance ID of a gateway that has started alongside its predecessor.
     func sidecarStart(
         incarnation: UInt64, digest: GrantedExecutable?, current: [UInt8]? = nil, as other: InstanceID? = nil
     ) -> SidecarStart {
@@ -80,11 +81,11 @@ struct LaunchPlan {
 
 /// The service manager's notification socket, and the relay that the workload sees in its place.
 struct NotifyPlan {
-    /// $NOTIFY_SOCKET as the launcher found it.
+    /// The value of $NOTIFY_SOCKET in the launcher's environment.
     var manager: String
-    /// The launcher's own socket.
+    /// The path of the launcher's socket that relays notifications to the service manager.
     var relay: String
 
-    /// Where the workload finds it: at the same path, or in systemd's masked directory where that is too long for an address.
+    /// The relay's path as the workload sees it: the same path, or /run/systemd/notify if that path is too long for a socket address.
     var inside: String { UnixAddress(relay) == nil ? "/run/systemd/notify" : relay }
 }

@@ -1,4 +1,4 @@
-// The plan, for --dry-run.
+// Formats a launch plan as text for `--dry-run`.
 
 import Identity
 import Primitives

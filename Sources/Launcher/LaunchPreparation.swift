@@ -1,4 +1,4 @@
-// From the command line to a plan: config, user, directories, masks.
+// Builds the `LaunchPlan` from the command line: loads the config, and determines the user, directories and masks (hidden paths).
 
 import Glibc
 import Identity
@@ -13,10 +13,10 @@ struct LaunchPreparation {
     let handed: [Int32]
     /// The account that starts the launcher, whose node and trust domain are used.
     let account = Account.current()
-    /// Stays empty unless the action is a launch.
+    /// The instance directory and sidecar, which are started before planning finishes. Unused unless the action is a launch.
     let earlyLaunch = EarlyLaunch()
 
-    /// The configuration to run, from the config file and the flags.
+    /// Returns the configuration to run, merged from the config file and the flags.
     func configuration() throws(LaunchFailure) -> WorkloadConfiguration {
         var file: WorkloadConfiguration?
         if let path = arguments.configurationFile {
@@ -33,7 +33,7 @@ struct LaunchPreparation {
         var configuration = try arguments.overrides.configuration(
             over: file, command: told, suffix: LaunchPreparation.randomSuffix(),
             trustDomain: ownDomain, runs: arguments.action != .printConfiguration)
-        // Without a runner nobody would ever say that it is ready.
+        // Drop the readiness check for an unmanaged launch, because only the runner would ever report the workload as ready.
         if arguments.action == .launch, !arguments.keepsChanges { configuration.readiness = nil }
         if arguments.forwards, configuration.isGateway {
             for index in configuration.publish.indices { configuration.publish[index].isForwarded = true }
@@ -41,7 +41,7 @@ struct LaunchPreparation {
         return configuration.withoutRelay
     }
 
-    /// The name of one's own trust domain, where it is known and a flag needs it.
+    /// The name of the local trust domain, or nil if it is unknown or no flag needs it.
     private var ownDomain: String? {
         guard arguments.overrides.spellsDomain else { return nil }
         let bundle = FileBytes.read(Directories.paths(for: account).trustBundleFile)
@@ -51,13 +51,13 @@ struct LaunchPreparation {
     /// The words after `--`, byte for byte.
     private var givenCommand: [SystemText] { SystemText.arguments.suffix(arguments.command.count) }
 
-    /// Becomes the user that the configuration names, where root may, and plans the launch as that user.
-    /// The node runs from here on, but for a dry run.
+    /// Plans the launch. If root launches for a configured user, this first switches to that user. Also starts the node, except
+    /// in a dry run.
     func plan(_ configuration: WorkloadConfiguration) throws(LaunchFailure) -> LaunchPlan {
         try LaunchPreparation.refuseInheritedListeners()
         try LaunchPreparation.refuseRelativeDirectories()
         if arguments.action == .launch { try LaunchPreparation.refuseNesting() }
-        // Before the working directory changes: the config file and the command may be relative to it.
+        // Resolve paths before the working directory changes, because the config file and the command may be relative to it.
         let configurationFile = try arguments.configurationFile.map(LaunchPreparation.realPath)
         let instance = InstanceID(LaunchPreparation.random(16))!
         if arguments.action == .launch { PersistentRuntime.choose(for: account) }
@@ -66,7 +66,8 @@ struct LaunchPreparation {
         let image = images.first
         let (command, executable) =
             if let image { (image.command, image.executable) } else { try hostProgram(configuration) }
-        // As the caller, who may have the right to low ports, and before anything is started for nothing.
+        // Bind published ports now, while running as the caller (who may be allowed privileged ports), and so that a failure
+        // comes early.
         let published = arguments.action == .launch ? try PublishedSockets.open(for: configuration) : []
         var guest: GuestRenewal?
         if arguments.action == .launch {
@@ -122,30 +123,31 @@ struct LaunchPreparation {
 
     private var isManaged: Bool { Directories.environment(MeshPaths.instanceNumberName) != nil }
 
-    /// A runner of an earlier release sets no variable, and its workloads keep init.
+    /// Returns whether an image's program should run as PID 1. Runners of earlier releases don't set the variable, so their
+    /// workloads run under init.
     private func wantsProcessOne(_ configuration: WorkloadConfiguration) -> Bool {
         isManaged
             ? Directories.environment(MeshPaths.processOneName) != nil
             : !arguments.hasInit && configuration.hasInit != true
     }
 
-    /// The account that the workload runs for, and the facts known once that is decided.
+    /// The account that the workload runs as, with its directories, ID mapping and address.
     private struct Owner {
         let account: Account
         let paths: MeshPaths
         let identity: IdentityPlan
         let address: OwnAddress
-        /// The digests that root takes of a program that another user is to run.
+        /// The executable's digests, if root computed them before switching to another user.
         var digest: GrantedExecutable?
     }
 
-    /// Starts the sidecar as soon as it is known for whom it is, and the node.
+    /// Determines the workload's owner. Starts the node, and starts the sidecar as soon as its user is known.
     private func owner(
         _ configuration: WorkloadConfiguration, _ images: [ImagePreparation.Prepared],
         _ executable: ExecutableImage, _ instance: InstanceID, _ system: MeshPaths
     ) throws(LaunchFailure) -> Owner {
         let isLaunch = arguments.action == .launch
-        // An image has users of its own.
+        // Switch to a host user only without an image, because an image's `user` refers to the image's own users.
         guard images.isEmpty, case .named(let name) = configuration.user, geteuid() == 0 else {
             let identity = try begin(configuration, images, instance, system, account)
             return Owner(
@@ -171,7 +173,7 @@ struct LaunchPreparation {
         return try OwnAddress.of(configuration.workload, in: system, waits: arguments.action == .launch)
     }
 
-    /// Decides which ids there are, and starts the sidecar, which loads itself while the rest is planned.
+    /// Chooses the ID mapping and starts the sidecar, which loads while the rest of the launch is planned.
     private func begin(
         _ configuration: WorkloadConfiguration, _ images: [ImagePreparation.Prepared], _ instance: InstanceID,
         _ paths: MeshPaths, _ account: Account
@@ -181,7 +183,8 @@ struct LaunchPreparation {
                 images.first { $0.identity.writer != .anybody }?.identity ?? image.identity
             } else { try IdentityPlan.choose(configuration.user, account: account) }
         guard arguments.action == .launch else { return identity }
-        // The user namespace lets the runner's user inspect a managed gateway. Other launches without a program need none.
+        // An unmanaged gateway has no program, so it needs no user namespace. A managed one has one so that the runner's user can
+        // inspect it.
         try earlyLaunch.start(
             in: try InstanceDirectory(instance, in: paths), try programs.own("mesh-sidecar"),
             configuration.isGateway && !isManaged ? nil : identity,
@@ -189,7 +192,7 @@ struct LaunchPreparation {
         return identity
     }
 
-    // MARK: The program
+    // MARK: Finding the program
 
     /// Prepares the workload's image, and those of programs that have their own.
     private func imagePrograms(
@@ -213,17 +216,17 @@ struct LaunchPreparation {
         return prepared
     }
 
-    /// Programs that don't have the workload's own files.
+    /// Returns the programs that have their own image, except the one that provides the workload's main image.
     private static func parts(_ configuration: WorkloadConfiguration) -> [WorkloadProgram] {
         configuration.programs.filter { $0.hasImage && $0 != configuration.leader }
     }
 
-    /// Finds a program of the host, from the directory in which it is to begin.
+    /// Changes to the configured working directory, then finds the command of a program that runs without an image.
     private func hostProgram(
         _ configuration: WorkloadConfiguration
     ) throws(LaunchFailure) -> ([SystemText], ExecutableImage) {
         if configuration.isGateway {
-            // The sidecar is all that runs, and so the certificate names its executable.
+            // A gateway runs only the sidecar, so the certificate identifies the sidecar's executable.
             let sidecar = SystemText(try programs.own("mesh-sidecar"))
             return ([sidecar], ExecutableImage.open(sidecar))
         }
@@ -234,17 +237,17 @@ struct LaunchPreparation {
             }
         }
         let path = configuration.image.environment.last { $0.hasPrefix("PATH=") }
-        // Of several programs the first one stands for the workload.
+        // If there are several programs, the first one represents the workload.
         let words = configuration.programs.first?.command ?? configuration.command
         let command = arguments.command.isEmpty ? words.map { SystemText($0) } : givenCommand
-        // Programs with a directory of their own are looked for there, once they start.
+        // Skip programs with their own working directory: they are looked up there when they start.
         for program in configuration.programs where program.directory == nil {
             _ = try LaunchPreparation.findCommand(SystemText(program.command[0]), path)
         }
         return (command, ExecutableImage.open(try LaunchPreparation.findCommand(command[0], path)))
     }
 
-    /// Relative paths would name different directories for each process that reads them.
+    /// Throws if a mesh directory variable is a relative path, which each process could resolve differently.
     private static func refuseRelativeDirectories() throws(LaunchFailure) {
         for name in MeshPaths.ownVariables {
             guard let directory = Directories.environment(name), !directory.hasPrefix("/") else { continue }
@@ -254,20 +257,23 @@ struct LaunchPreparation {
     }
 
     static func makeDirectories(_ paths: MeshPaths, _ account: Account) throws(LaunchFailure) {
-        // The state directory first: the runtime directory may lie in it, and parents made on the way are readable by all.
+        // Create the state directory first, because it may contain the runtime directory, and implicitly created parents are
+        // world-readable.
         for (directory, variable) in [
             (paths.state, "MESH_STATE_DIR"), (paths.runtime, "MESH_RUNTIME_DIR"),
             (paths.instancesDirectory, "MESH_RUNTIME_DIR"),
         ] { try Directories.make(directory, owner: account.userID, setting: variable) }
-        // Only existing directories are masked, so the program could make missing ones itself. If they can't be made here, on a
-        // read-only file system, the program can't make them either.
+        // Create these directories so that they are masked; otherwise the program could create them itself. Failure is ignored,
+        // because on a read-only file system the program can't create them either.
         for directory in [paths.config, paths.cache] {
             try? Directories.make(
                 directory, owner: account.userID, setting: "MESH_CONFIG_DIR or MESH_CACHE_DIR")
         }
     }
 
-    /// - Parameter path: `PATH=…`, where it isn't the launcher's own.
+    /// Returns the path of the command `name`, or throws if it isn't found or isn't executable.
+    ///
+    /// - Parameter path: a `PATH=…` entry to use instead of the launcher's PATH.
     private static func findCommand(
         _ name: SystemText, _ path: String?
     ) throws(LaunchFailure) -> SystemText {
@@ -286,7 +292,7 @@ struct LaunchPreparation {
         }
     }
 
-    /// Listening sockets of a service manager would be a way around the sidecar.
+    /// Throws if a service manager passed listening sockets (socket activation), because they would bypass the sidecar.
     private static func refuseInheritedListeners() throws(LaunchFailure) {
         guard let count = Directories.environment("LISTEN_FDS"), count != "0" else { return }
         if let owner = Directories.environment("LISTEN_PID"), owner != String(getpid()) { return }
@@ -295,7 +301,8 @@ struct LaunchPreparation {
             fix: "remove the socket unit, and let the program listen itself (--serve)")
     }
 
-    /// A launch can't run inside a workload, which lacks both its kernel interfaces and mesh's own directories.
+    /// Throws if the launcher is running inside a workload, where the required kernel interfaces and mesh's directories are
+    /// unavailable.
     private static func refuseNesting() throws(LaunchFailure) {
         guard let resolver = FileBytes.read("/etc/resolv.conf"), WorkloadResolver.isNamed(in: resolver) else {
             return
@@ -316,13 +323,13 @@ struct LaunchPreparation {
     private static func workingDirectory() -> SystemText? {
         guard let path = getcwd(nil, 0) else { return nil }
         defer { free(path) }
-        // The kernel says "(unreachable)" of a directory outside the root.
+        // The kernel returns a path starting with "(unreachable)" for a directory outside the root.
         return path.pointee == CChar(UInt8(ascii: "/")) ? SystemText(path) : nil
     }
 
     static func random(_ count: Int) -> [UInt8] {
         [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
-            // Up to 256 bytes come whole, and after the kernel has gathered enough.
+            // getentropy fills up to 256 bytes completely, and blocks until the kernel's pool is initialized.
             filled = getentropy(buffer.baseAddress!, count) == 0 ? count : 0
             precondition(filled == count, "getentropy(3) failed")
         }
@@ -375,7 +382,7 @@ extension LaunchPlan {
     ) throws(LaunchFailure) {
         var image = prepared.image
         try image.refuseHiddenVolumes(masks)
-        // All have the same ids.
+        // All programs share the workload's ID mapping.
         image.rights.isAlone = identity.writer == .anybody
         parts.append(
             ImagePart(
@@ -384,10 +391,10 @@ extension LaunchPlan {
         )
     }
 
-    /// resolv.conf and hosts are written to the instance's directory, and seen at their usual places.
+    /// Adds bind mounts that show the instance's own resolv.conf and hosts files in /etc, and one for the notification relay.
     fileprivate mutating func addNameFiles() {
         for name in ["resolv.conf", "hosts"] {
-            // The mount covers a link itself, so the link's target may change or be replaced.
+            // If the entry is a symlink, mount over the link itself, so that its target may change or be replaced.
             let entry: String = MaskPlan.unfollowed("/etc/" + name)
             let target: String = MaskPlan.resolved(entry)
             for path in masks.hides(target) ? [entry, target] : [entry] {

@@ -50,7 +50,7 @@ package enum Launcher {
             close(input)
         }
         let programs = try Programs.beside()
-        // Opened before the launcher may change to the workload's user.
+        // Open the exit notice before the launcher switches to the workload's user.
         let exitNotice: ExitNoticeWriter? = ExitNoticeWriter()
         let preparation = LaunchPreparation(arguments: arguments, programs: programs, handed: inherited.kept)
         let configuration = try preparation.configuration()
@@ -60,7 +60,7 @@ package enum Launcher {
         for warning in configuration.egressWarnings {
             StandardStreams.printError("warning: \(warning.error)")
         }
-        // The compiler has already warned about the file's own entries.
+        // Warn only if flags changed the access rules, because the config compiler has already warned about the file's entries.
         for warning in configuration.httpDoubts() where arguments.overrides.changesAccess {
             StandardStreams.printError("warning: \(warning.error)")
         }

@@ -1,37 +1,37 @@
-// How flags complete, or stand in for, a config file.
+// Merges command-line flags with a config file, or builds a configuration from the flags alone.
 
 import Identity
 import Primitives
 import Workloads
 
-/// The values that flags gave. Single values override the file's; lists extend it.
+/// The configuration values given as command-line flags. Single values override the config file's; lists are appended to its lists.
 package struct ConfigurationOverrides: Equatable, Sendable {
     private struct Text: Equatable, Sendable {
         let key: String
         let text: String
     }
 
-    /// `name` or `namespace/name`.
+    /// The value of `--name`, in the form `name` or `namespace/name`.
     package private(set) var name: String?
     package private(set) var namespace: String?
     package var isBeside: Bool = false
     package var metricsPort: UInt16?
-    /// The other flags in their order. They stay texts until the namespace is known that their names belong to,
-    /// which may stand behind them or in the file.
+    /// The remaining flags, in order. They stay unparsed until the namespace of the workload names in them is known, because a
+    /// later flag or the config file may set it.
     private var texts: [Text] = []
 
     var changesAccess: Bool { texts.contains { $0.key == "accepts" || $0.key == "publish" } }
 
     package init() {}
 
-    /// Takes the value of a key's flag, and refuses what it can't be.
+    /// Stores the value of the flag for `key`, and throws if the value is invalid.
     package mutating func take(_ text: String, of key: ConfigurationKey) throws(ConfigurationError) {
         switch key.form {
         case .workload: name = text
         case .namespace: namespace = try ConfigurationGrammar.namespace(text)
         default:
             var flags = LaunchFlags()
-            // The workload's own trust domain isn't known yet, and only names of workloads may spell it out.
+            // Values with workload names are validated later, because they may include the trust domain, which isn't known yet.
             if !key.namesWorkloads {
                 try flags.read(text, of: key, ConfigurationNames(namespace: "default", trustDomain: nil))
             }
@@ -39,7 +39,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         }
     }
 
-    /// Whether a name among the flags spells out its trust domain.
+    /// Whether any workload name in the flags includes a trust domain.
     var spellsDomain: Bool {
         texts.contains { text in
             ConfigurationKey.named(text.key)?.namesWorkloads == true
@@ -47,21 +47,21 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         }
     }
 
-    /// The configuration that runs.
+    /// Returns the effective configuration: the flags merged over the config file.
     ///
     /// - Parameters:
-    ///   - file: what the config file says, where there is one.
-    ///   - command: the words after `--`; empty to keep the file's.
-    ///   - suffix: six random letters and digits, for a workload without a name.
-    ///   - trustDomain: one's own, for names that spell it out.
-    ///   - runs: false for a configuration that is only printed, and needs no command.
+    ///   - file: the contents of the config file, if there is one.
+    ///   - command: the arguments after `--`; empty to keep the file's command.
+    ///   - suffix: six random letters and digits, used to generate a name for an unnamed workload.
+    ///   - trustDomain: the local trust domain, for names that include it.
+    ///   - runs: false if the configuration is only printed, and so needs no command.
     package func configuration(
         over file: WorkloadConfiguration?, command: [String], suffix: String, trustDomain: String? = nil,
         runs: Bool = true
     ) throws(LaunchFailure) -> WorkloadConfiguration {
         let programs = command.isEmpty ? file?.programs ?? [] : []
         let command = command.isEmpty ? file?.command ?? [] : command
-        // An image has a command of its own, and gives its name to a nameless workload.
+        // An image supplies a default command, and an unnamed workload is named after its image.
         let leader = file?.leader
         let image = texts.last { $0.key == "image" }?.text ?? leader?.image.name ?? file?.image.name ?? ""
         let program =
@@ -75,7 +75,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
             configuration.command = command
             configuration.programs = programs
             if programs.isEmpty { configuration.ends = "all" }
-            // A command that replaces the programs runs in the first program's image.
+            // If a command-line command replaces the config file's programs, it runs in the first program's image.
             if programs.isEmpty, let file, let leader {
                 configuration.image = file.alone(leader).image
                 configuration.user = leader.user
@@ -130,7 +130,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         return (try ConfigurationGrammar.workload(namespace: space, name: made), false)
     }
 
-    /// `<basename>-<suffix>`, as a DNS label.
+    /// Returns a generated workload name of the form `<basename>-<suffix>`, which is a valid DNS label.
     static func madeUpName(program: String, suffix: String) -> String {
         let base = program.split(separator: "/").last.map(String.init) ?? program
         var label = base.lowercased().utf8.map { byte in
@@ -145,11 +145,11 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         return (text.isEmpty ? "workload" : text) + "-" + suffix
     }
 
-    /// The flags that a reload applies over the file again; names mean those of the workload's own namespace.
+    /// Returns the parsed flags, which a reload applies over the config file again. Unqualified names are resolved in `space`.
     ///
     /// - Parameters:
-    ///   - command: the words after `--`.
-    ///   - trustDomain: one's own, for names that spell it out.
+    ///   - command: the arguments after `--`.
+    ///   - trustDomain: the local trust domain, for names that include it.
     package func flags(
         in space: String, command: [String], trustDomain: String? = nil
     ) throws(ConfigurationError) -> LaunchFlags {

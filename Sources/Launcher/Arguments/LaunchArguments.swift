@@ -1,5 +1,5 @@
-// The command line of mesh-launch. Written by hand: an argument parser would cost every workload more
-// memory than the launcher itself.
+// Parses the command line of mesh-launch. No parser library is used, because it would cost every workload more memory than the
+// launcher itself.
 
 import Workloads
 
@@ -19,19 +19,19 @@ package struct LaunchArguments: Equatable, Sendable {
     package var configurationFile: String?
     package var overrides = ConfigurationOverrides()
     package var joins = false
-    /// The program's changes to an image's files persist to its next start.
+    /// Whether the program's changes to its image's files are preserved for the next start.
     package var keepsChanges = false
-    /// The program of an image runs below init, and not as process 1.
+    /// Whether an image's program runs as a child of an init process, instead of as PID 1.
     package var hasInit = false
     package var logsToStandardError = false
-    /// `mesh forward` hands the published sockets over by standard input.
+    /// Whether `mesh forward` passes the sockets of the published ports over standard input.
     package var forwards = false
     /// The words after `--`; empty to run the config file's command.
     package var command: [String] = []
 
     package init() {}
 
-    /// - Parameter words: the command line without the program's own name.
+    /// Parses `words`, the command line without the executable's name.
     package init(parsing words: [String]) throws(LaunchFailure) {
         if words == ["--version"] {
             action = .version
@@ -92,7 +92,7 @@ package struct LaunchArguments: Equatable, Sendable {
         }
     }
 
-    /// People type the config file's keys (`--calls`), and the options of `docker run`.
+    /// Returns a hint for an unknown option. Users often type config file keys (`--calls`) or options of `docker run`.
     private static func advice(on name: String) -> String {
         if name == "--version" {
             return "use --version alone, or --workload-version to set a workload's version"

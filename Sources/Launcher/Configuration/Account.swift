@@ -6,12 +6,13 @@ import Glibc
 struct Account: Equatable, Sendable {
     var userID: uid_t
     var groupID: gid_t
-    /// The password file's name, or the number where there is none.
+    /// The user name from the password database, or the numeric user ID if there is no entry.
     var name: String
-    /// Nil where the password file gives none.
+    /// The home directory, or nil if the password database has no entry.
     var home: String?
 
-    /// Asks the password file once, and not at all where the answer is known: that takes a millisecond.
+    /// Returns the effective user's account. The password database lookup takes a millisecond, so it is skipped for root if HOME
+    /// is set.
     static func current() -> Account {
         var account = Account(userID: geteuid(), groupID: getegid(), name: "\(geteuid())", home: nil)
         if account.userID == 0, let home = Directories.environment("HOME") {
@@ -36,14 +37,14 @@ struct Account: Equatable, Sendable {
             home: String(cString: entry.pointee.pw_dir))
     }
 
-    /// Gives this process this account's ids and groups, permanently, and the environment of its owner.
+    /// Permanently switches this process to the account's user and groups, and updates the environment to match.
     func become() throws(LaunchFailure) {
         try checked(initgroups(name, groupID), "cannot set the groups of \(name)")
         try checked(setgid(groupID), "cannot switch to group \(groupID) of \(name)")
         try checked(setuid(userID), "cannot switch to user \(name)") {
             $0 == EAGAIN ? "raise the user's process limit (ulimit -u)" : ""
         }
-        // A change of ids makes the files of /proc/self root's, and the id maps are among them.
+        // Make the process dumpable again, because changing IDs makes root the owner of /proc/self, including the ID maps.
         mesh_set_dumpable(1)
         setenv("USER", name, 1)
         setenv("LOGNAME", name, 1)

@@ -1,8 +1,8 @@
-// The config file in its canonical form: made by `mesh config compile`, kept by the hash of the file and
-// of the trust bundle, whose domain a name in the file may spell out.
+// Caches config files in their canonical (compiled) form, as produced by `mesh config compile`. The cache key is a hash of the
+// file and of the trust bundle, because names in the file may include the bundle's trust domain.
 //
-// YAML is read by a short-lived process, since its parser would cost each launcher more memory than all
-// else in it. The cache makes that process needed once per content of a file.
+// YAML is parsed in a short-lived process, because the parser would more than double each launcher's memory use. With the cache,
+// that process runs only once per version of a file.
 
 import CLinuxShims
 import Glibc
@@ -23,7 +23,8 @@ enum ConfigurationCache {
         }
         let bundle = FileBytes.read(paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum) ?? []
         let kept = paths.compiledFile(content, in: bundle)
-        // A compiled config that came with another host's order lies beside the file, and is valid for that file alone.
+        // Try the cache, then a compiled config stored next to the file. The latter arrives with another host's deployment order,
+        // and is valid only for that file.
         for file in [kept, MeshPaths.compiledFile(kept, beside: path)] {
             if let bytes = FileBytes.read(file, limit: Limits.configurationBytesMaximum),
                 let configuration = try? WorkloadConfiguration(canonical: bytes)
@@ -58,7 +59,7 @@ enum ConfigurationCache {
         }
     }
 
-    /// Best effort: without a cache the next launch compiles again.
+    /// Stores a compiled config in the cache. Errors are ignored, because the next launch can compile it again.
     private static func keep(_ bytes: [UInt8], as path: String, paths: MeshPaths, account: Account) {
         let directory = paths.cache + "/config"
         do throws(LaunchFailure) {
@@ -70,7 +71,7 @@ enum ConfigurationCache {
         } catch {}
     }
 
-    /// The oldest half goes once there are too many: each change of a file has left one.
+    /// Deletes the oldest half of the cache entries if there are too many. Every change to a config file adds an entry.
     private static func trim(_ directory: String) {
         let names = FileBytes.names(in: directory)
         guard names.count > Limits.compiledFilesMaximum else { return }
@@ -82,7 +83,7 @@ enum ConfigurationCache {
         for file in files.sorted(by: { $0 < $1 }).prefix(names.count / 2) { unlink(file.path) }
     }
 
-    /// Replaces this process by one that prints the configuration as YAML.
+    /// Prints the configuration as YAML by running `mesh config print`, then exits.
     static func printAsYAML(_ configuration: WorkloadConfiguration, programs: Programs) throws(LaunchFailure)
         -> Never
     {
@@ -102,6 +103,6 @@ enum ConfigurationCache {
 }
 
 extension Limits {
-    /// Configs in their canonical form, which are made again when they are missing.
+    /// The maximum number of cached compiled configs. Evicted entries are recompiled on demand.
     static let compiledFilesMaximum = 1_024
 }

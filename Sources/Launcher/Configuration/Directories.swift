@@ -1,13 +1,13 @@
-// Finds, makes and checks mesh's directories.
+// Locates, creates and validates mesh's directories.
 
 import Glibc
 import SystemIO
 import Workloads
 
 enum Directories {
-    /// The directories of an account.
+    /// Returns the paths of mesh's directories for `account`.
     ///
-    /// - Parameter overrides: variables that stand before the environment's; an empty one hides it.
+    /// - Parameter overrides: variables that take precedence over the environment; an empty value hides the environment's.
     static func paths(for account: Account, overrides: [String: String] = [:]) -> MeshPaths {
         var paths = MeshPaths(
             userID: account.userID, home: environment("HOME") ?? account.home,
@@ -22,13 +22,12 @@ enum Directories {
         return String(cString: value)
     }
 
-    /// Makes a directory of ours, and those above it, where it isn't there; refuses one that others can
-    /// write to.
+    /// Creates a directory and its parents if they are missing. Throws if other users can write to the directory.
     static func make(
         _ path: String, owner: uid_t, mode: mode_t = 0o700, setting variable: String
     ) throws(LaunchFailure) {
         do {
-            // Whatever the caller's umask is: other users may have to pass through.
+            // Set the mode regardless of the umask, because other users may need to traverse the directory.
             if try Directory.make(path, mode: mode, parentMode: 0o755) { chmod(path, mode) }
         } catch {
             throw LaunchFailure(

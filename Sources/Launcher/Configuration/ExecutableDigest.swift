@@ -1,19 +1,19 @@
-// The SHA-256 of the workload's executable, which its certificate will name.
+// Computes and caches the SHA-256 digest of the workload's executable, for inclusion in its certificate.
 
 import Glibc
 import Identity
 import SystemIO
 
 enum ExecutableDigest {
-    /// Larger files get no digest: their first launch would wait for the hash.
+    /// The size of the largest file that is hashed. Hashing larger files would delay their first launch.
     static let bytesMaximum = 64 << 20
 
-    /// A file that changed so lately may change again without another stamp: the kernel's clock for them ticks
-    /// every few milliseconds. Its digest isn't kept.
+    /// The minimum age of a file, in seconds, for its digest to be cached. A newer file could change again without getting a new
+    /// timestamp, because the kernel's timestamp clock only ticks every few milliseconds.
     private static let settled = 2
 
-    /// Nil where the file can't be read to its end, or is too large. A file that hasn't changed since it was
-    /// hashed isn't read again.
+    /// Returns the digest of `file`, or nil if it is too large or can't be read completely. An unchanged file's digest comes from
+    /// the cache.
     static func of(_ file: OpenFile, cache: String) -> [UInt8]? {
         guard file.stamp.size <= bytesMaximum else { return nil }
         let directory = cache + "/digests"
@@ -30,7 +30,7 @@ enum ExecutableDigest {
             let draft = "\(directory)/draft-\(getpid())"
             try checked(FileBytes.replace(kept, with: digest, isDurable: false, draft: draft))
         } catch {
-            // Without a cache the next launch hashes again.
+            // Errors are ignored, because the next launch can hash the file again.
         }
         return digest
     }
@@ -41,7 +41,7 @@ enum ExecutableDigest {
         defer { buffer.deallocate() }
         var offset = 0
         while true {
-            // By position: the descriptor is shared with processes that may read it, too.
+            // Use pread, because the file offset is shared with other processes that may also read the descriptor.
             let count = pread(file, buffer.baseAddress, buffer.count, offset)
             if count < 0, errno == EINTR { continue }
             guard count >= 0 else { return nil }

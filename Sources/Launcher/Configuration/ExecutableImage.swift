@@ -1,22 +1,22 @@
-// The workload's executable: the file that is hashed is the file that is executed.
+// Ensures that the executable that is hashed for the workload's certificate is the one that is executed.
 //
 // Theory of operation
 //
-//   The launcher opens the command's file once, before anything else. The digest is that of the descriptor, and
-//   the workload's process executes the descriptor (execveat(2)), so that whatever is put in the file's place
-//   meanwhile isn't run. A file that is written in place meanwhile isn't run either.
+//   The launcher opens the command's file once, before anything else, and hashes that descriptor. The workload's process executes
+//   the descriptor (execveat(2)), so a file that replaces it in the meantime isn't run. A file that is modified in place isn't
+//   run either.
 //
-//   A write gives the file another stamp. A writer can restore all of the stamp but the ctime, which a new link, a
-//   rename or a chmod(2) changes as well. So a file with only another ctime is hashed again.
+//   A write changes the file's metadata (`FileStamp`). A writer can restore all of it except the ctime, which a new link, a
+//   rename or chmod(2) also changes. So if only the ctime differs, the file is hashed again.
 //
-//   A script is no such thing: the kernel hands its interpreter a path. Its certificate has the script's digest
-//   and says which interpreter runs it, with that one's digest. Both files' stamps are compared right before the
-//   path is executed; what is left is the moment between that and the interpreter's open(2).
+//   Scripts are different, because the kernel passes a path to the interpreter. A script's certificate contains the script's
+//   digest, and the interpreter's path and digest. The metadata of both files is compared just before the path is executed. A
+//   race remains between that check and the interpreter's open(2).
 //
-//   A kernel before 6.14 calls a process that executes a descriptor by the descriptor's number, and pgrep(1)
-//   wouldn't find it: there a program is executed by its path, after the same comparison. So is one that is
-//   called by a link everywhere, since a descriptor knows its file's own name only. Where that path leads to
-//   another file by now, as during an upgrade, the descriptor is executed after all.
+//   Before Linux 6.14, a process that executes a descriptor is named after the descriptor's number, so pgrep(1) wouldn't find it.
+//   On those kernels the program is executed by path, after the same comparison. A program invoked through a symlink is executed
+//   by path on all kernels, because a descriptor has only the target's name. If the path now refers to a different file, as
+//   during an upgrade, the descriptor is executed instead.
 
 import CLinuxShims
 import Glibc
@@ -26,7 +26,7 @@ import SystemIO
 struct ExecutableImage {
     /// The path that the command's first word resolves to.
     let path: SystemText
-    /// Nil where the file can't be read: it is executed by its path, and has no digest.
+    /// The open executable, or nil if it is unreadable. An unreadable file is executed by path and has no digest.
     let file: OpenFile?
     let interpreter: Interpreter?
 
@@ -35,12 +35,12 @@ struct ExecutableImage {
         let file: OpenFile?
     }
 
-    /// Never fails: what is wrong with the file, executing it will say.
+    /// Opens the executable and its interpreter, if any. Doesn't throw: any problem with the file is reported when it is executed.
     static func open(_ path: SystemText) -> ExecutableImage {
         open(path, OpenFile(path)) { OpenFile(SystemText($0)) }
     }
 
-    /// - Parameter find: opens its interpreter.
+    /// Determines the interpreter of `file`, if it is a script, and opens it with `find`.
     static func open(
         _ path: SystemText, _ file: OpenFile?, find: (String) -> OpenFile?
     ) -> ExecutableImage {
@@ -50,7 +50,7 @@ struct ExecutableImage {
         if let named = ScriptInterpreter.named(in: head) {
             interpreter = named.path
         } else if !head.starts(with: [0x7F] + Array("ELF".utf8)), !head.contains(0) {
-            // A text file without a `#!` line: execvp(3) has the shell run it.
+            // A text file without a `#!` line is run by the shell, as with execvp(3).
             interpreter = "/bin/sh"
         }
         return ExecutableImage(
@@ -58,7 +58,7 @@ struct ExecutableImage {
             interpreter: interpreter.map { Interpreter(path: $0, file: find($0)) })
     }
 
-    /// The executable's digest, and its interpreter's; nil where it can't be read, or is too large.
+    /// Returns the digests of the executable and its interpreter, or nil if the executable is unreadable or too large.
     func granted(cache: String) -> GrantedExecutable? {
         guard let file, let digest = ExecutableDigest.of(file, cache: cache) else { return nil }
         let script = interpreter.flatMap {
@@ -71,15 +71,15 @@ struct ExecutableImage {
     /// Descriptors that the workload's process needs until it executes.
     var descriptors: [Int32] { file.map { [$0.descriptor] } ?? [] }
 
-    /// The path's last part is a link, whose name the process is to have: `sh`, and not `dash`.
+    /// Whether `path` is a symlink. If so, the process should be named after the link (`sh`), not its target (`dash`).
     private var isLink: Bool {
         var status = stat()
         return lstat(path.terminated, &status) == 0 && status.st_mode & S_IFMT == S_IFLNK
     }
 
-    /// Becomes the program; returns only where that fails, with the reason in errno.
+    /// Executes the program in this process. Returns only on failure, with errno set.
     ///
-    /// - Parameter granted: the digests that the program's certificate names.
+    /// - Parameter granted: the digests in the program's certificate.
     func execute(_ arguments: CStrings, _ environment: CStrings, granted: GrantedExecutable?) {
         guard let file, let here = OpenFile(path) else {
             return executePath(arguments, environment)
@@ -98,11 +98,11 @@ struct ExecutableImage {
         if isAtPath, interpreter != nil || !KernelRelease.namesExecutedDescriptors || isLink {
             return executePath(arguments, environment)
         }
-        // The descriptor of this mount namespace, where it is the same file: through a foreign one the kernel
-        // honours no set-user-ID bit.
+        // Prefer the descriptor opened in this mount namespace if it is the same file, because the kernel ignores the set-user-ID
+        // bit on mounts of another namespace.
         let image = isAtPath ? here.descriptor : file.descriptor
         _ = mesh_execute_descriptor(image, arguments.pointers, environment.pointers)
-        // The format's interpreter may need a path: binfmt_misc(5).
+        // Fall back to the path, because a binfmt_misc(5) interpreter may need one.
         guard errno == ENOEXEC || errno == ENOENT else { return }
         if isAtPath { executePath(arguments, environment) } else { errno = ESTALE }
     }
@@ -136,17 +136,17 @@ struct FileStamp: Hashable {
     }
 }
 
-/// An open file, with its stamp from when it was opened.
+/// An open file, with a snapshot of its metadata from when it was opened.
 struct OpenFile {
     let path: SystemText
     let descriptor: Int32
     let stamp: FileStamp
-    /// The first bytes, which name a script's interpreter.
+    /// The first bytes of the file, used to find a script's interpreter.
     let head: [UInt8]
-    /// The program finds the file at its path in another mount tree, with other device and inode numbers.
+    /// Whether the program will see this file through another mount tree, at the same path but with different device and inode numbers.
     let isMovedLater: Bool
 
-    /// Nil where it can't be read, or is no regular file.
+    /// Opens the file at `path`. Returns nil if it is unreadable or not a regular file.
     init?(_ path: SystemText) {
         self.init(path, Glibc.open(path.terminated, O_RDONLY | O_CLOEXEC | O_NONBLOCK), isMovedLater: false)
     }
@@ -164,12 +164,12 @@ struct OpenFile {
         head = OpenFile.head(of: descriptor)
     }
 
-    /// A file whose ctime changes during each of so many hashes is refused.
+    /// The maximum number of hashing attempts. A file whose ctime changes during every attempt is rejected.
     private static let hashesMaximum = 8
 
-    /// Whether a descriptor leads to this file, with the content that it had.
+    /// Returns whether the descriptor `other` refers to this file, with unchanged contents.
     ///
-    /// - Parameter digest: nil where no certificate names one; the size and the mtime decide then.
+    /// - Parameter digest: the digest in the certificate. If nil, the contents are judged by size and mtime.
     func matches(_ other: Int32, digest: [UInt8]?) -> Bool {
         for _ in 0..<OpenFile.hashesMaximum {
             guard let current = FileStamp(of: other), looksUnwritten(current) else { return false }
@@ -182,11 +182,11 @@ struct OpenFile {
         return false
     }
 
-    /// Whether its path still leads to this file, with the content that it had.
+    /// Returns whether `path` still refers to this file, with unchanged contents.
     func isAtItsPath(digest: [UInt8]?) -> Bool {
         var status = stat()
         guard stat(path.terminated, &status) == 0, looksUnwritten(FileStamp(status)) else { return false }
-        // The workload's user may have the right to execute the file, and none to read it.
+        // Avoid opening the file if its ctime is unchanged, because the workload's user may have execute but not read permission.
         if FileStamp(status).changed == stamp.changed { return true }
         guard let here = OpenFile(path) else { return false }
         defer { close(here.descriptor) }
@@ -206,7 +206,7 @@ struct OpenFile {
 }
 
 enum KernelRelease {
-    /// Since Linux 6.14 a process that executes a descriptor has the file's name.
+    /// Whether a process that executes a descriptor is named after the file, as it is since Linux 6.14.
     static let namesExecutedDescriptors: Bool = {
         var name = utsname()
         guard uname(&name) == 0 else { return false }

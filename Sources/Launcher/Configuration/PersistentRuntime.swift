@@ -1,20 +1,20 @@
-// An ordinary user's sockets go into the state directory, since /run/user/UID is removed at the last logout while a launch under
-// tmux or nohup lives on.
+// Moves a non-root user's runtime directory (for sockets) into the state directory, because /run/user/UID is removed at the last
+// logout while a launch under tmux or nohup keeps running.
 //
-// The runner's directory there is the mark by which every release finds them (`MeshPaths`). Links in the session's directory lead
-// other clients there.
+// Every release detects the new location by the presence of the runner's directory in it (`MeshPaths`). Other clients follow
+// symlinks in the login session's runtime directory.
 
 import Glibc
 import SystemIO
 import Workloads
 
 enum PersistentRuntime {
-    /// Best effort: without the mark the session's directory serves.
+    /// Sets up the persistent runtime directory if possible. Otherwise the login session's runtime directory stays in use.
     static func choose(for account: Account) {
         guard account.userID != 0, Directories.environment("MESH_RUNTIME_DIR") == nil else { return }
         let session = Directories.paths(for: account)
         let lasting = Directories.paths(for: account, overrides: ["MESH_RUNTIME_DIR": session.state + "/run"])
-        // Workloads and a node that run in the session's directory have to be met there.
+        // Keep the login session's runtime directory if workloads or a node are already running in it.
         guard session.runtime != lasting.runtime, FileBytes.names(in: session.instancesDirectory).isEmpty,
             Directories.isLink(session.nodeDirectory) || NodeStart.answering(session.topicsSocket) == nil
         else { return }
@@ -34,7 +34,8 @@ enum PersistentRuntime {
         }
     }
 
-    /// A home on a file server is that of several hosts, and each needs sockets of its own.
+    /// Returns whether `directory` is on a local file system. A network home directory is shared by hosts that each need their
+    /// own sockets.
     private static func isLocal(_ directory: String) -> Bool {
         var status = stat()
         guard stat(directory, &status) == 0 else { return false }

@@ -1,4 +1,4 @@
-// Where programs lie: mesh's own, beside the launcher; the workload's, on the PATH.
+// Locates executables: mesh's own next to the launcher, and the workload's on the PATH.
 
 import Glibc
 
@@ -16,7 +16,7 @@ struct Programs: Equatable, Sendable {
         return Programs(directory: String(path[..<end]))
     }
 
-    /// Finds one of mesh's own programs: beside the launcher, else on the PATH.
+    /// Returns the path of one of mesh's executables, looking next to the launcher first and then on the PATH.
     func own(_ name: String) throws(LaunchFailure) -> String {
         let near = directory + "/" + name
         if access(near, X_OK) == 0 { return near }
@@ -37,7 +37,7 @@ struct Programs: Equatable, Sendable {
         search(name, path: getenv("PATH").map { SystemText($0).bytes })
     }
 
-    /// - Parameter path: the value of PATH.
+    /// Searches for `name` as execvp(3) does, using `path` as the value of PATH.
     static func search(_ name: SystemText, path: [UInt8]?) -> Search {
         let slash = UInt8(ascii: "/")
         if name.bytes.contains(slash) { return judge(name) }

@@ -1,5 +1,5 @@
-// The host's ports that lead to the workload: opened by the launcher, which keeps them, so that nobody is refused while
-// a sidecar is replaced, and low ones work wherever the caller may open them.
+// Opens the workload's published host ports. The launcher opens and holds the sockets, so that no client is refused while a
+// sidecar is replaced, and privileged ports work whenever the caller may bind them.
 
 import CLinuxShims
 import Glibc
@@ -8,7 +8,8 @@ import Primitives
 import Workloads
 
 enum PublishedSockets {
-    /// A host's gateway and its server of sites open each port by itself later, so that one that is taken stops no other.
+    /// Opens a socket for each published port. Returns none for the host's gateway and HTTPS site server, which later open each
+    /// port separately so that one port in use doesn't block the others.
     static func open(for configuration: WorkloadConfiguration) throws(LaunchFailure) -> [Int32] {
         guard !configuration.isGateway || configuration.workload != .gateway, configuration.workload != .sites
         else { return [] }
@@ -36,7 +37,7 @@ enum PublishedSockets {
             fix: publication.fix(for: PortFailure(code)))
     }
 
-    /// -1 with errno where the host refuses it.
+    /// Returns a socket bound to the published port, or -1 with errno set.
     static func bind(_ publication: Publication) -> Int32 {
         let address = publication.address?.bytes ?? []
         let isStream: Int32 = publication.port.protocol == .tcp ? 1 : 0

@@ -1,19 +1,19 @@
-// The command as it is reported to the sidecar, the issuer and users. The program itself gets the words as they were given, of
-// which the kernel allows more than a configuration may hold.
+// The form of the command that is reported to the sidecar, the certificate issuer and users. The program itself receives the
+// original arguments, which may be larger than a configuration can hold.
 
 import Identity
 import Primitives
 
 extension Limits {
-    /// A longer command is reported by its beginning and its hash.
+    /// The size of the largest command that is reported verbatim. A longer command is reported as a prefix and a hash.
     package static let toldCommandBytesMaximum = 32_768
-    /// Bytes kept of a command that can't be reported as it is.
+    /// The size of the prefix that is reported for a command that can't be reported verbatim.
     package static let toldCommandBeginningBytes = 1_024
 }
 
 enum ReportedCommand {
-    /// The words themselves, if they are text and fit into a configuration. Other commands get one more word, with the hash of
-    /// all words: two commands are reported alike only if they are the same.
+    /// Returns `words` unchanged if they are valid text and fit in a configuration. Otherwise returns a prefix plus an extra word
+    /// with the hash of all arguments, so that different commands are reported differently.
     static func of(_ words: [SystemText]) -> [String] {
         let size = words.reduce(0) { $0 + $1.bytes.count + 1 }
         let texts = words.compactMap(\.text)

@@ -1,7 +1,7 @@
-// Root launches for a Unix user: `user: NAME`.
+// Launches a workload as another Unix user when root runs a config with `user: NAME`.
 //
-// Such an instance has its directories in mesh's own places, since a service's home is often nowhere, and belongs
-// to root's node. That node's issuer gives the name to the user because root's launcher asks it to.
+// The instance's directories are created under mesh's system directories, because service accounts often have no home. The
+// instance uses root's node, whose certificate issuer grants the workload's name to the user at the request of root's launcher.
 
 import Glibc
 import Identity
@@ -10,10 +10,12 @@ import SystemIO
 import Workloads
 
 enum SystemLaunch {
+    /// Prepares the directories and identity of the user `name`, then switches this process to that user.
+    ///
     /// - Parameters:
     ///   - system: root's directories.
-    ///   - isDry: nothing is made, and nobody told.
-    /// - Returns: the user, and its directories.
+    ///   - isDry: if true, no directories are created and the issuer isn't contacted.
+    /// - Returns: the user's account and directories.
     static func become(
         _ name: String, workload: WorkloadName, executable: GrantedExecutable?, system: MeshPaths,
         isDry: Bool
@@ -35,7 +37,7 @@ enum SystemLaunch {
         return (account, paths)
     }
 
-    /// Makes root's node the user's, for this workload.
+    /// Links the user's runtime directory to root's node, and authorizes the user to run this workload.
     private static func join(
         _ system: MeshPaths, _ runtime: String, _ grant: IssuerGrant
     ) throws(LaunchFailure) {
@@ -48,7 +50,7 @@ enum SystemLaunch {
         try IssuerConnection.register(grant, system)
     }
 
-    /// A directory `user/UID` of the account's own, below one of root's that it can pass through.
+    /// Creates the directory `top/user/UID`, owned by `account`, and lets the account traverse root's directories above it.
     private static func give(
         _ account: Account, below top: String, _ variable: String
     ) throws(LaunchFailure) {
@@ -58,7 +60,7 @@ enum SystemLaunch {
         try Directories.make(top + "/user", owner: 0, mode: 0o711, setting: variable)
         let own = "\(top)/user/\(account.userID)"
         guard !Directories.exists(own) else { return }
-        // Under another name first, so that a launch beside this one finds none, or one that is the account's.
+        // Create it under a temporary name, so that a concurrent launch never sees the directory with the wrong owner.
         let new = "\(own).\(getpid())"
         try checked(mkdir(new, 0o700), "cannot create \(new)")
         if chown(new, account.userID, account.groupID) == 0, rename(new, own) == 0 { return }
@@ -75,14 +77,14 @@ enum SystemLaunch {
     }
 }
 
-/// A single request to the issuer, by a process without an event loop.
+/// Sends a single blocking request to the certificate issuer, for a process without an event loop.
 enum IssuerConnection {
-    /// For how long an issuer that is only just starting is asked again, in milliseconds.
+    /// How long to keep retrying while the issuer starts up, in milliseconds.
     private static let timeoutMilliseconds = 5_000
 
-    /// Says which user may be which workload, for as long as this process lives.
+    /// Tells the issuer which user may run as which workload. The grant is valid until this process exits.
     static func register(_ grant: IssuerGrant, _ paths: MeshPaths) throws(LaunchFailure) {
-        // A node that ends in the middle of it has a successor, which is asked again.
+        // Retry once, because a node that exits during the request is restarted.
         var answer = try exchange(grant, paths)
         if answer == nil { answer = try exchange(grant, paths) }
         guard let answer else {

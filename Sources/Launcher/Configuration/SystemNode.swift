@@ -1,23 +1,23 @@
-// The node that serves all users of this host, where root runs one: `mesh-system.service`.
+// The system-wide node that serves all users of this host, if root runs `mesh-system.service`.
 //
-// A user's launches find it by a link in the place of the directory of the user's own node, as workloads do that root
-// starts for other users (SystemLaunch). Everything else stays where it is.
+// A user's launches find it through a symlink that replaces the user's own node directory, as do workloads that root starts for
+// other users (`SystemLaunch`). All other directories stay where they are.
 
 import Glibc
 import SystemIO
 import Workloads
 
 enum SystemNode {
-    /// Whether these directories lead to the system's node.
+    /// Returns whether the node directory in `paths` resolves to that of the system-wide node.
     static func serves(_ paths: MeshPaths) -> Bool {
         SharedDirectory.isReached(MeshPaths.systemNodeDirectory, by: paths.nodeDirectory)
     }
 
-    /// Points an ordinary user's launches at the system's node, or back at the user's own node if there is none.
+    /// Points a non-root user's launches at the system-wide node, or back at the user's own node if there is none.
     ///
-    /// - Returns: the directories as they are from now on.
+    /// - Returns: the paths to use from now on.
     static func meet(_ own: MeshPaths, _ account: Account) throws(LaunchFailure) -> MeshPaths {
-        // Directories that somebody has named are a mesh of their own.
+        // Explicitly configured directories form a separate mesh installation, which doesn't use the system-wide node.
         guard account.userID != 0, Directories.environment("MESH_RUNTIME_DIR") == nil,
             Directories.environment("MESH_STATE_DIR") == nil
         else { return own }
@@ -27,7 +27,7 @@ enum SystemNode {
         let isLink = isThere && status.st_mode & S_IFMT == S_IFLNK
         if isOpen {
             if !isLink {
-                // Workloads that run have the identities of the user's own domain, and keep its node.
+                // Keep the user's own node if it is running, because running workloads have identities from the user's own domain.
                 if isThere, NodeStart.answering(own.topicsSocket) != nil { return own }
                 _ = try? removeTree(directory)
                 symlink(MeshPaths.systemNodeDirectory, directory)
@@ -39,7 +39,7 @@ enum SystemNode {
         return Directories.paths(for: account)
     }
 
-    /// Proof of root's consent: only root could have made the directory for another user.
+    /// Whether root has enabled the system-wide node. The proof is a non-root directory inside one that only root can write to.
     private static var isOpen: Bool {
         var above = stat()
         var directory = stat()
@@ -58,6 +58,6 @@ enum SystemNode {
             fix: HostLoad.explaining("as root: systemctl restart mesh-system"))
     }
 
-    /// A node that ends is started again by its unit after a tenth of a second.
+    /// How long to wait for the node to respond. If the node exits, systemd restarts it after 100 ms.
     private static let timeoutMilliseconds = 5_000
 }

@@ -1,4 +1,4 @@
-// The workload's environment: its caller's, byte for byte, except for variables that must differ inside.
+// The workload's environment: a byte-for-byte copy of the caller's, except for variables that must differ inside the sandbox.
 
 import Workloads
 
@@ -7,11 +7,13 @@ package struct WorkloadEnvironment: Equatable, Sendable {
 
     package init(_ variables: [SystemText]) { self.variables = variables }
 
+    /// Sets and removes the variables that must differ for the workload.
+    ///
     /// - Parameter notifySocket: the socket for notifying the service manager, if there is one.
     package mutating func prepare(hasState: Bool, notifySocket: String?) {
         if hasState { set("MESH_STATE_URL", "redis://state.mesh:6379") }
         if let notifySocket { set("NOTIFY_SOCKET", notifySocket) }
-        // This variable invites programs to speak to the journal's own socket, which isn't there.
+        // JOURNAL_STREAM tells programs to use journald's socket directly, which the workload can't reach.
         unset("JOURNAL_STREAM")
         // The runner has set these variables for mesh-launch alone.
         unset(MeshPaths.instanceNumberName)
@@ -22,7 +24,8 @@ package struct WorkloadEnvironment: Equatable, Sendable {
         keepProxiesOut()
     }
 
-    /// A proxy of the host's network knows no name of the mesh. Programs read either spelling, and few both.
+    /// Adds `.mesh` to `no_proxy` and `NO_PROXY` if a proxy is set, because the host's proxy can't resolve mesh names. Both
+    /// variables are set because most programs read only one.
     private mutating func keepProxiesOut() {
         let proxies = ["http_proxy", "https_proxy", "all_proxy", "ftp_proxy"]
         guard proxies.contains(where: { has($0) || has($0.uppercased()) }) else { return }
@@ -52,7 +55,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
 
     private mutating func set(_ name: String, _ value: String) { set(name, Array(value.utf8)) }
 
-    /// An existing variable keeps its position.
+    /// Sets a variable. An existing variable keeps its position in the list.
     private mutating func set(_ name: String, _ value: [UInt8]) {
         let start = Array("\(name)=".utf8)
         let variable = SystemText(start + value)

@@ -1,4 +1,4 @@
-// The devices of a launch: found on this host, and turned into mounts, variables and groups.
+// Resolves a workload's devices on this host into mounts, environment variables and supplementary groups.
 
 import Glibc
 import SystemIO
@@ -7,9 +7,10 @@ import Workloads
 struct DevicePlan {
     private(set) var volumes: [MountedVolume] = []
     private(set) var edits = DeviceEdits()
-    /// The groups of the devices, for an image's user where root launches.
+    /// The groups that own the devices. When root launches, they are added to the image user's groups.
     private(set) var groups: [UInt32] = []
-    /// An ordinary user reaches a device by a group such as dialout, which the namespace can keep but not name.
+    /// Whether a non-root user's supplementary groups must be retained, because a device is accessed through a group such as
+    /// dialout. The user namespace can inherit such a group but can't map it.
     private(set) var keepsGroups = false
 
     init(_ settings: ImageSettings, programs: Programs) throws(LaunchFailure) {
@@ -26,7 +27,7 @@ struct DevicePlan {
                 )
             }
         }
-        // Compose files give their devices as volumes, which hosts of earlier releases understand.
+        // Compose files' devices arrive as volumes, so that hosts running earlier releases understand them.
         for volume in settings.volumes {
             guard case .path(let path) = volume.source, Device.isHardware(path) else { continue }
             noteGroups(of: try DevicePlan.find(path).path)
@@ -34,7 +35,7 @@ struct DevicePlan {
         if !names.isEmpty { try add(described: names, programs) }
     }
 
-    /// The variables of the CDI files go over the image's, and under the workload's own.
+    /// Adds the variables from the CDI (Container Device Interface) files. They override the image's, but not the workload's `own`.
     func extend(_ variables: inout WorkloadEnvironment, under own: [String]) {
         for variable in edits.environment {
             let name = variable.prefix { $0 != "=" } + "="
@@ -42,7 +43,7 @@ struct DevicePlan {
         }
     }
 
-    /// The loader's cache of an image doesn't know the driver's libraries.
+    /// Appends the driver's library directories to LD_LIBRARY_PATH, because the image's ld.so cache doesn't list them.
     func addLibraries(to variables: inout WorkloadEnvironment) {
         guard !edits.libraryDirectories.isEmpty else { return }
         let directories =
@@ -96,7 +97,7 @@ struct DevicePlan {
         volumes.append(MountedVolume(source: .host(path), target: target, isReadOnly: isReadOnly))
     }
 
-    /// Notes the group of a device, or of each device in a directory such as /dev/dri or /dev/bus/usb.
+    /// Records the group that owns a device, or each device in a directory such as /dev/dri or /dev/bus/usb.
     private mutating func noteGroups(of path: String, depth: Int = 0) {
         guard let group = DevicePlan.group(ofDevice: path) else {
             guard depth < 2 else { return }
@@ -112,7 +113,7 @@ struct DevicePlan {
         }
     }
 
-    /// Nil for a file of another kind.
+    /// Returns the group that owns the device at `path`, or nil if the file is not a character or block device.
     private static func group(ofDevice path: String) -> gid_t? {
         var status = stat()
         return lstat(path, &status) == 0 && [S_IFCHR, S_IFBLK].contains(status.st_mode & S_IFMT)

@@ -1,6 +1,6 @@
-// `mesh-launch --inside-ids --only DIRECTORY COMMAND …`: runs a program that unpacks an untrusted archive. Whatever links that
-// contains, the program can write to this one directory alone. With `--no-devices` before it, it makes no devices, either: a user
-// namespace allows none to ordinary users, and root is held to the same.
+// Implements `mesh-launch --inside-ids --only DIRECTORY COMMAND …`, which runs a program that unpacks an untrusted archive. The
+// program can write only to that directory, whatever links the archive contains. A preceding `--no-devices` also prevents it from
+// creating device nodes, which gives root the restriction that a user namespace imposes on other users.
 
 import CLinuxShims
 import Glibc
@@ -20,7 +20,7 @@ struct DirectorySandbox {
         words.removeFirst(2)
     }
 
-    /// For this process and what it executes.
+    /// Applies the sandbox to this process and any program that it executes.
     func enter() throws(LaunchFailure) {
         if !makesDevices {
             // CAP_MKNOD

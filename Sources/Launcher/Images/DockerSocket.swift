@@ -1,10 +1,10 @@
-// The socket that a program has in place of docker's, and the process that answers there.
+// The emulated Docker socket that a workload's program sees, and the server process behind it.
 //
 // Theory of operation
 //
-//   The launcher listens in the instance's directory, and the socket is laid into the image's files. At a connection it starts
-//   `mesh docker-api`, which accepts from then on. Once that has ended, idle or killed, the launcher watches again. So the
-//   socket lives as long as the program does, whatever becomes of the runner, and costs nothing while nobody asks.
+//   The launcher listens on a socket in the instance's directory, which is mounted into the image's file system. On a connection
+//   it starts `mesh docker-api`, which accepts from then on. When that server exits (idle or killed), the launcher polls the
+//   socket again. So the socket lives as long as the program, independently of the runner, and costs nothing while unused.
 
 import Glibc
 import Identity
@@ -18,12 +18,12 @@ struct DockerSocket {
 
     static func place(in directory: String) -> String { directory + "/api.sock" }
 
-    /// Nil where no program has the socket.
+    /// Starts listening on the socket. Returns nil if none of the workload's programs uses the Docker socket.
     init?(_ plan: LaunchPlan) throws(LaunchFailure) {
         guard plan.configuration.hasDockerSocket else { return nil }
         let path = DockerSocket.place(in: plan.instanceDirectory)
         listener = try UnixAddress.listen(at: path, .stream)
-        // For every user of the image. The directory keeps the host's users out.
+        // Allow every user in the image to connect. The parent directory's permissions keep the host's users out.
         try checked(chmod(path, 0o666), "cannot give the image's users access to \(path)")
         var start = ChildProcess(
             [
@@ -39,7 +39,7 @@ struct DockerSocket {
         self.start = start
     }
 
-    /// Readable when `startServer` is due; -1 while the server runs.
+    /// The descriptor to poll: call `startServer` when it is readable. The value is -1 while the server is running.
     var watched: Int32 { server == nil ? listener : -1 }
 
     mutating func startServer() {
@@ -47,7 +47,7 @@ struct DockerSocket {
         if server == nil { dropClients() }
     }
 
-    /// Whether that child was the server.
+    /// Handles the exit of `child`, and returns whether it was the API server.
     mutating func reaped(_ child: pid_t, status: Int32) -> Bool {
         guard child == server else { return false }
         end()
@@ -56,10 +56,10 @@ struct DockerSocket {
         return true
     }
 
-    /// Ends the server with all that it has started.
+    /// Sends SIGTERM to the server's process group.
     func end() { if let server { kill(-server, SIGTERM) } }
 
-    /// A server that fails is tried again for the next client, and not over and over for the same one.
+    /// Closes all pending connections, so that a failing server is restarted only for a new client rather than in a loop.
     private func dropClients() {
         while let (connection, _) = Socket.accept(from: listener) { close(connection) }
     }

@@ -1,17 +1,17 @@
 // A workload's changes to its image's files, and its private volumes.
 //
-//   STATE/images/changes/run/INSTANCE            of a plain launch, with which it goes
-//                       /kept/NAMESPACE/NAME/N   of a managed workload: there at the next start of the same image and volumes
+//   STATE/images/changes/run/INSTANCE            for a plain launch; deleted when it exits
+//                       /kept/NAMESPACE/NAME/N   for a managed workload; reused if the image and volumes are unchanged
 //
-//   upper, work     of the overlay
-//   volumes         those that the image itself asks for
-//   scratch         directories that its programs share on the disk; `scratch-base` says whose they are
-//   base            what `upper` lies over
+//   upper, work     the overlayfs directories
+//   volumes         the volumes that the image declares
+//   scratch         on-disk directories shared by the workload's programs; `scratch-base` identifies their version
+//   base            identifies the image and volumes that `upper` applies to
 //   lock            held by the launcher until the program has exited
 //   transfer-lock   held by `mesh cp` while it uses the files of a stopped instance; a start waits for it
-//   programs/NAME   the same of further programs that have images of their own
+//   programs/NAME   the same layout for additional programs with their own images
 //
-// Their files may belong to ids that only the user namespace has, and so they are removed inside it.
+// The files may be owned by IDs that are mapped only in the user namespace, so they are removed from inside it.
 
 import CLinuxShims
 import Glibc
@@ -26,7 +26,7 @@ struct ImageChanges {
     private let images: String
     private let held = HeldLock()
 
-    /// Shared by the copies of this value.
+    /// A box for the lock file's descriptor, so that all copies of an `ImageChanges` value share it.
     private final class HeldLock { var file: Int32? }
 
     var upper: String { directory + "/upper" }
@@ -40,14 +40,14 @@ struct ImageChanges {
         MeshPaths.imageVolume(at: target, in: directory)
     }
 
-    /// For a plan that is only looked at.
+    /// Creates a placeholder for a launch plan that is inspected but not run.
     init(planned paths: MeshPaths) {
         images = paths.imagesDirectory
         directory = paths.imageChangesDirectory + "/none"
         isKept = false
     }
 
-    /// The changes of one launch, which `start` makes.
+    /// Describes the temporary changes of a single launch. `start` creates the directories.
     init(of instance: InstanceID, in paths: MeshPaths) {
         images = paths.imagesDirectory
         isKept = false
@@ -73,17 +73,17 @@ struct ImageChanges {
         try begin(over: base)
     }
 
-    /// To be called once the first program's directories exist.
+    /// Creates an additional program's directories, unless they are persistent. Call this after the first program's directories exist.
     func startBeside() throws(LaunchFailure) {
         guard !isKept else { return }
         try make()
         try begin(over: "")
     }
 
-    /// A managed workload's directories exist by now.
+    /// Creates and locks the directories of a plain launch. Does nothing for a managed workload, whose directories already exist.
     func start() throws(LaunchFailure) {
         guard !isKept else { return }
-        // Until the directory is locked, nobody may look for dead ones.
+        // Lock the parent until the new directory is locked, so that another launcher's cleanup doesn't delete it as abandoned.
         try ImageChanges.makeDirectories(images, ["changes", "run"])
         let gate = open(images + "/changes/run", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { if gate >= 0 { close(gate) } }
@@ -97,9 +97,9 @@ struct ImageChanges {
         try begin(over: "")
     }
 
-    /// The workload's earlier changes, from its first instance that isn't running.
+    /// Opens and locks a managed workload's persistent changes, using the first instance number that isn't running.
     ///
-    /// - Parameter base: what they must lie over; else they begin again.
+    /// - Parameter base: identifies the image and volumes. Changes made over a different base are discarded.
     init(keptOf workload: WorkloadName, over base: String, in paths: MeshPaths) throws(LaunchFailure) {
         var number = Directories.environment(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
         while true {
@@ -115,7 +115,7 @@ struct ImageChanges {
         try begin(over: base)
     }
 
-    /// The changes of a stopped instance, for `mesh cp`. They are never discarded here.
+    /// Opens the changes of a stopped instance for `mesh cp`. Throws instead of discarding them if `base` has changed.
     init(stopped workload: WorkloadName, over base: String, in paths: MeshPaths) throws(LaunchFailure) {
         let number: Int = Directories.environment(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
         self.init(
@@ -134,7 +134,7 @@ struct ImageChanges {
         try begin(over: base)
     }
 
-    /// - Returns: a descriptor that keeps further transfers out while it is open.
+    /// Waits for any running `mesh cp`, and returns a descriptor that blocks further transfers while it is open.
     private func waitForTransfers() throws(LaunchFailure) -> Int32 {
         let path: String = directory + "/transfer-lock"
         let file: Int32 = try checked(
@@ -153,7 +153,7 @@ struct ImageChanges {
         try ImageChanges.makeDirectories(images, inImages.split(separator: "/").map(String.init))
     }
 
-    /// Makes each part inside the one before it.
+    /// Creates the nested directories `parts` under `top`.
     private static func makeDirectories(_ top: String, _ parts: [String]) throws(LaunchFailure) {
         var path = top
         for part in parts {
@@ -173,13 +173,13 @@ struct ImageChanges {
         return true
     }
 
-    /// Lets the next launch take the changes. Call it once no process of the workload runs.
+    /// Releases the lock, so that the next launch can use the changes. Call this after all of the workload's processes have exited.
     func unlock() { if let file = held.file.take() { close(file) } }
 
     private func begin(over base: String) throws(LaunchFailure) {
         let known = FileBytes.text(directory + "/base")
         if known != base {
-            // Removed at the end: its files may be out of this process's reach.
+            // Only rename the old directories; `finish` deletes them, because this process may lack permission for their files.
             for part in [upper, work] where Directories.exists(part) {
                 let gone = "\(part).gone-\(getpid())"
                 try checked(rename(part, gone), "cannot rename \(part) for removal")
@@ -192,21 +192,22 @@ struct ImageChanges {
             guard !Directories.exists(part) else { continue }
             try checked(mkdir(part, mode), "cannot create the directory \(part)") { _ in "free disk space"
             }
-            // Whatever the caller's umask is: the first becomes the program's root.
+            // Set the mode regardless of the umask, because `upper` becomes the program's root directory.
             chmod(part, mode)
-            // On Btrfs, a file that the program syncs doesn't take the mode of its directory along.
+            // Sync the directory, because on Btrfs syncing a file doesn't persist the mode of its parent.
             if isKept, part == upper { _ = Durable.sync(part) }
         }
     }
 
-    /// If a power failure lost this file, the next start would discard all that the program has written.
+    /// Writes `base` to `file`, durably for persistent changes: if a power failure lost it, the next start would discard the
+    /// program's writes.
     private func record(_ base: String, in file: String) throws(LaunchFailure) {
         try checked(FileBytes.replace(file, with: Array(base.utf8), isDurable: isKept))
     }
 
-    /// Puts the scratch directories of another version aside.
+    /// Renames the scratch directories for later deletion if they belong to another version of the workload.
     ///
-    /// - Parameter base: nil where this version has none.
+    /// - Parameter base: identifies the current version; nil if it has no scratch directories.
     func renewScratch(over base: String?) throws(LaunchFailure) {
         guard base != FileBytes.text(scratch + "-base") else { return }
         if Directories.exists(scratch) {
@@ -220,11 +221,11 @@ struct ImageChanges {
         }
     }
 
-    // MARK: The end
+    // MARK: Cleanup
 
-    /// Removes obsolete changes, of this launch and of killed ones.
+    /// Deletes obsolete changes, both of this launch and of launches that were killed.
     ///
-    /// - Parameter namespace: user namespace A; nil before there was one.
+    /// - Parameter namespace: the outer user namespace (A), or nil if it hasn't been created.
     func finish(in namespace: Int32?) {
         var over = isKept ? [] : [directory]
         if isKept {

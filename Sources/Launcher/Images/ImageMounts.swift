@@ -1,14 +1,14 @@
-// The file tree of a program of an image, made by init in user namespace A.
+// Builds the file system of a program that runs from an image. Init does this in the outer user namespace (A).
 //
 // Theory of operation
 //
-//   init has a copy of the host's mounts, with a fresh /proc and /sys. In this order:
-//   1. the image's files and the workload's changes are joined by an overlay, which stays aside for now;
-//   2. what is to lie in it is held by detached copies: names, devices, volumes;
-//   3. the overlay becomes the root, and the host's tree is gone;
-//   4. all that is held is attached, by paths that lead nowhere but into the image's own tree. A directory of the host that
-//      contains a masked path gets its masks (`MaskedTree`) before anything deeper is attached.
-//   The workload's mount namespace belongs to B, a lesser user namespace: there, all of this is locked.
+//   Init starts with a copy of the host's mounts, with a fresh /proc and /sys. Then, in order:
+//   1. An overlay of the image's files and the workload's changes is mounted at a temporary location.
+//   2. Everything to be mounted in it (name resolution files, devices, volumes) is cloned as a detached mount.
+//   3. The overlay becomes the root, and the host's tree is unmounted.
+//   4. The detached mounts are attached, at paths that can now resolve only within the image. A host directory that contains a
+//      masked (hidden) path gets its masks (`MaskedTree`) before anything deeper is attached.
+//   The workload's mount namespace is owned by the less privileged user namespace B, in which all these mounts are locked.
 
 import CLinuxShims
 import Glibc
@@ -24,7 +24,7 @@ struct ImageMounts {
     private struct Held {
         let tree: Int32
         let target: String
-        /// Set for a directory of the host that needs masks.
+        /// The masks to apply, if the mount is a host directory that contains paths hidden from the workload.
         var masked: MaskedTree?
     }
 
@@ -45,7 +45,7 @@ struct ImageMounts {
         }
         for volume in image.volumes {
             guard case .host(let path) = volume.source else { continue }
-            // A link is followed only if no workload can have made it.
+            // Resolve symlinks only if no workload could have created them.
             let real: String = volume.isNested ? path : MaskPlan.resolved(path)
             try ImagePlan.refuse(hidden: real, plan.masks)
             volumes[volume.target] = try holdOfHost(
@@ -59,9 +59,9 @@ struct ImageMounts {
         ImageMounts.mountControlGroups()
         try mountDevices(devices)
         for tree in held { try attach(tree) }
-        // Images leave this link to the engine. One that has its own file keeps it.
+        // Images expect the container engine to create /etc/mtab. An existing file is left unchanged.
         symlink("/proc/mounts", "/etc/mtab")
-        // Deeper volumes are mounted later.
+        // Volumes are sorted so that nested mount points come after their parents.
         for volume in image.volumes {
             if let tree = volumes[volume.target] { try attach(tree) } else { try mountMemory(volume) }
         }
@@ -70,7 +70,7 @@ struct ImageMounts {
         if image.isReadOnly { try makeReadOnly() }
     }
 
-    /// The host's name and its shared memory are the workload's own. So is what /proc says of its control group.
+    /// Gives the workload its own UTS, IPC and (if possible) cgroup namespaces, and sets its hostname.
     static func takeNames(of image: ImagePlan) throws(LaunchFailure) {
         try checked(
             mesh_unshare(Int32(MESH_NEW_HOST_NAME | MESH_NEW_IPC)),
@@ -81,15 +81,15 @@ struct ImageMounts {
             "cannot set the hostname to \(image.hostName)")
     }
 
-    // MARK: Before the root changes
+    // MARK: Before pivot_root
 
-    /// - Returns: the overlay's root.
+    /// Mounts the image's overlay file system, and returns a descriptor for its root.
     private func mountFiles() throws(LaunchFailure) -> Int32 {
         let location = plan.instanceDirectory + "/" + InstanceDirectory.rootName
-        // By short names, in which nothing has to be escaped.
+        // Use short relative paths, so that nothing in the mount options needs escaping.
         try checked(chdir(plan.paths.imagesDirectory), "cannot enter \(plan.paths.imagesDirectory)")
         let changes = image.changes.inImages
-        // Changes that end with the launch needn't reach the disk.
+        // Temporary changes are mounted `volatile`, because they needn't be synced to disk.
         let options =
             "lowerdir=trees/\(image.stored.treeName),upperdir=\(changes)/upper,workdir=\(changes)/work,userxattr"
             + (image.changes.isKept ? "" : ",volatile")
@@ -105,9 +105,11 @@ struct ImageMounts {
             open(location, Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC), "cannot open \(location)")
     }
 
+    /// Clones the mount at `source` as a detached mount, to be attached at `target` later.
+    ///
     /// - Parameters:
-    ///   - followsLinks: false refuses a link that a workload has made since the path was checked.
-    ///   - followsHost: later mounts of the host appear in the copy.
+    ///   - followsLinks: if false, a symlink that a workload has created since the path was checked causes an error.
+    ///   - followsHost: whether later mounts on the host propagate into the clone.
     private func hold(
         _ source: String, at target: String, isReadOnly: Bool = false, isRecursive: Bool = false,
         followsLinks: Bool = true, followsHost: Bool = false
@@ -125,7 +127,7 @@ struct ImageMounts {
         return Held(tree: tree, target: target)
     }
 
-    /// - Parameter source: a real path.
+    /// Clones a host path as a detached mount, and prepares its masks if needed. `source` must contain no symlinks.
     private func holdOfHost(_ source: String, at target: String, access: MaskedTree.Access)
         throws(LaunchFailure) -> Held
     {
@@ -146,24 +148,24 @@ struct ImageMounts {
         return held
     }
 
-    /// Holds the volumes that lie in mesh's own directories, keyed by their mount points.
+    /// Returns detached mounts of the volumes that are stored in mesh's own directories, keyed by mount point.
     private func holdKept(_ root: Int32) throws(LaunchFailure) -> [String: Held] {
         var held: [String: Held] = [:]
         for volume in image.volumes {
             guard case .kept(let directory) = volume.source else { continue }
             if volume.isScratch { try VolumeFilling.makeEmpty(directory) }
-            // A bind is never filled from the image, and a link might lead a nested one's files anywhere.
+            // Don't populate a nested volume from the image: it is a bind mount, and a symlink could redirect the files anywhere.
             if !volume.isNested { try VolumeFilling.fill(directory, from: root, at: volume.target) }
             let volumeHeld = try hold(
                 directory, at: volume.target, isReadOnly: volume.isReadOnly, followsLinks: !volume.isNested)
-            // Devices are forbidden, as in an image. A volume that root has restored, or filled by hand, may hold some.
+            // Set nodev, as for images, because a volume that root has restored or populated manually may contain device nodes.
             try checked(mesh_forbid_devices(volumeHeld.tree), "cannot set nodev on \(directory)")
             held[volume.target] = volumeHeld
         }
         return held
     }
 
-    // MARK: Inside
+    // MARK: After pivot_root
 
     private func attach(_ held: Held) throws(LaunchFailure) {
         let isDirectory = MountSetup.isDirectory(held.tree)
@@ -178,10 +180,11 @@ struct ImageMounts {
         if let masked = held.masked { try masked.start(at: held.tree) } else { close(held.tree) }
     }
 
-    /// Replaces an earlier link, which may lead to a former driver. Where a device or a library is mounted, that stays.
+    /// Creates a device's symlink, replacing an existing link, which may point to an old driver. Mounted devices and libraries
+    /// aren't replaced.
     private func makeLink(_ link: DeviceEdits.Mount) throws(LaunchFailure) {
         let directory = "/" + link.target.split(separator: "/").dropLast().joined(separator: "/")
-        // A volume's files are the host's own.
+        // Don't create links inside volumes, because their files belong to the host.
         guard !image.volumes.contains(where: { MaskPlan.holds($0.target, link.target) }) else { return }
         try makeDirectory(directory)
         unlink(link.target)
@@ -202,7 +205,7 @@ struct ImageMounts {
         }
     }
 
-    /// Programs size themselves by the limits of their control group.
+    /// Mounts the cgroup file system read-only, because programs size themselves by their cgroup's limits.
     private static func mountControlGroups() {
         let flags = MountFlag.noSetUserID | MountFlag.noDevices | MountFlag.noExecution | MountFlag.readOnly
         _ = mount("cgroup2", "/sys/fs/cgroup", "cgroup2", flags, nil)
@@ -224,7 +227,7 @@ struct ImageMounts {
         }
         for directory in ["pts", "shm", "mqueue"] { mkdir("/dev/" + directory, 0o755) }
         let still = flags | MountFlag.noExecution
-        // Group 5 is that of terminals in every distribution; a namespace of one id hasn't got it.
+        // GID 5 is the tty group in every distribution. Retry without it, because a single-ID user namespace doesn't map it.
         let terminals = "newinstance,ptmxmode=0666,mode=0620"
         if mount("devpts", "/dev/pts", "devpts", still, terminals + ",gid=5") < 0 {
             try mounted(mount("devpts", "/dev/pts", "devpts", still, terminals), "/dev/pts")

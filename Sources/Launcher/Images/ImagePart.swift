@@ -1,7 +1,8 @@
-// The files of one of several programs, where it has an image of its own.
+// The file system of a program that has its own image, in a workload with several programs.
 //
-// Init makes the program's tree in A (`WorkloadMounts`), and keeps it and a locked copy in B for every run of the program. A run
-// as process 1 makes its own copy (`ProgramNamespace`). Network and host's name are the workload's.
+// Init builds the program's mount tree in the outer user namespace A (`WorkloadMounts`). It retains that tree, and a locked copy
+// in the inner namespace B, for all runs of the program. A run as PID 1 creates its own copy (`ProgramNamespace`). The network
+// and hostname are shared with the workload.
 
 import CLinuxShims
 import Glibc
@@ -23,7 +24,7 @@ struct SharedMemory: Equatable {
     /// The size limit, or 0.
     let bytes: UInt64
 
-    /// Lists each directory once, with the largest size that is asked for.
+    /// Returns the workload's shared memory directories, each once, with the largest requested size.
     static func all(_ configuration: WorkloadConfiguration, in directory: String) -> [SharedMemory] {
         var sizes: [String: UInt64] = [:]
         for volume in configuration.images.flatMap(\.volumes) {
@@ -41,7 +42,8 @@ struct SharedMemory: Equatable {
 }
 
 extension ImagePart {
-    /// Copies a mount namespace of A into the workload's user namespace. A child does that, since it can't return to A.
+    /// Copies the mount namespace `unlocked` from the outer user namespace into the workload's, which locks its mounts. This runs
+    /// in a child process, because a process can't return to the outer namespace.
     func lockedCopy(of unlocked: Int32, in user: Int32) throws(LaunchFailure) -> Int32 {
         let (own, childs) = try Packet.pair()
         defer { close(own) }

@@ -1,4 +1,4 @@
-// The plan for the image whose files a launch's program sees.
+// Everything needed to run a program from a container image: its files, volumes, devices and privileges.
 
 import Primitives
 import Workloads
@@ -11,14 +11,14 @@ struct ImagePlan {
     let isReadOnly: Bool
     let changes: ImageChanges
     let volumes: [MountedVolume]
-    /// Unix sockets of the host that appear at the same paths inside.
+    /// The host's Unix sockets that are mounted at the same paths in the image.
     let sockets: [String]
     let devices: DevicePlan
-    /// The variables that the configuration sets.
+    /// The environment variables that the workload's configuration sets.
     let ownVariables: [String]
-    /// Held for as long as the launcher lives, so that nobody removes the files under it.
+    /// A lock that is held until the launcher exits, so that the image's files aren't deleted while in use.
     let lock: Int32
-    /// Runs in place of the program.
+    /// The file transfer to run instead of the program, if any.
     var transfer: FileTransfer?
 
     var hasManagedVolumes: Bool {
@@ -48,9 +48,9 @@ struct ImagePlan {
 /// A volume that is mounted into an image's tree.
 struct MountedVolume: Equatable {
     enum Source: Equatable {
-        /// A directory that mesh keeps, and fills from the image when it is new.
+        /// A directory that mesh manages, and populates from the image on first use.
         case kept(String)
-        /// A real path of the host's.
+        /// A path on the host, with symlinks resolved.
         case host(String)
         /// A tmpfs with its size limit in bytes, or 0.
         case memory(UInt64)
@@ -59,14 +59,14 @@ struct MountedVolume: Equatable {
     let source: Source
     let target: String
     let isReadOnly: Bool
-    /// A kept directory that begins empty, and that any user may write.
+    /// Whether this is a mesh-managed directory that starts empty and is writable by all users.
     var isScratch = false
     /// Whether the source lies inside a directory that a workload can write to. Its path was checked, and has no links.
     var isNested: Bool = false
-    /// Whether later mounts of the host appear in it.
+    /// Whether later mounts on the host propagate into the volume.
     var followsHost: Bool = false
 
-    /// Where its files are for the launcher.
+    /// The host path of the volume's files, or nil for a tmpfs.
     var place: String? {
         switch source {
         case .kept(let directory): directory

@@ -1,4 +1,4 @@
-// From a configuration with an image to its plan. An image that isn't here is pulled.
+// Builds the `ImagePlan` for a configuration with an image, pulling the image if it isn't on this host.
 
 import Glibc
 import Identity
@@ -13,11 +13,12 @@ struct ImagePreparation {
     let programs: Programs
     let instance: InstanceID
     let hostName: String
-    /// Whether changes are to be there at the next start.
+    /// Whether changes to the image's files are preserved for the next start.
     let keepsChanges: Bool
-    /// Nothing is made, and nothing pulled.
+    /// Whether this is a dry run, which creates no files and pulls no image.
     let isDry: Bool
-    /// Scratch directories of a former launch stay while this is the same; nil where there are none.
+    /// Identifies the workload's version: a previous launch's scratch directories are reused while it is unchanged. Nil if there
+    /// are none.
     var scratchBase: String?
     /// In a workload of several programs: this program's name, and the first program's changes.
     var part: (name: String, first: ImageChanges)?
@@ -31,7 +32,9 @@ struct ImagePreparation {
         let command: [SystemText]
     }
 
-    /// - Parameter given: the words of the command line or of the configuration, which may be none.
+    /// Finds or pulls the image, and plans its volumes, user and command.
+    ///
+    /// - Parameter given: the command from the command line or the configuration; may be empty.
     func prepare(_ given: [SystemText]) throws(LaunchFailure) -> Prepared {
         let settings = configuration.image
         let (stored, lock) = try find()
@@ -45,7 +48,7 @@ struct ImagePreparation {
             .map { (target) throws(LaunchFailure) in
                 MountedVolume(source: try imageVolume(at: target, changes), target: target, isReadOnly: false)
             }
-        // A volume in another one comes after it.
+        // Sort by path length, so that a nested volume is mounted after its parent.
         let all = (volumes + own).sorted { $0.target.utf8.count < $1.target.utf8.count }
         let tree = try ImageTree(image: paths.imageTree(stored), changes: changes.upper, volumes: all)
         defer { tree.closeAll() }
@@ -53,7 +56,7 @@ struct ImagePreparation {
         let program = ImageProgram(
             stored, settings, command: given.map(\.description), hostName: hostName, home: user.home,
             terminal: Directories.environment("TERM"))
-        // The given words are kept byte for byte.
+        // Preserve the user-supplied arguments byte for byte.
         let command = program.words.dropLast(given.count).map { SystemText($0) } + given
         guard !program.words.isEmpty || !configuration.programs.isEmpty else {
             throw LaunchFailure(
@@ -63,7 +66,7 @@ struct ImagePreparation {
         let word =
             command.first ?? SystemText(configuration.programs.lazy.compactMap(\.command.first).first ?? "/")
         let identity = try IdentityPlan.ofImage(account, user: user, hasOneOwner: stored.hasOneOwner)
-        // The primary group is among the others, as after a login: a setgid program could shed it otherwise.
+        // Include the primary group in the supplementary groups, as login does. Otherwise a setgid program could drop it.
         let groups: [UInt32] = [user.groupID] + (user.groups + devices.groups).filter { $0 != user.groupID }
         let rights = ImageRights(
             user: user, capabilities: settings.capabilityBits, isAlone: identity.writer == .anybody,
@@ -78,7 +81,7 @@ struct ImagePreparation {
             command: command.isEmpty ? [word] : command)
     }
 
-    // MARK: The image
+    // MARK: Finding the image
 
     private func find() throws(LaunchFailure) -> (StoredImage, lock: Int32) {
         let name: ImageName
@@ -93,7 +96,7 @@ struct ImagePreparation {
             throw LaunchFailure(
                 "the image \(name.familiar) is not on this host", fix: "run mesh image pull \(name.familiar)")
         }
-        // Other hosts may be slow to answer, which is no reason to fall back on another image of that name.
+        // Retry before falling back to a different local image with the same name, because other hosts may be slow to respond.
         let hasOther: Bool = Directories.exists(paths.imageFile(name))
         for attempt in 0..<(hasOther && ordered != nil ? ImagePreparation.orderedAttempts : 1) {
             if attempt > 0 { sleep(1) }
@@ -114,7 +117,8 @@ struct ImagePreparation {
         return other
     }
 
-    /// The image that an order names; without an order, that of the name.
+    /// Returns and locks the local image with the digest `ordered`, which comes from the deployment order. If that is nil,
+    /// matches by name alone.
     private func held(_ name: ImageName, ordered: String?) -> (StoredImage, lock: Int32)? {
         if let ordered, let pinned = held(name, pinned: ordered) { return pinned }
         guard let found = held(name) else { return nil }
@@ -126,7 +130,7 @@ struct ImagePreparation {
     private static let orderedAttempts = 3
 
     private func pull(_ name: ImageName) throws(LaunchFailure) -> WaitStatus {
-        // Passes on the variables needed to reach a registry, which mesh's own processes have no other use for.
+        // Pass on the variables needed to reach a registry, which mesh's own processes normally don't inherit.
         let usual = getenv(OwnEnvironment.moreName).map { String(cString: $0) }
         let wanted = ImagePreparation.registryVariables.flatMap { [$0, $0.lowercased()] }
         setenv(OwnEnvironment.moreName, ((usual.map { [$0] } ?? []) + wanted).joined(separator: ","), 1)
@@ -215,7 +219,9 @@ struct ImagePreparation {
 
     // MARK: Volumes
 
-    /// - Parameter changes: those of the first program, with the directories that all programs share.
+    /// Returns the mounts for the volumes in the configuration.
+    ///
+    /// - Parameter changes: the first program's changes, which hold the directories that all programs share.
     private func declaredVolumes(beside changes: ImageChanges) throws(LaunchFailure) -> [MountedVolume] {
         var mounted: [MountedVolume] = []
         for volume in configuration.image.volumes {
@@ -252,15 +258,15 @@ struct ImagePreparation {
         if !isDry {
             for parent in [paths.state + "/volumes", String(directory.dropLast(name.count + 1))] {
                 try Directories.make(parent, owner: account.userID, setting: "MESH_STATE_DIR")
-                // The directory must be private, whoever made it: set-uid programs of images may lie there.
+                // Make the directory private even if it already existed, because volumes may contain set-user-ID programs from images.
                 chmod(parent, 0o700)
             }
         }
-        // Where a link leads, mesh's own directories may lie: it shows no more than a directory of the host's would.
+        // Treat a symlinked volume as a host directory, so that masks apply: its target may contain mesh's own directories.
         return Directories.isLink(directory) ? .host(try hostPath(directory)) : .kept(directory)
     }
 
-    /// The runner names the volumes that stand for binds, and for the volumes of images.
+    /// Returns the mount that the runner substitutes for the bind mount or image-declared volume at `target`, if any.
     private func redirection(at target: String) -> Mount? {
         Directories.environment([Mount].variableName).flatMap([Mount].init(variable:))?.first {
             $0.program == part?.name ?? "" && $0.target == target
@@ -273,7 +279,8 @@ struct ImagePreparation {
         guard let mount = redirection(at: target), mount.source == .image else {
             return .kept(changes.volume(at: target))
         }
-        // The link serves a later version whose order has no such role.
+        // Leave a symlink, so that a later version of the workload finds the data even if its deployment order doesn't redirect
+        // this volume.
         if changes.isKept {
             symlink(
                 paths.volumeDirectory(mount.volume, of: configuration.workload.namespace),
@@ -282,7 +289,8 @@ struct ImagePreparation {
         return try named(mount.volume)
     }
 
-    /// The runner leaves the path out on all hosts but the applying one.
+    /// Returns the source of a project directory: its original path on the host that ran `mesh apply`, or the transferred copy on
+    /// other hosts.
     private func projectFiles(_ files: ProjectDirectory) throws(LaunchFailure) -> MountedVolume.Source {
         guard files.path.isEmpty else { return .host(try hostPath(files.path)) }
         guard Directories.exists(paths.projectTree(files.digest)) else {
@@ -309,7 +317,7 @@ struct ImagePreparation {
     {
         let root: String = try hostPath(directory)
         var path: String = root
-        // A program that has the whole directory may have put a link in the place of one of its entries.
+        // Check each path component, because a program that mounts the whole directory may have replaced an entry with a symlink.
         for part in mount.subpath.split(separator: "/") {
             path = try hostPath("\(path)/\(part)")
             guard path.isWithin(path: root) else {
@@ -321,7 +329,7 @@ struct ImagePreparation {
         return path
     }
 
-    /// A directory that isn't there is made, as docker does.
+    /// Returns the real path of a host directory, creating the directory if it is missing, as Docker does.
     private func hostPath(_ path: String) throws(LaunchFailure) -> String {
         if !Directories.exists(path), !isDry {
             var parent = path.hasPrefix("/") ? "" : "."
@@ -344,7 +352,8 @@ struct ImagePreparation {
 }
 
 extension WorkloadConfiguration {
-    /// A hash of the programs and their settings, which make one version of a Pod; nil without scratch directories.
+    /// Returns the version key of the scratch directories, or nil if there are none: the instance ID for per-launch directories,
+    /// otherwise a hash of the programs and their settings (one version of a Pod).
     func scratchBase(of instance: InstanceID) -> String? {
         let kinds = images.flatMap(\.volumes).compactMap(\.scratch)
         guard !kinds.isEmpty else { return nil }

@@ -1,4 +1,4 @@
-// The user and the rights with which programs of an image begin, in user namespace B.
+// The user, groups and capabilities with which an image's programs start, in the inner user namespace (B).
 
 import CLinuxShims
 import Glibc
@@ -9,14 +9,14 @@ struct ImageRights {
     let user: ImageUser
     /// The bounding set: the capabilities that root may gain.
     let capabilities: UInt64
-    /// There is no other id in the namespace, and no group to be chosen.
+    /// Whether the user namespace maps only a single ID, so the user and groups can't be changed.
     var isAlone: Bool
     /// Supplementary groups; nil to keep the launcher's.
     let groups: [UInt32]?
 
-    /// Called by a process that is root there, and has every right.
+    /// Drops capabilities and switches to the image's user. The caller must be a fully privileged root in the user namespace.
     ///
-    /// - Parameter streams: those that the program gets. Pipes become its user's, as /dev/stdout is opened again by some.
+    /// - Parameter streams: the program's standard streams. Pipes are chowned to its user, because some programs reopen /dev/stdout.
     func take(streams: [Int32]) throws(LaunchFailure) {
         SecurityModule.enterImageProfile()
         try checked(mesh_bound_capabilities(capabilities), "cannot drop capabilities")

@@ -1,5 +1,5 @@
-// An image's files as the launcher finds them, before anything is mounted: what the workload has changed lies over what
-// the image has, and volumes over both. Links lead nowhere else.
+// Looks up files in an image before anything is mounted. The workload's changes are layered over the image, and volumes over
+// both. Symlinks can't escape the tree.
 
 import CLinuxShims
 import Glibc
@@ -10,14 +10,16 @@ struct ImageTree {
     private let upper: Int32
     private let volumes: [(target: String, root: Int32)]
 
+    /// Opens the roots of the image, its changes and its volumes.
+    ///
     /// - Parameters:
-    ///   - image: the directory of its files.
-    ///   - changes: that of what was changed; it may be missing.
+    ///   - image: the directory with the image's files.
+    ///   - changes: the overlay's upper directory, which may not exist.
     init(image: String, changes: String, volumes: [MountedVolume]) throws(LaunchFailure) {
         lower = try checked(
             Glibc.open(image, Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC), "cannot open \(image)")
         upper = Glibc.open(changes, Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC)
-        // The deepest first.
+        // Sort the deepest mount points first, so that a lookup finds the innermost volume.
         self.volumes = volumes.sorted { $0.target.utf8.count > $1.target.utf8.count }.compactMap { volume in
             volume.place.map { (volume.target, Glibc.open($0, Int32(MESH_PLACE_ONLY) | O_CLOEXEC)) }
         }
@@ -25,13 +27,13 @@ struct ImageTree {
 
     func closeAll() { for root in [lower, upper] + volumes.map(\.root) where root >= 0 { close(root) } }
 
-    /// A descriptor for reading; -1 with errno. ENOENT: there is none. EACCES: the launcher isn't let in, and a program
-    /// may well be.
+    /// Opens `path` for reading, or returns -1 with errno set. ENOENT means that the file doesn't exist. EACCES means that the
+    /// launcher lacks access, although the workload's program may have it.
     func open(_ path: String) -> Int32 {
         let flags = O_RDONLY | O_NONBLOCK
         if let (target, root) = volumes.first(where: { MaskPlan.holds($0.target, path) && $0.root >= 0 }) {
             let rest = path.dropFirst(target.count)
-            // A file that lies there by itself is no directory to look in.
+            // If the path is the volume itself, reopen it directly, because the volume may be a single file.
             return rest.isEmpty
                 ? Glibc.open("/proc/self/fd/\(root)", flags | O_CLOEXEC)
                 : mesh_open_inside(root, String(rest), flags)
@@ -39,7 +41,7 @@ struct ImageTree {
         let found = mesh_open_inside(lower, path, flags)
         guard upper >= 0 else { return found }
         let code = errno
-        // Where the path leads in the image, something else may lie by now.
+        // Look up the resolved path in the upper layer too, because the workload may have changed that file.
         let place = found >= 0 ? ImageTree.place(of: found, below: lower) ?? path : path
         var status = stat()
         let changed = mesh_open_inside(upper, place, Int32(MESH_PLACE_ONLY) | O_NOFOLLOW)
@@ -49,7 +51,7 @@ struct ImageTree {
         }
         close(changed)
         if found >= 0 { close(found) }
-        // The overlay marks a removed file by a whiteout: a device with the number 0.
+        // Overlayfs marks a deleted file with a whiteout: a character device with device number 0.
         if status.st_mode & S_IFMT == S_IFCHR, status.st_rdev == 0 {
             errno = ENOENT
             return -1
@@ -71,7 +73,7 @@ struct ImageTree {
             ? nil : String(decoding: buffer[..<count].map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
     }
 
-    /// A small file's content; empty where there is none.
+    /// Returns the contents of a small file, or an empty array if it can't be read.
     func content(_ path: String) -> [UInt8] {
         let file = open(path)
         guard file >= 0 else { return [] }
@@ -79,17 +81,17 @@ struct ImageTree {
         return FileBytes.read("/proc/self/fd/\(file)") ?? []
     }
 
-    // MARK: Programs
+    // MARK: Command lookup
 
     enum Search {
         case found(ExecutableImage)
         case notExecutable(String)
         case notFound
-        /// The launcher can't see all that the program will.
+        /// The result is unknown, because the launcher can't access some paths that the program may be able to.
         case hidden
     }
 
-    /// Resolves a command by the PATH of the image's environment.
+    /// Searches the image for the command `word`, using the PATH of the image's environment.
     func search(_ word: String, path: String, directory: String) -> Search {
         let start = directory.hasSuffix("/") ? directory : directory + "/"
         let candidates =

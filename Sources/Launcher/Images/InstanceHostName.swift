@@ -1,4 +1,4 @@
-// The hostname of a program of an image. Programs such as Celery tell their instances apart by it.
+// Chooses the hostname for a program that runs from an image. Programs such as Celery use it to distinguish their instances.
 
 import Identity
 import Workloads
@@ -6,12 +6,12 @@ import Workloads
 enum InstanceHostName {
     private static let bytesMaximum = 63
 
-    /// `web-1`, `web-2`, or `web-HOST` where each host runs one. A first instance with the workload's address is `web`. A name in
-    /// the config holds for all.
+    /// Returns the instance's hostname: `web-1`, `web-2`, or `web-HOST` if each host runs one instance. A first instance that has
+    /// the workload's address is `web`. A hostname set in the config applies to all instances.
     static func of(_ configuration: WorkloadConfiguration) -> String {
         let name = configuration.workload.name
         let given = configuration.image.hostName
-        // A Pod of several containers spells its own name out.
+        // A multi-container Pod sets the hostname to its own name explicitly, which is treated as the default.
         guard given.isEmpty || given == name && !configuration.programs.isEmpty else { return given }
         let number = Directories.environment(MeshPaths.instanceNumberName).flatMap { UInt32($0) } ?? 0
         let mark =
@@ -21,7 +21,7 @@ enum InstanceHostName {
                 ?? (number == 0 ? nil : "\(UInt64(number) + 1)")
         guard let mark = mark?.prefix(bytesMaximum / 2) else { return name }
         let stem = name.prefix(bytesMaximum - mark.count - 2)
-        // In /etc/hosts it would hide a callee of that name.
+        // Avoid the name of a workload that this one calls, because the hostname's entry in /etc/hosts would shadow it.
         let taken = configuration.calls.map(\.target.name) + configuration.names.map(\.name)
         return taken.contains("\(stem)-\(mark)") ? "\(stem)--\(mark)" : "\(stem)-\(mark)"
     }

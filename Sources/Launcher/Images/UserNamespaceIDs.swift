@@ -1,6 +1,6 @@
-// `mesh-launch --inside-ids COMMAND …`: a program as root of a user namespace that has the caller's subordinate ids, for
-// files whose owners only exist there. `mesh image` and `mesh volume` unpack and remove by it. Without a command it says
-// how many ids there are.
+// Implements `mesh-launch --inside-ids COMMAND …`, which runs a command as root in a user namespace that maps the caller's
+// subordinate IDs. `mesh image` and `mesh volume` use it to unpack and delete files owned by those IDs. Without a command, it
+// prints the number of mapped IDs.
 
 import CLinuxShims
 import Glibc
@@ -20,7 +20,7 @@ enum UserNamespaceIDs {
                 StandardStreams.write(Array("\(count)\n".utf8), to: 1)
                 exit(0)
             }
-            // Root needs no other ids than it has.
+            // Root needs no user namespace, because it can already use all IDs.
             if account.userID == 0 {
                 try own.enter()
                 execute(words)

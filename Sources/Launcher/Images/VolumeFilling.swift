@@ -1,29 +1,31 @@
-// Fills a new volume with the image's content at its mount point: files, owners and all.
+// Populates a new volume with the image's files at its mount point, preserving ownership.
 //
-// An image that has nothing there leaves the volume *blank*, and the next image fills it. Otherwise a reader that starts
-// first would leave a database with a directory that it can't write.
+// If the image has nothing there, the volume is marked *blank*, and the next image that mounts it populates it. Otherwise a
+// reader that starts first would leave a database with a directory that it can't write to.
 
 import CLinuxShims
 import Glibc
 import SystemIO
 
 enum VolumeFilling {
-    /// A draft is locked for as long as a launch fills it.
+    /// The name prefix of a draft: a temporary directory that stays locked while a launch populates it.
     private static let draftPrefix = ".filling-"
-    /// The nanoseconds of a blank volume's time of modification. A program's first file ends the mark permanently.
+    /// The nanoseconds value in the mtime that marks a volume as blank. Creating the first file changes the mtime, which clears
+    /// the mark permanently.
     private static let blankMark = 1
 
-    /// Does nothing where the volume is there, unless it is blank. Of launches that fill it at the same time, the first one counts.
+    /// Creates and populates the volume at `directory`, unless it exists and isn't blank. If launches do so concurrently, the
+    /// first wins.
     ///
     /// - Parameters:
-    ///   - root: the image's files.
-    ///   - target: the volume's place there.
+    ///   - root: the root of the image's file system.
+    ///   - target: the volume's mount point in the image.
     static func fill(_ directory: String, from root: Int32, at target: String) throws(LaunchFailure) {
         let end = directory.lastIndex(of: "/") ?? directory.startIndex
         let parent = String(directory[..<end])
         let place = mesh_open_inside(root, target, Int32(MESH_PLACE_ONLY) | O_DIRECTORY)
         defer { if place >= 0 { close(place) } }
-        // A draft has this name while its files move into the blank volume, so that other launches wait for it.
+        // The temporary directory gets this name while its files are moved into a blank volume, so that other launches can wait for it.
         let moving = "\(parent)/\(draftPrefix)\(directory[end...].dropFirst()).moving"
         if Directories.exists(directory), place < 0 || !isBlank(directory) { return wait(for: moving) }
         removeAbandonedDrafts(in: parent)
@@ -34,7 +36,7 @@ enum VolumeFilling {
             let now = timespec(tv_sec: time(nil), tv_nsec: blankMark)
             futimens(lock, [now, now])
         }
-        // Another workload may have mounted the volume meanwhile, though it is still empty.
+        // Don't replace an existing volume, because another workload may have mounted it even though it is still empty.
         guard mesh_rename_new(draft, directory) < 0 else {
             Durable.syncName(directory)
             return
@@ -58,7 +60,7 @@ enum VolumeFilling {
         close(lock)
     }
 
-    /// Whether it is empty, and has the owner and mode of a new directory.
+    /// Returns whether `directory` is empty and has the owner and mode of a newly created directory.
     private static func isAsNew(_ directory: String) -> Bool {
         var status = stat()
         return lstat(directory, &status) == 0 && status.st_mode == S_IFDIR | 0o755
@@ -71,7 +73,7 @@ enum VolumeFilling {
         return lstat(directory, &status) == 0 && status.st_mtim.tv_nsec == blankMark && isAsNew(directory)
     }
 
-    /// The directory itself stays, since other programs may have mounted it.
+    /// Moves the contents, owner and mode of `draft` to `directory`, which isn't replaced because other programs may have mounted it.
     private static func move(_ draft: String, into directory: String) throws(LaunchFailure) {
         var status = stat()
         let what = "cannot populate the volume \(directory)"
@@ -87,7 +89,7 @@ enum VolumeFilling {
 
     // MARK: New volumes
 
-    /// A directory for any user, where there is none. Several programs may make it at the same time.
+    /// Creates a world-writable directory if it doesn't exist. Several programs may call this concurrently.
     static func makeEmpty(_ directory: String) throws(LaunchFailure) {
         let former = umask(0)
         defer { umask(former) }
@@ -107,7 +109,7 @@ enum VolumeFilling {
             try checked(mkdir(draft, 0o755), "cannot create the volume \(directory)") { _ in
                 "free disk space"
             }
-            // Until it is locked, another launch may remove it as abandoned.
+            // Retry if the directory disappears: until it is locked, another launch may delete it as abandoned.
             let lock = open(draft, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
             if lock < 0, errno == ENOENT { continue }
             try checked(lock, "cannot create the volume \(directory)")

@@ -1,19 +1,19 @@
-// Where the kernel's control groups are mounted, and in which of them this process is. Pure.
+// Parses where the cgroup hierarchies are mounted, and which cgroups this process is in. The parsing does no I/O.
 //
 // Theory of operation
 //
-//   Version 2 has one tree for all controllers. Version 1 has one for each, and both can stand side by side, with a
-//   controller in either. /proc/self/cgroup names the groups, a line a tree:
+//   cgroup v2 has one hierarchy for all controllers, and v1 has one per controller. Both versions can coexist, with each
+//   controller in either. /proc/self/cgroup lists the process's cgroups, one line per hierarchy:
 //     0::/user.slice/session-3.scope         version 2
 //     4:memory:/user.slice                   version 1
-//   /proc/self/mountinfo says where each tree is seen, and from which of its groups on.
+//   /proc/self/mountinfo gives each hierarchy's mount point, and the cgroup at the root of that mount.
 
 import SystemIO
 
 struct ControlGroupLayout: Equatable {
-    /// The tree of version 2, and this process's group in it; nil where it isn't seen.
+    /// The mount point of the cgroup v2 hierarchy and the path of this process's cgroup in it, or nil if it isn't visible.
     private(set) var unified: (top: String, own: String)?
-    /// This process's group in each controller's tree of version 1.
+    /// The path of this process's cgroup in each v1 hierarchy, keyed by controller.
     private(set) var older: [String: String] = [:]
 
     /// - Parameters:
@@ -42,7 +42,7 @@ struct ControlGroupLayout: Equatable {
         }
     }
 
-    /// Nil where the group lies outside of what is mounted.
+    /// Returns the file system path of `group`, or nil if it is outside the mounted part of the hierarchy.
     private static func path(_ group: Substring, from root: String, at place: String) -> String? {
         var rest = group
         if root != "/" {

@@ -1,5 +1,5 @@
-// `mesh-launch --limits`: what can be limited here, for `mesh check` and `mesh apply`. A line each: its name and,
-// where it can't be, why and what to do, with tabs between them.
+// Implements `mesh-launch --limits`, which tells `mesh check` and `mesh apply` which resources can be limited on this host. It
+// prints one line per controller: the name and, if it is unavailable, the reason and the fix, separated by tabs.
 
 import Glibc
 

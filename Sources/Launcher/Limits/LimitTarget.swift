@@ -1,33 +1,32 @@
-// Where a limit can be set on this host, for this user; or why it can't.
+// Where this user can create a cgroup for a resource limit on this host, or why that is impossible.
 //
 // Theory of operation
 //
-//   version 1   root makes a group below its own; nobody else may.
-//   version 2   processes and limits don't go together in one group but at the top. So a launch needs a group that is
-//               its alone, which it divides: mesh's processes here, the program there. systemd gives it one when
-//               asked (`ScopeRequest`), or has given it one already (`Delegate=yes`). Without systemd root makes
-//               one at the top.
+//   - cgroup v1: root creates a child of its own cgroup. Other users can't set limits.
+//   - cgroup v2: only the root cgroup may both contain processes and enable controllers for children. So a launch needs an
+//     exclusive cgroup, which it splits into one child for mesh's processes and one for the program. systemd provides it on
+//     request (`ScopeRequest`) or has already done so (`Delegate=yes`). Without systemd, root creates one under the root cgroup.
 
 import CLinuxShims
 import Glibc
 import SystemIO
 
 enum LimitTarget: Equatable {
-    /// In a tree of the controller's own: below this group.
+    /// Create a child of this cgroup, in the controller's v1 hierarchy.
     case below(String)
-    /// This group is the launch's alone.
+    /// Use this cgroup, which belongs exclusively to the launch.
     case own(String)
-    /// systemd is asked for a group; its socket.
+    /// Request a scope from systemd at this socket path.
     case scope(String)
-    /// Below this, the tree's top, which systemd doesn't keep.
+    /// Create a child of this root cgroup, on a host where systemd doesn't manage it.
     case top(String)
     case nowhere(why: String, fix: String)
 
-    /// The socket at which systemd is asked for a group.
+    /// The path of systemd's socket if a scope has to be requested; otherwise nil.
     var manager: String? { if case .scope(let socket) = self { socket } else { nil } }
 }
 
-/// The controllers of control groups, by the kernel's names.
+/// A cgroup controller. The raw value is the kernel's name for it.
 enum Controller: String, CaseIterable {
     case memory
     case processors = "cpu"
@@ -36,7 +35,7 @@ enum Controller: String, CaseIterable {
 
 struct LimitTargets {
     let layout: ControlGroupLayout
-    /// Whether systemd has just given this process a group.
+    /// Whether systemd has just moved this process into a new scope.
     let isGiven: Bool
     let userID = geteuid()
 
@@ -87,7 +86,7 @@ struct LimitTargets {
                 why: "no systemd user manager is running, which non-root users need to set limits",
                 fix: "run loginctl enable-linger")
         }
-        // Only the tree's own top has no type, and may have processes beside groups with limits.
+        // Only the real root cgroup lacks `cgroup.type`, and only it may contain processes alongside child cgroups with limits.
         guard !Directories.exists(unified.top + "/cgroup.type") else {
             return .nowhere(
                 why: "cannot create a child cgroup in this container",
@@ -96,7 +95,7 @@ struct LimitTargets {
         return LimitTargets.writable(unified.top) { .top(unified.top) }
     }
 
-    /// systemd's socket for root, or for this user.
+    /// The path of systemd's private socket: the system manager's for root, otherwise the user manager's. Nil if it doesn't exist.
     private var manager: String? {
         let session = "/run/user/\(userID)"
         let directories =
@@ -104,7 +103,7 @@ struct LimitTargets {
         return directories.map { $0 + "/systemd/private" }.first(where: Directories.exists)
     }
 
-    /// The group whose controllers the target can have.
+    /// Returns the cgroup whose `cgroup.controllers` determines which controllers are available to `target`.
     private func given(_ target: LimitTarget, _ unified: (top: String, own: String)) -> String? {
         switch target {
         case .own(let directory), .top(let directory): directory

@@ -1,11 +1,10 @@
-// The control groups in which a workload's processes are, and mesh's own aren't.
+// The cgroups that enforce a workload's resource limits. Mesh's own processes stay outside them.
 //
 // Theory of operation
 //
-//   The launcher makes them before anything else, while it is still who it was started as, and opens their lists of
-//   processes. The workload's first process writes itself there as its first act; all that the workload runs are its
-//   descendants. Sidecar and launcher stay outside, so that they never are what the kernel ends for the program's
-//   memory.
+//   The launcher creates the cgroups first, before it switches users, and opens their `cgroup.procs` files. The workload's first
+//   process joins them before doing anything else, and all other workload processes descend from it. The sidecar and launcher
+//   stay outside, so that the OOM killer never kills them for the program's memory use.
 
 import Glibc
 import Primitives
@@ -14,14 +13,15 @@ import Workloads
 
 final class LimitedGroup {
     let limits: ResourceLimits
-    /// Lists of processes, open for writing.
+    /// The `cgroup.procs` files of the cgroups, open for writing.
     private(set) var entries: [Int32] = []
     private var directories: [String] = []
-    /// Where the kernel counts the processes that it has ended for their memory.
+    /// The path of the cgroup file that contains the `oom_kill` count.
     private var counter = ""
     private var counted: UInt64 = 0
 
-    /// Nil if nothing is limited. A limit that can't be set is reported, and the workload runs all the same.
+    /// Creates the cgroups, or returns nil if no limit is configured. A limit that can't be set is reported, but the workload
+    /// still runs.
     static func make(_ configuration: WorkloadConfiguration) -> LimitedGroup? {
         guard configuration.limits.isSet else { return nil }
         let group = LimitedGroup(configuration.limits)
@@ -34,7 +34,7 @@ final class LimitedGroup {
                 targets = LimitTargets(isGiven: true)
             } catch { StandardStreams.printError("resource limits not applied: \(error)") }
         }
-        // All targets are found first: a group that is divided is no longer this process's own.
+        // Determine all targets first, because once a cgroup has been split it is no longer this process's own cgroup.
         for (controller, target) in controllers.map({ ($0, targets.target(of: $0)) }) {
             do throws(LaunchFailure) { try group.limit(controller, at: target, name) } catch {
                 StandardStreams.printError("\(controller) limit not applied: \(error)")
@@ -45,7 +45,7 @@ final class LimitedGroup {
 
     private init(_ limits: ResourceLimits) { self.limits = limits }
 
-    // MARK: Making
+    // MARK: Creating cgroups
 
     private func limit(
         _ controller: Controller, at target: LimitTarget, _ name: String
@@ -55,7 +55,7 @@ final class LimitedGroup {
         case .below(let own): directory = own + "/" + name
         case .own(let own):
             directory = own + "/workload"
-            // Mesh's own processes go aside, since limits begin below a group without any.
+            // Move mesh's own processes to a child cgroup, because controllers can be enabled only in a cgroup without processes.
             let aside = own + "/mesh"
             if mkdir(aside, 0o755) == 0 { try LimitedGroup.set(aside + "/cgroup.procs", to: "0") }
             try LimitedGroup.set(own + "/cgroup.subtree_control", to: "+" + controller.rawValue)
@@ -85,7 +85,7 @@ final class LimitedGroup {
         switch controller {
         case .memory:
             try LimitedGroup.set(directory + "/memory.max", to: "\(limits.memory)")
-            // As much swap as memory, as in docker; a kernel may have no swap to limit.
+            // Allow as much swap as memory, as Docker does. Errors are ignored, because the kernel may not support swap limits.
             _ = FileBytes.set(directory + "/memory.swap.max", to: "\(limits.memory)")
             counter = directory + "/memory.events"
         case .processors:
@@ -107,7 +107,7 @@ final class LimitedGroup {
         }
     }
 
-    /// Allows one extra process, since the workload's first process is mesh's.
+    /// Sets the process limit. The limit is raised by one, because the workload's first process belongs to mesh.
     private func setProcesses(in directory: String) throws(LaunchFailure) {
         try LimitedGroup.set(directory + "/pids.max", to: "\(limits.processes + 1)")
     }
@@ -118,7 +118,8 @@ final class LimitedGroup {
         throw LaunchFailure("cannot write \(value) to \(file): \(errorText(code))", fix: "")
     }
 
-    /// Removes the groups of killed launchers. A group that has processes can't be removed, and a new one is spared.
+    /// Removes cgroups left by killed launchers. Cgroups under a minute old are skipped, and the kernel won't remove one that has
+    /// processes.
     private static func sweep(beside directory: String) {
         let parent = directory[..<(directory.lastIndex(of: "/") ?? directory.endIndex)]
         for name in FileBytes.names(in: String(parent)) where name.hasPrefix("mesh-") {
@@ -130,9 +131,9 @@ final class LimitedGroup {
         }
     }
 
-    // MARK: The workload
+    // MARK: Joining, monitoring and removing
 
-    /// For the workload's first process, before anything of it counts.
+    /// Moves the calling process into the cgroups. The workload's first process calls this before it uses any resources.
     func enter() {
         for entry in entries where write(entry, "0", 1) < 0 {
             StandardStreams.printError(
@@ -140,7 +141,7 @@ final class LimitedGroup {
         }
     }
 
-    /// Why the kernel has killed a process since the last call; nil if it hasn't.
+    /// Returns a message if the OOM killer has killed a process since the last call; otherwise nil.
     func newKillReason() -> String? {
         let line = (FileBytes.text(counter) ?? "").split(separator: "\n").first { $0.hasPrefix("oom_kill ") }
         guard let count = line.flatMap({ UInt64($0.dropFirst(9)) }), count > counted else { return nil }
@@ -148,7 +149,7 @@ final class LimitedGroup {
         return limits.exceededMemory
     }
 
-    /// Once no process of the workload is left.
+    /// Removes the cgroups. Call this after all of the workload's processes have exited.
     func remove() { for directory in directories { rmdir(directory) } }
 }
 

@@ -1,9 +1,9 @@
-// Asks systemd for a control group of this process's own: a scope, as `systemd-run --scope` makes one.
+// Requests a dedicated cgroup for this process from systemd: a transient scope, as with `systemd-run --scope`.
 //
 // Theory of operation
 //
-//   One call of D-Bus, at the manager's own socket, where no bus runs between them. The manager moves the process, also
-//   out of a session, which an ordinary user couldn't. A helper program couldn't be asked: it could only move itself.
+//   The request is a single D-Bus call on systemd's private socket, with no bus daemon involved. systemd moves the process, even
+//   out of a login session, which a non-root user can't do. An external program wouldn't work, because it could only move itself.
 
 import Glibc
 import SystemIO
@@ -12,7 +12,7 @@ struct ScopeRequest {
     let name: String
     let process: pid_t
 
-    /// This process's group afterwards is a new one, which it may divide.
+    /// Sends the request to systemd's socket at `path`, and waits until the process is in a new cgroup that it may subdivide.
     func send(to path: String) throws(LaunchFailure) {
         let connection = Socket.connected(to: path, isBlocking: true) {
             Socket.setTimeouts(milliseconds: 5_000, on: $0)
@@ -29,7 +29,7 @@ struct ScopeRequest {
         let before = FileBytes.read("/proc/\(process)/cgroup")
         StandardStreams.write(Array("BEGIN\r\n".utf8) + message(), to: socket)
         try reader.answer()
-        // The answer only promises the move, so wait for it.
+        // Wait for the cgroup to change, because systemd replies before it moves the process.
         for _ in 0..<2_000 where FileBytes.read("/proc/\(process)/cgroup") == before { usleep(1_000) }
         guard FileBytes.read("/proc/\(process)/cgroup") != before else {
             throw LaunchFailure(
@@ -52,10 +52,10 @@ struct ScopeRequest {
             add("PIDs", "au") { value in value.array(alignment: 4) { $0.number(UInt32(process)) } }
             add("Delegate", "b") { $0.number(1) }
             add("CollectMode", "s") { $0.text("inactive-or-failed") }
-            // At shutdown the runner stops the workload before systemd does.
+            // Order the scope so that at shutdown the runner stops the workload before systemd does.
             add("Before", "as") { value in value.array(alignment: 4) { $0.text("mesh-runner.service") } }
         }
-        // Further units: none.
+        // The list of auxiliary units is empty.
         body.array(alignment: 8) { _ in }
         return BusWriter.call(
             "StartTransientUnit", of: "org.freedesktop.systemd1.Manager", at: "/org/freedesktop/systemd1",
@@ -63,7 +63,7 @@ struct ScopeRequest {
     }
 }
 
-/// D-Bus' form of values, little-endian.
+/// Serializes values in the little-endian D-Bus wire format.
 struct BusWriter {
     private(set) var bytes: [UInt8] = []
 
@@ -81,7 +81,7 @@ struct BusWriter {
 
     mutating func signature(_ text: String) { bytes += [UInt8(text.utf8.count)] + Array(text.utf8) + [0] }
 
-    /// - Parameter alignment: of its elements, before which the gap doesn't count.
+    /// Writes an array. `alignment` is that of its elements; the padding before the first element isn't included in the length.
     mutating func array(alignment: Int, _ elements: (inout BusWriter) -> Void) {
         number(0)
         let place = bytes.count - 4
@@ -96,7 +96,7 @@ struct BusWriter {
         _ member: String, of interface: String, at path: String, _ types: String, _ body: [UInt8]
     ) -> [UInt8] {
         var message = BusWriter()
-        // Little-endian, a call, no flags, version 1.
+        // The header: little-endian, method call, no flags, protocol version 1.
         message.bytes = [UInt8(ascii: "l"), 1, 0, 1]
         message.number(UInt32(body.count))
         // The message's serial number.
@@ -120,7 +120,7 @@ struct BusWriter {
     }
 }
 
-/// Reads D-Bus replies: an opening line, and messages.
+/// Reads D-Bus replies: the authentication line, then binary messages.
 struct BusReader {
     let socket: Int32
 
@@ -133,7 +133,8 @@ struct BusReader {
         return nil
     }
 
-    /// Skips signals, and throws an error reply's text. Only one call is made, so the first reply is its answer.
+    /// Waits for the method's reply, skipping signals, and throws if it is an error. Only one call is sent, so the first reply
+    /// belongs to it.
     func answer() throws(LaunchFailure) {
         while let head = take(16) {
             let isLittle = head[0] == UInt8(ascii: "l")

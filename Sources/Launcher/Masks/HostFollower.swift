@@ -1,11 +1,11 @@
-// Keeps a running workload's masks, name files and view of /run up to date while the host changes.
+// Keeps a running workload's masks (hidden paths), name resolution files and view of /run up to date as the host's files change.
 //
 // Theory of operation
 //
-//   Three kinds of event cause an update of all trees: a change of the workload's mounts, which includes a mount that the
-//   kernel has detached; a change in /etc or /run; and a change in a directory above a masked path. Each directory reports one
-//   change, and is watched again after a pause. For the last kind that pause grows while nothing of interest changes, so that a
-//   busy /tmp doesn't keep every init awake.
+//   Three kinds of event trigger an update of all mount trees: a change to the workload's mounts, including a mount that the
+//   kernel has detached; a change in /etc or /run; and a change in a parent directory of a masked path. Each watch fires once,
+//   and is rearmed after a pause. For the last kind the pause grows while nothing relevant changes, so that a busy /tmp doesn't
+//   keep waking every init.
 
 import CLinuxShims
 import Glibc
@@ -25,7 +25,7 @@ final class HostFollower {
     let gate: RunGate
 
     private let trees: [MaskedTree]
-    /// The mount namespace that shows the host.
+    /// The mount namespace in which the host's files are visible without masks.
     private let outer: Int32
     private var masks: MaskPlan
     private var names: NameFileWriter?
@@ -37,7 +37,7 @@ final class HostFollower {
         .seconds(1), .seconds(16)
     )
 
-    /// Moves the caller into the outer namespace.
+    /// Opens the mount table of each tree, and leaves the calling process in the `outer` mount namespace.
     init(_ trees: [MaskedTree], outer: Int32, gate: RunGate, _ plan: LaunchPlan) throws(LaunchFailure) {
         var tables: [Int32] = []
         for tree in trees {
@@ -53,13 +53,13 @@ final class HostFollower {
         names = plan.image == nil ? NameFileWriter(plan) : nil
     }
 
-    /// When `act` has work.
+    /// The time at which `act` should next be called, or nil if nothing is pending.
     var dueAt: MonotonicTime? {
         let watches: [MonotonicTime] = [prompt, lazy].filter(\.isDue).map(\.quietUntil)
         return (watches + trees.flatMap(\.views).compactMap(\.dueAt)).min()
     }
 
-    /// - Returns: false for a signal that isn't about the host's directories.
+    /// Schedules an update if `signal` is a directory change notification. Returns false for any other signal.
     func take(_ signal: mesh_signal) -> Bool {
         if prompt.notice.matches(signal) {
             prompt.isDue = true
@@ -78,7 +78,7 @@ final class HostFollower {
 
     func requestUpdate() { prompt.isDue = true }
 
-    /// Whether a program may have taken a lock in /run that another process held, too.
+    /// Whether a program may have acquired a lock in /run while another process also held it.
     var hasConflict: Bool { trees.flatMap(\.views).contains(where: \.notices.hasConflict) }
 
     func act() {
@@ -95,19 +95,19 @@ final class HostFollower {
         if lazy.isDue, lazy.quietUntil <= now {
             lazy.notice.removeAll()
             for path in masks.watchedDirectories { lazy.notice.watch(path, for: [.created, .deleted]) }
-            // A kernel that sends no notices is asked every second.
+            // If the kernel doesn't support directory notifications, poll every second.
             (lazy.isDue, lazy.quietUntil) = (!lazy.notice.isSupported, now + lazy.pause)
         }
         if update() {
-            // Further changes tend to follow, as when a directory is removed and made again.
+            // Reset the pause, because more changes tend to follow, as when a directory is deleted and recreated.
             (lazy.isDue, lazy.pause, lazy.quietUntil) = (true, HostFollower.lazyPause.shortest, now)
         }
-        // An update reads all of /run. With a pause of the same length, the opens that wait for the gate get half of the time.
+        // An update scans all of /run. Pause at least as long as it took, so that half of the time is left for opens blocked by `gate`.
         let end = MonotonicTime.current()
         prompt.quietUntil = end + max(prompt.pause, end - now)
     }
 
-    /// Gives the host the last changes that the ended program made in /run.
+    /// Propagates the program's final changes in /run to the host, after the program has exited.
     func finish() {
         for view in trees.flatMap(\.views) where view.linkedPath != nil {
             try? view.prepare(hiding: masks.places)
@@ -126,7 +126,7 @@ final class HostFollower {
         }
     }
 
-    /// - Returns: whether a masked path has appeared or disappeared.
+    /// Updates all masks and name resolution files, and returns whether a masked path has appeared or disappeared.
     private func update() -> Bool {
         let former: [String] = masks.directories + masks.files
         masks = masks.resurveyed()
@@ -138,7 +138,8 @@ final class HostFollower {
                     try MountSetup.enter(tree.namespace)
                     try tree.apply()
                 } catch { failure = failure ?? error }
-                // The next update would otherwise take the workload's files for the host's.
+                // Exit if returning to the outer namespace fails, because the next update would mistake the workload's files for
+                // the host's.
                 guard (try? MountSetup.enter(outer)) != nil else { _exit(ExitCode.ownFailure) }
             }
             guard let failure, failure != lastFailure else { continue }

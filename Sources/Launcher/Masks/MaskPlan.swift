@@ -1,13 +1,13 @@
-// The parts of the host's file tree that the workload must not see, as a value.
+// Describes the masks of a workload: the host paths that it must not see.
 //
-// Every masked place is a way around the network, or to the keys: sockets of mesh itself, of the session
-// and system buses, of name services, container engines and terminal multiplexers. The workload sees an empty
-// directory in place of a directory, and /dev/null in place of a single socket.
+// Each masked path would let the workload bypass its sidecar or reach keys: the sockets of mesh itself, the session and system
+// buses, name services, container engines and terminal multiplexers. The workload sees an empty directory in place of a masked
+// directory, and /dev/null in place of a masked socket.
 
 import SystemIO
 
 package struct MaskPlan: Equatable, Sendable {
-    /// A path of the host that is bind-mounted inside.
+    /// A host path that is bind-mounted into the workload's file system.
     package struct Bind: Equatable, Sendable {
         package var source: String
         package var target: String
@@ -22,24 +22,26 @@ package struct MaskPlan: Equatable, Sendable {
 
     package enum Kind: Equatable, Sendable { case directory, file }
 
-    /// Real paths, none inside another.
+    /// The real paths of the masked directories. None is nested in another.
     package var directories: [String]
     package var files: [String]
     package var binds: [Bind]
     var agents: [SessionAgent] = []
     let candidates: [String]
-    /// The real paths that candidates have, or will have once they exist.
+    /// The real paths of all candidates for masking, including those that don't exist yet.
     var places: Set<String> = []
-    /// The real paths of /run and /var/run, of which the workload gets a view of its own.
+    /// The real paths of /run and /var/run, for which the workload gets a private, filtered view.
     var runDirectories: [String] = []
-    /// Masked directories below another mask that programs expect to find.
+    /// The login session's runtime directories, which are created empty under a mask because programs expect them to exist.
     var sessionDirectories: [String] = []
 
+    /// Computes the masks and bind mounts from the paths that currently exist.
+    ///
     /// - Parameters:
-    ///   - candidates: places that may exist.
-    ///   - configurationFile: the config file; read-only where no mask hides it.
-    ///   - sockets: unix sockets that stay reachable.
-    ///   - look: a place's real path and kind; nil where there is nothing.
+    ///   - candidates: the paths to mask if they exist.
+    ///   - configurationFile: the config file, which is made read-only unless a mask hides it.
+    ///   - sockets: Unix sockets that stay reachable.
+    ///   - look: returns the real path and kind of a path, or nil if it doesn't exist.
     package init(
         candidates: [String], configurationFile: String?, sockets: [String],
         look: (String) -> (path: String, kind: Kind)?
@@ -78,7 +80,7 @@ package struct MaskPlan: Equatable, Sendable {
         binds.append(Bind(path, at: path, isReadOnly: false))
     }
 
-    /// Whether a mask lies over this real path.
+    /// Returns whether a mask hides the real path `path`.
     package func hides(_ path: String) -> Bool {
         files.contains(path) || directories.contains { MaskPlan.holds($0, path) }
     }
@@ -89,7 +91,7 @@ package struct MaskPlan: Equatable, Sendable {
             && (places + binds.map(\.target)).contains { $0 != directory && MaskPlan.holds(directory, $0) }
     }
 
-    /// The directories in which a change can uncover a masked path, or replace a file of the host that is bound.
+    /// The directories to watch, because a change in them could expose a masked path or replace a bind-mounted host file.
     var watchedDirectories: Set<String> {
         let outside: [String] = places.filter { !runDirectories.contains(Directory.parent(of: $0)) }
             .filter { place in !directories.contains { $0 != place && MaskPlan.holds($0, place) } }
@@ -104,12 +106,12 @@ package struct MaskPlan: Equatable, Sendable {
         path == directory || path.hasPrefix(directory == "/" ? directory : directory + "/")
     }
 
-    /// The paths to mask on any host.
+    /// Returns the paths to mask on any host.
     ///
     /// - Parameters:
     ///   - own: mesh's directories.
-    ///   - sessionDirectory: $XDG_RUNTIME_DIR, where it is set.
-    ///   - multiplexers: the directories that tmux keeps its sockets in.
+    ///   - sessionDirectory: $XDG_RUNTIME_DIR, if it is set.
+    ///   - multiplexers: the directories that contain tmux's sockets.
     package static func candidates(
         own: [String], sessionDirectory: String?, multiplexers: [String]
     ) -> [String] {

@@ -1,4 +1,4 @@
-// The mask plan of this host, now.
+// Builds a `MaskPlan` from the current state of this host's file system.
 
 import Glibc
 import Identity
@@ -21,7 +21,7 @@ extension MaskPlan {
             [session, "/run/user/\(account.userID)"].compactMap { $0.flatMap(look)?.path }
         )
         .sorted()
-        // This workload serves the host's images to other hosts, and can't change them.
+        // Mesh's `images-*` workload serves the host's images to other hosts, so it gets read-only access to the blobs.
         if IdentityPattern.meshOwn.matches(configuration.workload),
             configuration.workload.name.hasPrefix("images-"),
             let (path, _) = look(paths.imageBlobsDirectory + "/sha256")
@@ -32,15 +32,15 @@ extension MaskPlan {
         return plan
     }
 
-    /// Hides a guest's token from the program. Kubernetes updates a Secret by replacing the directory behind `..data`, so
-    /// its whole volume is hidden.
+    /// Returns the paths to mask so that the program can't read a guest's join token. Kubernetes updates a Secret by replacing
+    /// the directory behind `..data`, so in that case the whole volume is hidden.
     private static func tokenPaths() -> [String] {
         guard let file = GuestRenewal.namedFile else { return [] }
         let parent: String = Directory.parent(of: file)
         return [Directories.isLink(parent + "/..data") ? parent : file]
     }
 
-    /// The same plan, with the masks that the host needs now.
+    /// Returns a copy of this plan whose masks are recomputed from the host's current files.
     func resurveyed() -> MaskPlan {
         guard
             let current = try? MaskPlan(
@@ -52,15 +52,16 @@ extension MaskPlan {
         return plan
     }
 
-    /// Makes the user's own directory of tmux, as tmux would. A mask that is in place from the start has no gap.
+    /// Creates the user's tmux socket directory, as tmux would, so that it is masked from the start and never briefly exposed.
     static func makeMultiplexerDirectory(_ account: Account) { mkdir(multiplexers(account)[0], 0o700) }
 
-    /// Where systemd's /dev/log leads. A program that logs by syslog(3) isn't told that nobody hears it.
+    /// Returns the target of systemd's /dev/log, if it exists. The socket stays reachable because syslog(3) would otherwise fail
+    /// silently.
     private static func systemLog() -> [String] {
         ["/run/systemd/journal/dev-log"].filter(Directories.exists)
     }
 
-    /// The directories of tmux: one's own alone can be entered, but root can enter all.
+    /// Returns the tmux socket directories that `account` can enter: its own, or every user's for root.
     private static func multiplexers(_ account: Account) -> [String] {
         let parent = Directories.environment("TMUX_TMPDIR") ?? "/tmp"
         let others: [String] =
@@ -69,10 +70,10 @@ extension MaskPlan {
         return names.map { parent + "/" + $0 }
     }
 
-    /// The real path, as far as the path exists.
+    /// Returns `path` with symlinks resolved in as much of it as exists.
     static func resolved(_ path: String) -> String { look(path)?.path ?? unfollowed(path) }
 
-    /// The real path of the directory entry itself, which may be a link, or missing.
+    /// Returns `path` with symlinks resolved in all but the last component, which may be a symlink or missing.
     static func unfollowed(_ path: String) -> String {
         guard path.hasPrefix("/"), let name = path.split(separator: "/").last else { return path }
         let parent: String = resolved(Directory.parent(of: String(path[..<name.endIndex])))

@@ -1,12 +1,14 @@
-// A directory of the host as a workload sees it: the whole tree for a host program, or a bind such as `/:/host` in an image.
+// A host directory as a workload sees it, with masked paths hidden: the whole file system for a host program, or a bind mount
+// such as `/:/host` in an image.
 //
 // Theory of operation
 //
-//   An update has two halves. `prepare` runs in a mount namespace that shows the host, and makes detached copies of whatever
-//   is missing. `apply` attaches them in the workload's tree: first the views of /run, then masks, then binds. The launch's
-//   first update and all later ones (`HostFollower`) are the same code.
+//   An update has two phases. `prepare` runs in a mount namespace where the host's files are visible, and creates detached mounts
+//   for whatever is missing. `apply` attaches them in the workload's mount namespace: first the views of /run, then masks, then
+//   bind mounts. The initial setup and later updates (`HostFollower`) use the same code.
 //
-//   The workload can change its tree, and init may be root. So all places are opened below descriptors, without following links.
+//   The workload can modify its tree, and init may be root. So all paths are opened relative to descriptors, without following
+//   symlinks.
 
 import CLinuxShims
 import Glibc
@@ -15,7 +17,7 @@ import SystemIO
 
 final class MaskedTree {
     enum Access {
-        /// Writable, and later mounts of the host appear.
+        /// Writable, and later mounts on the host propagate into the tree.
         case following
         case writable
         case readOnly
@@ -24,17 +26,17 @@ final class MaskedTree {
     /// The real path of the host's directory.
     let source: String
     let views: [RunView]
-    /// The mount namespace of the workload's tree, and the root of this directory in it.
+    /// A descriptor for the workload's mount namespace. `root` is the root of this tree in that namespace.
     private(set) var namespace: Int32 = -1
     private var root: Int32 = -1
 
     private let access: Access
-    /// The tmpfs over each masked directory. Holding it keeps its device number from being used again.
+    /// The tmpfs that covers each masked directory. The descriptor is held open so that its device number isn't reused.
     private var masks: [String: Int32] = [:]
     private var pendingMasks: [(path: String, tree: Int32)] = []
     private var pendingBinds: [(bind: MaskPlan.Bind, tree: Int32)] = []
 
-    /// - Parameter name: unique among all trees of the host.
+    /// Creates a tree for the host directory `source`. `name` must be unique among all trees on the host.
     init(_ source: String, access: Access, _ plan: MaskPlan, name: String, gate: RunGate) {
         self.source = source
         self.access = access
@@ -47,14 +49,14 @@ final class MaskedTree {
         !pendingMasks.isEmpty || !pendingBinds.isEmpty || views.contains(where: \.hasPendingMounts)
     }
 
-    /// Finishes the first update. The caller is in the workload's tree, and gives up the descriptor `root`.
+    /// Attaches the initial mounts, and takes ownership of the descriptor `root`. The caller must be in the workload's mount namespace.
     func start(at root: Int32) throws(LaunchFailure) {
         self.root = root
         namespace = try ProgramNamespace.own("mnt")
         try apply(isFirst: true)
     }
 
-    // MARK: In the host's view
+    // MARK: Preparing mounts in the host's mount namespace
 
     func prepare(_ plan: MaskPlan) throws(LaunchFailure) {
         for view in views { try view.prepare(hiding: plan.places) }
@@ -78,7 +80,7 @@ final class MaskedTree {
             let isCovered: Bool = pendingMasks.contains { MaskPlan.holds($0.path, bind.target) }
             guard isFirst || isCovered || isMissing(bind, plan) else { continue }
             let tree: Int32 = mesh_open_tree(bind.source, 0)
-            // A socket is missing while its service restarts.
+            // After the first update a missing source isn't an error, because a socket disappears while its service restarts.
             guard isFirst || tree >= 0 else { continue }
             pendingBinds.append((bind, try checked(tree, "cannot bind-mount \(bind.source)")))
             if access != .following { _ = mesh_make_private(tree) }
@@ -107,7 +109,7 @@ final class MaskedTree {
     private func isMissing(_ bind: MaskPlan.Bind, _ plan: MaskPlan) -> Bool {
         guard let wanted = MaskedTree.status(ofHost: bind.source) else { return false }
         let place: Int32 = open(bind.target)
-        // Init makes a missing file only below a mask, never on the host.
+        // A missing mount point is created only under a mask, never in the host's own directories.
         guard place >= 0 else { return plan.hides(bind.target) }
         defer { close(place) }
         var mount = statvfs()
@@ -116,9 +118,9 @@ final class MaskedTree {
             || bind.isReadOnly && UInt(mount.f_flag) & MountFlag.readOnly == 0
     }
 
-    // MARK: In the workload's tree
+    // MARK: Attaching mounts in the workload's mount namespace
 
-    /// Attaches as much as it can, and then throws the first failure.
+    /// Attaches all pending mounts, continuing after failures, and then throws the first error.
     func apply(isFirst: Bool = false) throws(LaunchFailure) {
         let (newMasks, binds) = (pendingMasks, pendingBinds)
         (pendingMasks, pendingBinds) = ([], [])
@@ -136,7 +138,7 @@ final class MaskedTree {
         for (path, tree) in newMasks {
             if let former = masks.updateValue(tree, forKey: path) { close(former) }
         }
-        // A read-only mask takes no more files once it is attached.
+        // Create the mount points first, because a read-only mask can't be written once it is attached.
         for (bind, tree) in binds { makePlace(for: bind.target, isDirectory: MountSetup.isDirectory(tree)) }
         for (path, tree) in newMasks {
             attempt { () throws(LaunchFailure) in try attach(tree, at: path, isReadOnly: false) }
@@ -161,7 +163,9 @@ final class MaskedTree {
         }
     }
 
-    /// - Parameter replaces: detaches an earlier mount first, so that restarts of a service don't pile mounts up.
+    /// Attaches the detached mount `tree` at `path` in the workload's tree.
+    ///
+    /// - Parameter replaces: whether to detach the previous mount first, so that mounts don't accumulate as a service restarts.
     private func attach(_ tree: Int32, at path: String, isReadOnly: Bool, replaces: Bool = false)
         throws(LaunchFailure)
     {
@@ -170,7 +174,7 @@ final class MaskedTree {
             close(former)
         }
         let place: Int32 = open(path)
-        // The host has removed the file again, or the workload can't reach it either.
+        // Skip the mount if the host has deleted the file in the meantime, or if the workload can't reach it either.
         if place < 0, [ENOENT, ENOTDIR, ELOOP, EACCES].contains(errno) { return }
         try checked(place, "cannot open \(path)")
         defer { close(place) }
@@ -183,9 +187,9 @@ final class MaskedTree {
         }
     }
 
-    // MARK: Places
+    // MARK: Opening paths
 
-    /// Opens the place at which the workload sees a path of the host.
+    /// Opens the location in the workload's tree that corresponds to the host path `path`.
     private func open(_ path: String) -> Int32 {
         guard let view = views.first(where: { MaskPlan.holds($0.path, path) }) else {
             return open(path, below: root, at: source)

@@ -1,13 +1,13 @@
-// The mount namespaces of a workload, made by init in user namespace A.
+// Mount operations for a workload's mount namespaces, which init creates in the outer user namespace (A).
 //
 // Theory of operation
 //
 //   host ─ later mounts ─► outer namespace ─ copy ─► the workload's tree in A ─ copy ─► the workload's own, in B
 //
-//   The outer namespace is init's. It follows the host's mounts, and has a fresh /proc and /sys, but no masks: init takes from
-//   there what the workload is to see. The workload's tree has the masks (`MaskedTree`). Its mounts are shared, so whatever init
-//   attaches later reaches the copies in B. B is a lesser user namespace: there, all earlier mounts are locked.
-//   Nothing propagates back to the host.
+//   The outer mount namespace is init's. It receives the host's mounts and has a fresh /proc and /sys, but no masks; init clones
+//   from it what the workload should see. The workload's tree has the masks (`MaskedTree`). Its mounts are shared, so anything
+//   that init attaches later propagates to the copies in B. B is a less privileged user namespace, in which all earlier mounts
+//   are locked. Nothing propagates back to the host.
 
 import CLinuxShims
 import Glibc
@@ -15,19 +15,19 @@ import SystemIO
 
 enum MountSetup {
     private static let readOnlyParts = ["sys", "sysrq-trigger", "irq", "bus", "fs"]
-    /// Where mounts of the host were replaced altogether.
+    /// The mount points at which the host's mounts are replaced entirely.
     static let replaced = ["/proc", "/sys"]
 
-    /// Nothing propagates to or from other namespaces any more.
+    /// Makes all mounts private, so that nothing propagates to or from other mount namespaces.
     static func isolate() throws(LaunchFailure) { try setPropagation(MountFlag.private) }
 
-    /// Mounts of the namespace that this one was copied from still arrive, and none go back.
+    /// Makes all mounts slaves: mounts still propagate in from the parent namespace, but not back.
     static func follow() throws(LaunchFailure) { try setPropagation(MountFlag.slave) }
 
-    /// Later mounts here reach the copies that are made of this namespace from now on.
+    /// Makes all mounts shared, so that later mounts propagate to future copies of this namespace.
     static func share() throws(LaunchFailure) { try setPropagation(MountFlag.shared) }
 
-    /// Continues in a copy of the current mount namespace.
+    /// Moves this process into a new copy of its mount namespace.
     static func enterCopy() throws(LaunchFailure) {
         try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "cannot create a mount namespace") {
             $0 == ENOSPC ? "raise the sysctl user.max_mnt_namespaces" : containerAdvice($0)
@@ -44,7 +44,7 @@ enum MountSetup {
 
     // MARK: /proc and /sys
 
-    /// The files through which root could change the host become read-only.
+    /// Mounts a fresh /proc, and makes read-only the parts through which root could modify the host.
     ///
     /// - Parameter whileWritable: runs before /proc/sys becomes read-only.
     static func mountProcesses(whileWritable: () -> Void = {}) throws(LaunchFailure) {
@@ -60,30 +60,30 @@ enum MountSetup {
         }
     }
 
-    /// Shows W's devices instead of the host's. A kernel may refuse, and then the host's stay, which tell
-    /// their names but give no way to them.
+    /// Mounts a fresh /sys, which lists the workload's network devices instead of the host's. If the kernel refuses, the host's
+    /// /sys stays, which reveals device names but gives no access to the devices.
     ///
-    /// - Returns: whether /sys shows W's devices.
+    /// - Returns: whether the fresh /sys was mounted.
     static func mountDevices() -> Bool {
         let groups = mesh_open_tree("/sys/fs/cgroup", 1)
         defer { if groups >= 0 { close(groups) } }
         let flags =
             MountFlag.noSetUserID | MountFlag.noDevices | MountFlag.noExecution | MountFlag.readOnly
         guard mount("sysfs", "/sys", "sysfs", flags, nil) == 0 else { return false }
-        // Programs size themselves by the limits of their control group.
+        // Reattach the cgroup file system, because programs size themselves by their cgroup's limits.
         if groups >= 0 { _ = mesh_move_mount(groups, "/sys/fs/cgroup") }
         return true
     }
 
-    // MARK: Single mounts
+    // MARK: Individual mounts
 
-    /// Takes the descriptor of a detached copy of mounts.
+    /// Returns whether the root of the detached mount `tree` is a directory.
     static func isDirectory(_ tree: Int32) -> Bool {
         var status = stat()
         return fstat(tree, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
     }
 
-    /// A detached tmpfs.
+    /// Creates a detached tmpfs with which to mask `path`, and returns its descriptor.
     static func newMemory(mode: mode_t, for path: String) throws(LaunchFailure) -> Int32 {
         try checked(mesh_new_memory(String(mode & 0o7777, radix: 8)), "cannot create a tmpfs to mask \(path)")
         {
@@ -91,7 +91,7 @@ enum MountSetup {
         }
     }
 
-    /// - Parameter bytes: the most that it may hold, or 0.
+    /// Mounts a tmpfs at `path`. `bytes` is its size limit, or 0 for the default.
     static func mountMemory(
         at path: String, bytes: UInt64, isReadOnly: Bool = false
     ) throws(LaunchFailure) {
@@ -104,16 +104,17 @@ enum MountSetup {
     static func attach(_ tree: Int32, on place: Int32, called path: String, isReadOnly: Bool)
         throws(LaunchFailure)
     {
-        // Linux before 5.12 can only change a mount that is attached.
+        // Before Linux 5.12, a mount can be made read-only only after it is attached.
         let needsRemount: Bool = isReadOnly && mesh_make_read_only(tree, 1) < 0
         try mounted(mesh_attach_tree(tree, place), path)
         if needsRemount { try makeReadOnly("/proc/self/fd/\(tree)") }
     }
 
-    /// Detaches the mount whose root a descriptor refers to, if the descriptor is one.
+    /// Lazily unmounts the mount whose root is the descriptor `root`. Does nothing if `root` isn't the root of a mount.
     static func detach(_ root: Int32) { umount2("/proc/self/fd/\(root)", Int32(MNT_DETACH)) }
 
-    /// Follows a symbolic link to its end, and makes a missing file there.
+    /// Follows `path` through symlinks, creates an empty file at the target if it is missing, and returns the target for use as a
+    /// mount point.
     static func place(for path: String) throws(LaunchFailure) -> String {
         var path = path
         for _ in 0..<16 {
@@ -137,7 +138,7 @@ enum MountSetup {
         return path
     }
 
-    /// Makes a mount point and its parents below a directory that the workload can change, so it follows no link.
+    /// Creates a mount point and its parents under `top`. Symlinks aren't followed, because the workload can modify that directory.
     static func makePlace(_ path: Substring, below top: Int32, isDirectory: Bool, mode: mode_t = 0o755) {
         let parts: [String] = path.split(separator: "/").map(String.init)
         var directory: Int32 = dup(top)
@@ -155,7 +156,7 @@ enum MountSetup {
         if directory >= 0 { close(directory) }
     }
 
-    /// Keeps the flags that the mount has, since a user namespace may not take any away.
+    /// Remounts `path` read-only. Its existing flags are repeated, because a user namespace may not clear them.
     private static func makeReadOnly(_ path: String) throws(LaunchFailure) {
         var status = statvfs()
         var flags = MountFlag.bind | MountFlag.remount | MountFlag.readOnly
@@ -168,7 +169,7 @@ enum MountSetup {
     }
 }
 
-/// The flags of mount(2), by their numbers: glibc gives them as an enumeration that doesn't combine.
+/// The flags of mount(2) as plain integers, because glibc declares them as an enum whose values can't be combined.
 enum MountFlag {
     static let readOnly: UInt = 1
     static let noSetUserID: UInt = 2
@@ -181,7 +182,7 @@ enum MountFlag {
     static let slave: UInt = 1 << 19
     static let shared: UInt = 1 << 20
 
-    /// The flags that a remount must repeat, from the flags of statvfs(3): the first four are the same bits.
+    /// Converts statvfs(3) flags to the mount flags that a remount must repeat. The first four flags use the same bits in both.
     static func kept(of status: UInt) -> UInt {
         let (noAccessTimes, noDirectoryAccessTimes, relativeTimes): (UInt, UInt, UInt) = (1024, 2048, 4096)
         return status

@@ -1,4 +1,4 @@
-// Writes a workload's resolv.conf and hosts into its instance's directory, and keeps them in line with the host's.
+// Writes a workload's resolv.conf and hosts files into its instance directory, and keeps them in sync with the host's.
 
 import Glibc
 import Primitives
@@ -13,7 +13,7 @@ struct NameFileWriter {
 
     init(_ plan: LaunchPlan) { self.plan = plan }
 
-    /// The directories in which the host changes its files, or the files that their links lead to.
+    /// The directories to watch for changes to the host's resolv.conf and hosts, including those of their symlink targets.
     var directories: Set<String> {
         Set(
             (NameFileWriter.sources + NameFileWriter.sources.map(MaskPlan.resolved)).map(
@@ -24,7 +24,7 @@ struct NameFileWriter {
         for (path, content) in files() { try checked(FileBytes.overwrite(path, with: content, mode: 0o644)) }
     }
 
-    /// Rewrites the files in place, since they are mounted.
+    /// Rewrites the files if the host's have changed. They are written in place, because they are bind-mounted.
     mutating func update() {
         let current: [FileStamp?] = NameFileWriter.currentStamps()
         guard current != stamps else { return }
@@ -33,7 +33,7 @@ struct NameFileWriter {
             guard let former = FileBytes.read(path), former != content else { continue }
             let file: Int32 = open(path, O_WRONLY | O_NOFOLLOW | O_CLOEXEC)
             guard file >= 0 else { continue }
-            // A reader before the truncation sees empty lines, and no part of the former content.
+            // Pad with newlines, so that a process that reads before the truncation sees none of the old contents.
             let padding = [UInt8](repeating: UInt8(ascii: "\n"), count: max(0, former.count - content.count))
             if FileBytes.write(content + padding, to: file) { _ = ftruncate(file, off_t(content.count)) }
             close(file)

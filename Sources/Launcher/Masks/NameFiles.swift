@@ -1,13 +1,15 @@
-// resolv.conf and hosts, as the workload reads them: the host's, as far as that is true inside.
+// Generates the workload's resolv.conf and hosts files from the parts of the host's files that still apply to it.
 
 import Identity
 import Primitives
 import Workloads
 
 package enum NameFiles {
-    /// The host's search list and options stay. A question is lost where a sidecar is replaced, so it is asked again
-    /// after 2 s, and not after 5: some resolvers take that as the time for all tries, and a callee may need most of it.
-    /// A short name is asked for as it is before the search list makes another one of it: it may be a workload's.
+    /// Returns the workload's resolv.conf, which keeps the host's search list and options.
+    ///
+    /// Queries are retried after 2 s instead of 5 s, because a query is lost when a sidecar is replaced. Some resolvers use the
+    /// timeout for all attempts together, and a callee may need most of it. A short name is queried as is before the search list
+    /// is applied, because it may be a workload's name.
     package static func resolver(host file: [UInt8], range: MeshRange = .original) -> String {
         let kept = lines(file).filter { ["search", "domain", "options", "sortlist"].contains($0[0]) }
         return
@@ -16,10 +18,10 @@ package enum NameFiles {
             .map { $0 + "\n" }.joined()
     }
 
-    /// Lets a program wait as long as the host's resolver may take, also if only its last name server answers.
+    /// Returns an `options` line with timeouts long enough for the host's resolver, even if only its last name server responds.
     ///
-    /// musl reads the first `timeout` of a line, as the time for all attempts. glibc and Go read the last, as the time for
-    /// each of the five.
+    /// musl reads the first `timeout` on a line, as the total for all attempts. glibc and Go read the last, as the timeout for
+    /// each of the five attempts.
     private static func timeouts(host file: [UInt8]) -> String {
         let options: [String] = lines(file).filter { $0[0] == "options" }.flatMap { $0 }
         func value(_ prefix: String) -> Int? {
@@ -32,14 +34,16 @@ package enum NameFiles {
         return "options timeout:\(whole) timeout:\(max(2, (max(whole, timeout * attempts) + 4) / 5))"
     }
 
+    /// Returns the contents of the workload's /etc/hosts.
+    ///
     /// - Parameters:
-    ///   - own: the workload's own VIP, which its own name stands for, and the host's: servers that listen on that are
-    ///     to be reached.
-    ///   - host: this host's name.
-    ///   - file: the host's own hosts, whose names for the loopback stay.
-    ///   - hasState: then `state.mesh` is known without a question.
-    ///   - known: other names, of which those for addresses are written down.
-    ///   - callsOwnInstances: then the sidecar answers for the workload's own name.
+    ///   - own: the workload's virtual IP. Its own name and the hostname resolve to it, so that servers that listen on the
+    ///     hostname are reachable.
+    ///   - host: the hostname.
+    ///   - file: the host's /etc/hosts, whose loopback entries are preserved.
+    ///   - hasState: whether to list `state.mesh`, so that it resolves without a DNS query.
+    ///   - known: additional names. Those that map to an address are listed.
+    ///   - callsOwnInstances: whether the sidecar resolves the workload's own name, which is then omitted.
     package static func hosts(
         _ workload: WorkloadName, own: UInt32, host: String, file: [UInt8], hasState: Bool,
         known: [KnownName] = [], callsOwnInstances: Bool = false
@@ -69,7 +73,7 @@ package enum NameFiles {
 
     private static let localNames = ["localhost", "ip6-localhost", "ip6-loopback"]
 
-    /// The host's names, the full one first, as `hostname -f` has it.
+    /// Returns the names of `host` in the hosts file, with the canonical name (as printed by `hostname -f`) first.
     private static func names(of host: String, _ entries: [[String]]) -> [String] {
         guard !host.isEmpty, !localNames.contains(host.lowercased()) else { return [] }
         let wanted = host.lowercased()
@@ -80,8 +84,8 @@ package enum NameFiles {
         return names.isEmpty ? [host] : Array(names)
     }
 
-    /// The words of each line that has any, without comments. Names that are blocked by 0.0.0.0, of which some hosts
-    /// have very many, are passed over.
+    /// Splits each non-empty line into words, ignoring comments. Skips blocklist entries for 0.0.0.0, of which some hosts have
+    /// very many.
     private static func lines(_ file: [UInt8]) -> [[String]] {
         file.split(separator: UInt8(ascii: "\n")).compactMap { line in
             guard !line.starts(with: "0.".utf8) else { return nil }

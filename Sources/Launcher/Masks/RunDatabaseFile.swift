@@ -1,19 +1,20 @@
-// The files that SQLite keeps beside a database directly in /run.
+// A journal or write-ahead log file of an SQLite database that is stored directly in /run.
 //
-// A removal crosses between the host and a view a few milliseconds late. SQLite takes a journal that is left over for the sign
-// of a crash, and rolls back the transaction that was just committed. A journal therefore stays on its own side until no process
-// has the database locked. A write-ahead log must be shared at once, so its users get a notice instead.
+// A deletion takes a few milliseconds to propagate between the host's /run and a workload's view of it. SQLite treats a leftover
+// journal as evidence of a crash, and rolls back the transaction that was just committed. So a journal isn't propagated until no
+// process has the database locked. A write-ahead log must be shared immediately, so its users get a warning instead.
 
 import CLinuxShims
 import Primitives
 
 struct RunDatabaseFile {
-    /// False for the two files of a write-ahead log.
+    /// True for a rollback journal; false for the `-wal` and `-shm` files of a write-ahead log.
     let isJournal: Bool
 
     private let database: SystemText
 
-    /// How often a withheld journal is examined again, because the crash of its writer causes no event.
+    /// How often to recheck a journal that hasn't been propagated yet. Polling is needed because a crash of its writer produces
+    /// no event.
     static let recheckInterval: MonotonicTime.Duration = .milliseconds(50)
 
     init?(_ name: SystemText) {

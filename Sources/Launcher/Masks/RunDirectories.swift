@@ -1,11 +1,11 @@
-// The key `run-directories`: directories in /run that the host and the workload share. A directory that the program made itself
-// would exist in its view alone (`RunView`).
+// Implements the config key `run-directories`: directories in /run that the host and the workload share. A directory that the
+// program creates itself would exist only in its private view of /run (`RunView`).
 
 import Glibc
 import Workloads
 
 enum RunDirectories {
-    /// Makes the missing ones, for the workload's user. Call this before the launcher becomes that user.
+    /// Creates the missing directories, owned by the workload's user. Call this before the launcher switches to that user.
     static func make(for configuration: WorkloadConfiguration) throws(LaunchFailure) {
         for name in configuration.runDirectories where !Directories.exists("/run/" + name) {
             let path: String = "/run/" + name

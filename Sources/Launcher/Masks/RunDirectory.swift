@@ -19,9 +19,9 @@ enum RunDirectory {
         symlinkat(target, directory, word)
     }
 
-    /// The inode numbers are those below any mounts, so no other file system is asked.
+    /// Returns the inode number of each entry. The numbers are those beneath any mounts, so no other file system is accessed.
     static func list(_ directory: Int32, called path: String) throws(LaunchFailure) -> [SystemText: UInt64] {
-        // An empty list would mean that all entries were removed.
+        // Throw instead of returning an empty list, which would look as if all entries had been deleted.
         guard let stream = fdopendir(openat(directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC)) else {
             throw LaunchFailure("cannot list \(path): \(errorText(errno))", fix: "")
         }

@@ -1,6 +1,6 @@
-// Decides what happens to one name that the host's /run or a workload's view of it has.
+// Decides how to synchronize a single directory entry between the host's /run and a workload's view of it.
 
-/// The inode numbers of a name on both sides; nil on a side that lacks the name.
+/// The inode numbers of one name in the host's /run and in the workload's view. A number is nil if the name is missing on that side.
 package struct RunEntry: Equatable, Sendable {
     package var host: UInt64?
     package var view: UInt64?
@@ -12,19 +12,20 @@ package struct RunEntry: Equatable, Sendable {
 
     package enum Action: Equatable, Sendable {
         case none
-        /// The view gets the host's entry, in place of its own.
+        /// Put the host's entry into the workload's view, replacing any entry there.
         case show
-        /// The view loses an entry that the host has removed.
+        /// Delete the entry from the workload's view, because the host has deleted it.
         case remove
-        /// The host gets the workload's entry.
+        /// Link the workload's entry into the host's /run.
         case export
-        /// The host loses an entry that the workload has removed.
+        /// Delete the entry from the host's /run, because the workload has deleted it.
         case withdraw
     }
 
-    /// If both sides have changed, the host's entry wins. A removal never wins over a new entry.
+    /// Returns the action that synchronizes the two sides. If both have changed, the host's entry wins, but a deletion never wins
+    /// over a new entry.
     ///
-    /// - Parameter last: the numbers after the previous action.
+    /// - Parameter last: the inode numbers after the previous action.
     package func action(since last: RunEntry) -> Action {
         guard host != view else { return .none }
         if host != last.host, host != nil { return .show }
@@ -33,13 +34,13 @@ package struct RunEntry: Equatable, Sendable {
     }
 }
 
-/// The times that tell whether a file was written after the workload had removed or replaced its name. On a plain host that
-/// write would have gone to a new file, which must stay.
+/// The timestamps that show whether a host file was written after the workload deleted or replaced it in its view of /run.
+/// Without the view, that write would have gone to a new file, so the host's file must be preserved.
 package struct RunRemoval {
     /// The file's mtime and ctime.
     package var modified: FileTime
     package var changed: FileTime
-    /// The mtime of the view, which is no earlier than the removal.
+    /// The mtime of the workload's view of /run, which is no earlier than the deletion.
     package var viewModified: FileTime
     /// The file's mtime after the workload's last known write.
     package var ownWrite: FileTime?
@@ -58,9 +59,9 @@ package struct RunRemoval {
     }
 
     package var isFollowedByWrite: Bool {
-        // A write sets both times, so an mtime after the ctime was set by utimensat(2).
+        // A write sets both timestamps, so an mtime later than the ctime must come from utimensat(2).
         guard modified != ownWrite, modified <= changed else { return false }
-        // The removal has set the ctime alone. Equal times therefore mean a later write, or one in the same tick of the clock.
+        // The deletion updated only the ctime. So equal timestamps mean a later write, or one in the same clock tick.
         return modified > viewModified || modified == changed && (knowsOwnWrites || ownWrite == nil)
     }
 }

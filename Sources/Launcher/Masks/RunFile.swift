@@ -1,4 +1,4 @@
-// The status of an entry of /run, and the operations on it that never lose another process's newer entry.
+// The file status of an entry in /run, and operations on entries that never destroy another process's newer entry.
 
 import CLinuxShims
 import Glibc
@@ -38,10 +38,11 @@ struct RunFile {
 
     enum LockHolder { case nobody, workload, other }
 
-    /// Call this in init, whose /proc shows the workload's processes.
+    /// Returns who holds a lock on this file. Must be called in init, whose /proc lists the workload's processes.
     func lockHolder(_ name: [CChar], in directory: Int32) -> LockHolder {
         guard isRegular, mesh_is_entry_locked(directory, name) != 0 else { return .nobody }
-        // /proc/locks omits a lock whose first process has exited, as `flock 9` in a script does.
+        // Search the workload's fdinfo files, because /proc/locks omits a lock whose creator has exited, as after `flock 9` in a
+        // script.
         let ending: String = ":\(inode)"
         let isOwn: Bool = RunFile.workloadHasDescriptor { line in
             line.hasPrefix("lock:") && line.split(separator: " ").contains { $0.hasSuffix(ending) }
@@ -49,18 +50,19 @@ struct RunFile {
         return isOwn ? .workload : .other
     }
 
-    /// Whether the file is open for writing, although the workload has no descriptor of it. Call this in init.
+    /// Returns whether the file is open for writing although no workload process has it open. Must be called in init.
     func hasOtherWriter(_ name: [CChar], in directory: Int32) -> Bool {
         guard isRegular,
             case let file = openat(directory, name, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC), file >= 0
         else { return false }
         defer { close(file) }
-        // The kernel refuses a read lease on such a file. Closing the descriptor ends a granted lease.
+        // The kernel refuses a read lease on a file that is open for writing. Closing the descriptor releases a granted lease.
         func hasWriter() -> Bool { fcntl(file, RunFile.setLease, F_RDLCK) < 0 && errno == EAGAIN }
         guard hasWriter(), !isOpenInWorkload else {
             return false
         }
-        // The workload may have closed the file during the search, and the kernel releases it a moment later.
+        // Wait and check again, because the workload may have closed the file during the search, and the kernel releases it a
+        // moment later.
         usleep(10_000)
         return hasWriter()
     }
@@ -81,16 +83,18 @@ struct RunFile {
     }
 }
 
-/// Removes and replaces entries by way of a private name. Linux can't unlink a name on the condition that it has a certain
-/// inode, so the entry is first taken in one step, and put back if it turns out to be a newer one.
+/// Deletes and replaces directory entries by way of a private staging path. Linux can't unlink a name only if it has a given
+/// inode, so the entry is atomically moved away first, and restored if it turns out to be a newer file.
 struct RunStaging {
-    /// A path on the file system of /run.
+    /// The staging path, which is on the same file system as /run.
     private let path: [CChar]
 
     init(_ path: String) { self.path = SystemText(path).terminated }
 
-    /// - Parameter confirm: sees the taken entry, with its private path. If it returns false, the entry is put back.
-    /// - Returns: false if the entry stays, or if the name has another inode by now.
+    /// Deletes `name` if it still has the expected inode.
+    ///
+    /// - Parameter confirm: called with the moved entry and its staging path. If it returns false, the entry is restored.
+    /// - Returns: whether the entry was deleted.
     func remove(
         _ name: [CChar], in directory: Int32, expecting inode: UInt64?,
         confirm: (RunFile, [CChar]) -> Bool
@@ -108,15 +112,16 @@ struct RunStaging {
 
     enum Outcome {
         case linked
-        /// The name has another inode than the expected one, and keeps it.
+        /// The name now has a different inode than expected, and was left unchanged.
         case taken
         /// The entry can't be linked, for example because it is a directory or a mount point.
         case impossible
     }
 
-    /// Gives `target` a hard link to the entry of `source`, in place of the entry with the expected inode, or of none.
+    /// Hard-links `name` from `source` into `target`, where it must be missing or have the expected inode.
     ///
-    /// - Parameter isBeingOpened: the former entry must not leave its directory, or its open would miss `RunGate`.
+    /// - Parameter isBeingOpened: whether the replaced entry is being opened. If so, it isn't moved to the staging path, where
+    ///   its open would bypass `RunGate`.
     func link(
         _ name: [CChar], from source: Int32, to target: Int32, expecting inode: UInt64?,
         isBeingOpened: Bool = false,

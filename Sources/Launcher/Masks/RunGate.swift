@@ -1,33 +1,34 @@
-// Holds each open of a file directly in a workload's /run until the host has the same file under that name.
+// Blocks each open of a file directly in a workload's /run until the host's /run has the same file under that name.
 //
 // Theory of operation
 //
-//   A program creates its files in its own view (`RunView`), so two programs can create two files with one name. The kernel
-//   asks init before it completes an open there, and init then links the file into the host's /run. That link is atomic, and
-//   so exactly one file gets the name. The open of any other file fails, before its program could lock or write it.
+//   A program creates files in its private view (`RunView`), so two programs can create different files with the same name. The
+//   kernel asks init for permission before completing an open there, and init then links the file into the host's /run. The link
+//   is atomic, so exactly one file gets the name. Opening any other file fails before its program can lock or write it.
 //
-//   The same events tell which writes are the workload's own.
+//   The same events identify which writes came from the workload.
 //
-//   Only the host's real root gets such events. Without them the gate stays open, and a conflict is reported afterwards.
+//   Only the host's real root can receive these events. Without them, opens aren't blocked, and conflicts are reported afterwards.
 
 import CLinuxShims
 import Glibc
 
 final class RunGate {
-    /// Readable when `collect` has work; -1 if the kernel sends no events.
+    /// The descriptor for the kernel's file events, or -1 if they are unavailable. Call `collect` when it is readable.
     let descriptor: Int32
     /// The time of the workload's last write to each file, by inode number.
     var writes: [UInt64: FileTime] = [:]
 
-    /// Descriptors of the files whose opens wait for an answer.
+    /// Descriptors of the files whose opens are blocked until they are allowed or denied.
     private var opens: [Int32] = []
 
-    /// Each waiting open takes a descriptor. Further events stay in the kernel until these have their answers.
+    /// The maximum number of pending opens, each of which uses a descriptor. Further events stay queued in the kernel.
     private static let eventsMaximum: Int = 256
 
     init(_ descriptor: Int32) { self.descriptor = descriptor }
 
-    /// Call this before entering a user namespace. Returns -1 if the workload can't write to /run, or the kernel refuses.
+    /// Returns a descriptor for file events, or -1 if the workload can't write to /run or the kernel refuses. Must be called
+    /// before entering a user namespace.
     static func makeDescriptor(for plan: LaunchPlan) -> Int32 {
         let images: [ImagePlan?] = [plan.image] + plan.parts.map(\.image)
         let seesRun: Bool = images.contains { image in
@@ -39,7 +40,8 @@ final class RunGate {
         return seesRun && geteuid() == 0 ? mesh_new_file_events() : -1
     }
 
-    /// - Returns: whether opens in the directory wait for this gate. Init itself must not open files through that directory.
+    /// Starts intercepting opens in `directory`, and returns whether that succeeded. Init itself must not open files through that
+    /// directory.
     func watch(_ directory: Int32) -> Bool { descriptor >= 0 && mesh_watch_files(descriptor, directory) == 0 }
 
     /// Reads the kernel's events.
@@ -56,7 +58,9 @@ final class RunGate {
         }
     }
 
-    /// - Parameter admits: decides about the open of a file, given its descriptor and its name.
+    /// Allows or denies all pending opens.
+    ///
+    /// - Parameter admits: returns whether to allow an open, given the file's descriptor and name.
     func answerOpens(_ admits: (Int32, SystemText) -> Bool) {
         collect()
         while !opens.isEmpty {

@@ -1,7 +1,8 @@
-// Keeps a view's hard links out of the locks that count a file's links, as procmail's `lockfile` and Python's flufl.lock do.
+// Prevents the hard links of a /run view from breaking locks based on link counts, such as procmail's `lockfile` and Python's
+// flufl.lock.
 //
-// Such a program creates a file, gives it the lock's name as a second one, and expects a link count of exactly two. A view
-// therefore waits a moment before it links a new file of the host, and shows a file with two names as a mount instead.
+// Those programs create a file, hard-link it to the lock's name, and expect a link count of exactly two. So a view waits briefly
+// before linking a new host file, and bind-mounts a file that has two names instead of linking it.
 
 import Primitives
 
@@ -10,18 +11,18 @@ struct RunLinkCounts {
 
     /// The host's inode numbers that have several names directly in /run.
     private var shared: Set<UInt64> = []
-    /// When each waiting name may be shown.
+    /// The time at which each delayed name may appear in the workload's view.
     private var waiting: [SystemText: MonotonicTime] = [:]
     private var formerlyWaiting: [SystemText: MonotonicTime] = [:]
-    /// The names that are mounts for this reason.
+    /// The names that are bind-mounted instead of hard-linked, to preserve their link count.
     var mounted: Set<SystemText> = []
 
-    /// A rename by another workload also gives a file two names, but for less time than this.
+    /// How long to wait before linking a new file. A rename by another workload also gives a file two names, but for less than this.
     private static let delay: MonotonicTime.Duration = .milliseconds(5)
 
     var dueAt: MonotonicTime? { waiting.values.min() }
 
-    /// Starts an update. Only the names that it asks about again keep waiting.
+    /// Starts an update. A delayed name keeps its deadline only if it is queried again during this update.
     mutating func begin() { (formerlyWaiting, waiting) = (waiting, [:]) }
 
     mutating func adopt(_ inodes: some Sequence<UInt64>) {
@@ -31,10 +32,12 @@ struct RunLinkCounts {
 
     func hasSeveralNames(_ inode: UInt64) -> Bool { shared.contains(inode) }
 
-    /// - Parameter file: a regular file of the host that the view doesn't show in the right way yet.
+    /// Returns whether to hard-link or bind-mount `file` into the view, or to wait.
+    ///
+    /// - Parameter file: a regular host file that the view doesn't show correctly yet.
     mutating func advice(for name: SystemText, _ file: RunFile, at now: MonotonicTime) -> Advice {
         let isShared: Bool = hasSeveralNames(file.inode)
-        // A file with one name here and a further link is in some view already.
+        // A file with one name in /run but a higher link count is already linked into some view, so there is no need to wait.
         guard isShared || file.linkCount == 1 else { return .link }
         let due: MonotonicTime = formerlyWaiting[name] ?? now + RunLinkCounts.delay
         guard now < due else { return isShared ? .mount : .link }

@@ -1,31 +1,31 @@
-// Tells the user about each case in which a workload's /run doesn't behave as the host's does.
+// Prints a warning for each case in which a workload's private /run behaves differently from the host's.
 
 struct RunNotices {
     enum Kind: Hashable {
-        /// The workload has made a directory.
+        /// The workload has created a directory in /run, which only it can see.
         case privateDirectory
-        /// An open was refused, because another process had the name first.
+        /// An open was denied, because another process created a file with that name first.
         case refusedOpen
-        /// The workload has used an entry that never got its name on the host.
+        /// The workload has used a new file that never appeared on the host, because another process took the same name.
         case conflict
-        /// The host keeps a file that the workload has removed.
+        /// A file that the workload deleted remains on the host, because another process holds a lock on it.
         case keptLock
-        /// The same, because another process has the file open for writing.
+        /// A file that the workload deleted remains on the host, because another process has it open for writing.
         case keptOpen
         /// Another process has removed a file on which the workload holds a lock.
         case removedLock
-        /// The workload has made a hard link, perhaps as a lock that counts links.
+        /// The workload has created a hard link, possibly for a lock based on link counts.
         case secondName
-        /// The workload has renamed a file that another process made.
+        /// The workload has renamed a file that another process created.
         case rename
         /// The workload has opened a file of SQLite's write-ahead log.
         case writeAheadLog
     }
 
-    /// A program that retries would repeat the same notice, so each kind appears once.
+    /// The kinds of warning already printed. Each is printed once, because a program that retries would repeat it.
     private var given: Set<Kind> = []
 
-    /// Whether the workload may have taken a lock that another process held, too.
+    /// Whether the workload may have acquired a lock while another process also held it.
     var hasConflict: Bool { given.contains(.conflict) }
 
     mutating func give(_ kind: Kind, about name: SystemText, in directory: String) {

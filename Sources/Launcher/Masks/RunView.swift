@@ -1,18 +1,18 @@
-// A workload's own /run, which has every entry of the host's except the hidden ones.
+// A workload's private /run, which mirrors every entry of the host's /run except the hidden ones.
 //
 // Theory of operation
 //
-//   The kernel detaches a mount when the host removes the file below it, so a mask on docker's socket would end with the
-//   engine's next restart. A view never shows such a name at all: a late entry is missing for a moment, instead of exposed.
+//   The kernel detaches a mount when the host deletes the file beneath it, so a mask over Docker's socket would vanish when the
+//   engine restarts. A view never shows a hidden name at all: a new entry is briefly missing instead of exposed.
 //
-//   Directories of the host are bind mounts. For root the view lies on the file system of /run (`RunViewStore`), and all other
-//   entries are hard links. So a program can replace a stale socket, and the host gets the pid files and sockets that the program
-//   makes. Other users can't write to /run, so their view is a tmpfs, and files are bind mounts too.
+//   Host directories are bind-mounted. For root, the view is stored on the file system of /run (`RunViewStore`), and all other
+//   entries are hard links. So a program can replace a stale socket, and the host sees the PID files and sockets that the program
+//   creates. Other users can't write to /run, so their view is a tmpfs, in which files are bind-mounted too.
 //
-//   Linux has no way to hide a name in a shared directory. A view therefore can't make every operation atomic: `RunGate` makes
-//   opens atomic, and `RunNotices` reports the conflicts that remain.
+//   Linux can't hide a name in a shared directory, so a view can't make every operation atomic. `RunGate` makes opens atomic, and
+//   `RunNotices` reports the remaining conflicts.
 //
-//   `prepare` runs in a mount namespace that shows the host, and `apply` in the workload's tree.
+//   `prepare` runs in a mount namespace where the host's files are visible, and `apply` in the workload's.
 
 import CLinuxShims
 import Glibc
@@ -22,7 +22,7 @@ import SystemIO
 final class RunView {
     /// The real path of the host's directory.
     let path: String
-    /// A writable descriptor of the view's entries.
+    /// A descriptor of the directory that holds the view's entries, through which init modifies them.
     private(set) var directory: Int32 = -1
     /// The root of the view as it is mounted in the workload's tree.
     private(set) var mounted: Int32 = -1
@@ -34,33 +34,34 @@ final class RunView {
     private let access: MaskedTree.Access
     private let gate: RunGate
     private var isGated: Bool = false
-    /// An empty tmpfs that stays over the host's directory, also while a linked view is replaced.
+    /// A tmpfs that always covers the host's directory, so that it stays hidden while a hard-linked view is replaced.
     private var base: Int32 = -1
-    /// Set for a linked view.
+    /// The backing directory if the view uses hard links; nil if the view is a tmpfs.
     private var store: RunViewStore?
     private var isAttached: Bool = false
     private var entries: [SystemText: RunEntry] = [:]
-    /// The entries that are mount points on the host. The copy of such a mount doesn't follow the host's unmount.
+    /// The mount IDs of the entries that are mount points on the host. They are tracked because a cloned mount outlives the
+    /// host's unmount.
     private var hostMounts: [SystemText: UInt64] = [:]
-    /// The workload's new files that have lost their names to another process's, by inode number.
+    /// The names of the workload's new files that were replaced by another process's file, keyed by inode number.
     private var displaced: [UInt64: SystemText] = [:]
-    /// Set when the view is being deleted from outside. The deletion gets a moment to finish.
+    /// When to repair the view after a process on the host has started deleting it. The delay lets the deletion finish.
     private var repairAt: MonotonicTime?
-    /// Set while a journal is withheld (`RunDatabaseFile`).
+    /// When to recheck an SQLite journal that hasn't been propagated yet (`RunDatabaseFile`); nil if there is none.
     private var journalsDueAt: MonotonicTime?
-    /// Until then the view's missing entries are restored, and the host keeps its own.
+    /// Until this time, entries missing from the view are restored, instead of being deleted from the host.
     private var distrustedUntil = MonotonicTime(nanoseconds: 0)
-    /// Detached mounts that `apply` attaches: a new linked view, and its entries.
+    /// The detached mount of a new hard-linked view. `apply` attaches it, followed by the mounts in `pending`.
     private var pendingView: Int32?
     private var pending: [(name: SystemText, tree: Int32)] = []
 
     private static let repairDelay: MonotonicTime.Duration = .milliseconds(200)
     private static let distrustDuration: MonotonicTime.Duration = .seconds(60)
-    /// Each pending mount takes a descriptor. The first update has no such limit, since the program starts right after it.
+    /// The limit on pending mounts, which each use a descriptor. The first update is exempt, as the program starts next.
     private static let pendingMaximum: Int = 256
     private static let displacedMaximum: Int = 1_024
 
-    /// The host's directory during one update.
+    /// The state used during one update: the host's directory and the hidden paths.
     private struct Update {
         let host: Int32
         let hidden: Set<String>
@@ -68,7 +69,7 @@ final class RunView {
         let viewModified: FileTime
     }
 
-    /// - Parameter name: unique among all views of the host.
+    /// Creates a view of the host directory `path`. `name` must be unique among all views on the host.
     init(_ path: String, name: String, access: MaskedTree.Access, gate: RunGate) {
         self.path = path
         self.name = name
@@ -76,10 +77,10 @@ final class RunView {
         self.gate = gate
     }
 
-    /// The directory in which the workload's own entries appear, if the host is to get them.
+    /// The path of the view's backing directory, or nil if the workload's entries aren't propagated to the host.
     var linkedPath: String? { store?.entriesPath }
 
-    /// When `prepare` has work without a further change.
+    /// The time at which `prepare` must run again even if nothing changes, or nil.
     var dueAt: MonotonicTime? { repairAt ?? linkCounts.dueAt ?? journalsDueAt }
 
     var hasPendingMounts: Bool { !isAttached || pendingView != nil || !pending.isEmpty }
@@ -87,13 +88,13 @@ final class RunView {
     /// The inode numbers that the view had at the last update.
     var inodes: [UInt64] { entries.values.compactMap(\.view) }
 
-    // MARK: In the host's view
+    // MARK: Synchronizing in the host's mount namespace
 
-    /// - Parameter hidden: real paths.
+    /// Synchronizes the view with the host's directory, and queues the mounts for `apply`. `hidden` holds the real paths to hide.
     func prepare(hiding hidden: Set<String>) throws(LaunchFailure) {
         let now = MonotonicTime.current()
         if let repairAt, now < repairAt { return }
-        // A failure below must not leave a time that is due, which would keep init busy.
+        // Clear the deadlines first, so that a failure below doesn't leave an expired one that makes init spin.
         let isRepairing: Bool = repairAt.take() != nil
         linkCounts.begin()
         journalsDueAt = nil
@@ -122,9 +123,9 @@ final class RunView {
         }
     }
 
-    /// Gives the host a file that a program is opening, if the file is new in this view.
+    /// Decides whether to allow an open, and links the file into the host's /run if it is new in this view.
     ///
-    /// - Returns: false if the file has lost its name to another process's.
+    /// - Returns: false if another process's file has taken the name.
     func admits(_ descriptor: Int32, named name: SystemText, hiding hidden: Set<String>) -> Bool {
         if RunDatabaseFile(name)?.isJournal == false,
             RunDatabaseFile(name)?.hasDatabase(in: directory) == true
@@ -139,13 +140,13 @@ final class RunView {
         {
             defer { close(host) }
             let update = Update(host: host, hidden: hidden, viewModified: RunFile(directory)?.modified ?? 0)
-            // The second round follows if the host's entry has changed during the first one.
+            // Try twice, in case the host's entry changes during the first attempt.
             for _ in 0..<2 where RunFile(name.terminated, in: directory)?.inode == inode {
                 reconcile(
                     name, RunEntry(host: RunFile(name.terminated, in: host)?.inode, view: inode), update)
             }
         }
-        // A file system may use the number of a deleted file again.
+        // Check the link count too, because the file system may reuse the inode number of a deleted file.
         guard let lost = displaced[inode], RunFile(descriptor)?.linkCount == 0 else { return true }
         notices.give(.refusedOpen, about: lost, in: path)
         return false
@@ -160,7 +161,7 @@ final class RunView {
         }
     }
 
-    /// A hard link can't cross mounts, so the view has to be opened in the namespace in which the host's directory is.
+    /// Reopens the view's backing directory in the current mount namespace, because a hard link can't cross mounts.
     private func reopen() {
         guard let linkedPath else { return }
         if directory >= 0 { close(directory) }
@@ -171,7 +172,7 @@ final class RunView {
         (repairAt, distrustedUntil) = (now + RunView.repairDelay, now + RunView.distrustDuration)
     }
 
-    /// A workload can't remove the host's directories, which are mount points. So someone on the host is emptying the view.
+    /// Returns whether a host directory is missing from the view. The workload can't delete mount points, so the host did.
     private func hasLostDirectory(_ hosts: [SystemText: UInt64], _ views: [SystemText: UInt64], host: Int32)
         -> Bool
     {
@@ -181,11 +182,11 @@ final class RunView {
         }
     }
 
-    /// Makes the first directory, or one in place of a linked directory that was deleted.
+    /// Creates the view's backing directory, initially or to replace one that was deleted.
     private func makeDirectory(mode: mode_t) throws(LaunchFailure) {
         // `distrustedUntil` stays in force, because a slow deletion may continue in the new directory.
         (entries, hostMounts) = ([:], [:])
-        // The former store has to release its lock first.
+        // Drop the old store first, so that it releases its lock.
         store = nil
         if access != .readOnly { store = RunViewStore(name, mode: mode) }
         if base < 0 {
@@ -203,10 +204,10 @@ final class RunView {
             mesh_open_entry_tree(directory, "."), "cannot bind-mount the view of \(path)")
     }
 
-    /// The numbers of a tmpfs of its own must never equal the host's.
+    /// Returns `inode`, with the top bit set if the view is a tmpfs, so that it never equals an inode number of the host.
     private func viewNumber(_ inode: UInt64) -> UInt64 { store != nil ? inode : inode | 1 << 63 }
 
-    // MARK: One entry
+    // MARK: Synchronizing a single entry
 
     private func reconcile(_ name: SystemText, _ current: RunEntry, _ update: Update) {
         let last: RunEntry = entries[name] ?? RunEntry()
@@ -223,14 +224,15 @@ final class RunView {
             journalsDueAt = MonotonicTime.current() + RunDatabaseFile.recheckInterval
             return
         }
-        // Attaching these mounts causes the next update, which goes on with the others.
+        // Defer this entry if too many mounts are pending. Attaching them triggers another update, which handles the rest.
         if action == .show, isAttached, pending.count >= RunView.pendingMaximum, !isHidden { return }
-        // An entry that has changed again keeps its former record, and that change causes the next update.
+        // A nil result means that the entry changed again. Its old record is retained, and that change triggers another update.
         let result: RunEntry? =
             switch action {
             case .none: current
             case .show: show(name, current, since: last, from: update.host, isHidden: isHidden)
-            // A hidden directory may be the workload's own by now, or hold the sockets that it was given.
+            // Don't delete a hidden directory: the workload may be using it by now, or it may contain sockets that the workload
+            // was granted.
             case .remove: isHidden ? current : remove(name, current)
             case .export: export(name, current, to: update.host)
             case .withdraw: withdraw(name, current, from: update.host, lastWritten: written)
@@ -238,7 +240,7 @@ final class RunView {
         if let result { record(result, of: name) }
     }
 
-    /// SQLite removes a journal before it unlocks the database. So only a journal that outlasts the lock is left from a crash.
+    /// Returns whether `name` is an SQLite journal in use. Only one that outlasts the database lock is left from a crash.
     private func isLiveJournal(
         _ name: SystemText, _ current: RunEntry, _ action: RunEntry.Action, _ update: Update
     ) -> Bool {
@@ -247,9 +249,9 @@ final class RunView {
         return file.isDatabaseLocked(in: update.host) || RunFile(name.terminated, in: side)?.inode != inode
     }
 
-    /// Follows `RunLinkCounts` for a file of the host that the workload hasn't touched.
+    /// Delays or bind-mounts a host file that the workload hasn't modified, as `RunLinkCounts` advises.
     ///
-    /// - Returns: false if the entry is to be reconciled as usual.
+    /// - Returns: false if the entry should be reconciled as usual.
     private func showsLinkLock(
         _ name: SystemText, _ current: RunEntry, _ update: Update, at now: MonotonicTime
     ) -> Bool {
@@ -291,7 +293,7 @@ final class RunView {
             modified: file.modified, changed: file.changed, viewModified: update.viewModified,
             ownWrite: gate.writes[file.inode], knowsOwnWrites: isGated)
         if removal.isFollowedByWrite { return true }
-        // A process that has waited for this lock still finds the name, and so takes the lock for valid.
+        // Keep a file that another process has locked, because a waiter still finds the name and treats the lock as valid.
         guard current.view == nil || RunFile(word, in: directory).map(isBeingOpened) == true,
             file.lockHolder(word, in: update.host) == .other
         else { return false }
@@ -299,7 +301,7 @@ final class RunView {
         return true
     }
 
-    /// Whether a file of the view is so new that its first open hasn't passed the gate.
+    /// Returns whether `file` was just created in the view and its first open is still blocked by `gate`.
     private func isBeingOpened(_ file: RunFile) -> Bool {
         isGated && file.isRegular && file.isEmpty && file.linkCount == 1
             && gate.writes[file.inode] != file.modified
@@ -341,7 +343,7 @@ final class RunView {
         guard let file = RunFile(word, in: host), file.inode == current.host, !file.isDirectory else {
             return RunFile(word, in: host) == nil ? RunEntry() : nil
         }
-        // Another process may have opened the file since the workload removed it. On a plain host that would be a new file.
+        // Keep the file if another process has opened it since the deletion: without a view, that would be a new file.
         var isInUse: Bool = file.hasOtherWriter(word, in: host)
         let isRemoved: Bool =
             !isInUse
@@ -410,32 +412,32 @@ final class RunView {
                 return RunEntry(host: inode, view: inode)
             }
         }
-        // An entry that can't be examined, such as another user's FUSE mount, is a directory.
+        // Assume that an entry that can't be examined, such as another user's FUSE mount, is a directory.
         mirror(name, mode: file?.mode ?? S_IFDIR | 0o700, from: host, isHidden: isHidden)
         return RunEntry(host: current.host, view: RunFile(word, in: directory).map { viewNumber($0.inode) })
     }
 
-    /// Handles an entry that the workload has made, and that the host's entry has displaced.
+    /// Records or reports that a file created by the workload was replaced by the host's file of the same name.
     private func lose(_ file: RunFile, named name: SystemText, isNewName: Bool) {
         if isBeingOpened(file) {
             if displaced.count >= RunView.displacedMaximum { displaced = [:] }
             displaced[file.inode] = name
         } else if isNewName {
-            // Of two processes that replace an existing entry, either may be the last one on a plain host, too.
+            // Report only new names: when two processes replace an existing entry, either one may win even without a view.
             notices.give(.conflict, about: name, in: path)
         }
     }
 
-    /// Shows an entry that can't be a hard link: as a copy of a symbolic link, as a mount, or as a placeholder.
+    /// Adds an entry that can't be hard-linked to the view, as a copied symlink, a bind mount or a placeholder.
     private func mirror(_ name: SystemText, mode: mode_t, from host: Int32, isHidden: Bool) {
         let word: [CChar] = name.terminated
         let kind: mode_t = mode & S_IFMT
         if kind == S_IFLNK { return RunDirectory.copyLink(word, from: host, to: directory) }
-        // The placeholder of a hidden entry stays, with any socket that is mounted there.
+        // Keep the existing placeholder of a hidden entry, along with any socket that is mounted there.
         if isHidden, RunFile(word, in: directory)?.isLink == false { return }
         unlinkat(directory, word, 0)
         if kind == S_IFDIR {
-            // Removing the former mount point detaches its mounts. A directory with the workload's own files stays.
+            // Deleting the old mount point detaches its mounts. A directory that contains the workload's own files is left in place.
             guard isHidden || unlinkat(directory, word, AT_REMOVEDIR) == 0 || errno == ENOENT,
                 mkdirat(directory, word, 0o700) == 0
             else { return }
@@ -453,9 +455,11 @@ final class RunView {
         pending.append((name, tree))
     }
 
-    // MARK: In the workload's tree
+    // MARK: Attaching mounts in the workload's mount namespace
 
-    /// - Parameter place: opens the directory that the view covers.
+    /// Attaches the pending mounts.
+    ///
+    /// - Parameter place: opens the directory that the view is mounted on.
     func apply(on place: () throws(LaunchFailure) -> Int32) throws(LaunchFailure) {
         let trees: [(name: SystemText, tree: Int32)] = pending
         pending = []
@@ -472,7 +476,7 @@ final class RunView {
         for (name, tree) in trees {
             let place: Int32 = mesh_open_beneath(mounted, name.terminated)
             guard place >= 0 else { continue }
-            // An entry that the host has removed meanwhile can't be attached, and isn't missed.
+            // Errors are ignored, because the host may have deleted the entry in the meantime.
             try? MountSetup.attach(tree, on: place, called: path, isReadOnly: access == .readOnly)
             close(place)
         }
@@ -483,7 +487,7 @@ final class RunView {
         try MountSetup.attach(base, on: place, called: path, isReadOnly: false)
         (mounted, isAttached) = (base, true)
         guard access == .readOnly else { return }
-        // Init keeps writing through the mount below.
+        // Stack a read-only mount on top. Init continues to write through the writable mount beneath it.
         mounted = try checked(mesh_open_entry_tree(base, "."), "cannot bind-mount \(path)")
         try MountSetup.attach(mounted, on: base, called: path, isReadOnly: true)
     }

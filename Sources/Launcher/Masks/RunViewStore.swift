@@ -1,12 +1,12 @@
-// The directory behind one of root's views of /run. It lies on the file system of /run, so that entries can be hard links.
+// The backing directory of a root workload's view of /run. It is on the file system of /run, so that entries can be hard links.
 //
 //   /run/mesh-views/NAME/run      the view's entries
-//                        0, z1…   marks
-//                        new      the private name of `RunStaging`
+//                        0, z1…   sentinel files (marks)
+//                        new      the staging path of `RunStaging`
 //
-// An entry that disappears from the view counts as removed by the workload, and the host then loses it too. Someone on the host
-// who deletes this directory must not cause that. A recursive deletion reaches a mark first, whether it goes by the alphabet or
-// by the directory's order.
+// An entry that disappears from the view is treated as deleted by the workload, and is then deleted from the host too. That must
+// not happen if someone on the host deletes this directory. The sentinel files detect this: a recursive deletion reaches one of
+// them first, whether it works in alphabetical or directory order.
 
 import Glibc
 import Identity
@@ -23,7 +23,7 @@ final class RunViewStore {
     private let lock: Int32
     private var marks: [String] = []
 
-    /// Makes the directory, which stays locked for the life of this object. Nil if this user can't write to /run.
+    /// Creates the directory, and locks it for the lifetime of this object. Returns nil if this user can't write to /run.
     init?(_ name: String, mode: mode_t) {
         mkdir(RunViewStore.path, 0o700)
         guard Directory.isPrivate(RunViewStore.path), let gate = RunViewStore.lock(RunViewStore.path, LOCK_SH)
@@ -45,7 +45,7 @@ final class RunViewStore {
     var hasMarks: Bool { marks.allSatisfy { access("\(top)/\($0)", F_OK) == 0 } }
 
     func restoreMarks() {
-        // A file system lists a directory by age, in either direction, or by a hash of the names.
+        // Add sentinel files until one is listed before `run`. File systems list entries by age, in either direction, or by name hash.
         for name in marks { unlink("\(top)/\(name)") }
         marks = []
         for number in 0..<64 where number == 0 || isListedFirst("run") {
@@ -55,7 +55,7 @@ final class RunViewStore {
         }
     }
 
-    /// Makes the entries' directory the newest name, for a file system that lists the oldest first.
+    /// Renames the `run` directory and back, so that it is the newest entry on a file system that lists the oldest first.
     private func renew() {
         let other: String = top + "/renewed"
         if rename(entriesPath, other) == 0 { rename(other, entriesPath) }
@@ -73,21 +73,21 @@ final class RunViewStore {
 
     static func prefix(of instance: InstanceID) -> String { instance.bytes.prefix(8).hex + "-" }
 
-    /// Removes the directories of killed launches. The mounts in a view don't exist in the caller's namespace.
+    /// Deletes the views left by killed launches. The mounts inside a view don't exist in the caller's mount namespace.
     static func sweep() {
-        // A directory that is just being made isn't locked yet. A later launch sweeps instead.
+        // Skip the cleanup while another launch is creating a view, which isn't locked yet. A later launch cleans up instead.
         guard Directory.isPrivate(path), let gate = lock(path, LOCK_EX | LOCK_NB) else { return }
         defer { close(gate) }
         removeUnlocked(prefix: "")
     }
 
-    /// Call this once the launch's init has ended.
+    /// Deletes the views of `instance`. Call this after the launch's init process has exited.
     static func remove(of instance: InstanceID) {
         if Directory.isPrivate(path) { removeUnlocked(prefix: prefix(of: instance)) }
     }
 
     private static func removeUnlocked(prefix: String) {
-        // Release 0.4 stages its links beside the directory, under this suffix.
+        // Release 0.4 stages its links next to the view's directory, under a name with this suffix.
         let suffix: String = ".new"
         for name in FileBytes.names(in: path) where name.hasPrefix(prefix) && !name.hasSuffix(suffix) {
             guard !FileBytes.isLocked("\(path)/\(name)") else { continue }

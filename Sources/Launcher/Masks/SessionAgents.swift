@@ -1,8 +1,8 @@
-// The ssh and gpg agents of the user's session, whose sockets lie under a mask.
+// An SSH or GPG agent of the user's login session, whose socket is in a masked directory.
 //
-// A command that the user runs has them, as it has that user's files. A workload that others can call doesn't: it could hand
-// the use of unlocked keys to an intruder. In its tree a socket stands in for each agent, and names the flag once a program
-// connects.
+// A one-off command can use the agents, just as it can use the user's files. A workload that others can call can't, because it
+// could let an intruder use unlocked keys. Instead it sees a placeholder socket for each agent. When a program connects to the
+// placeholder, init prints the flag that grants access.
 
 import Glibc
 import Identity
@@ -12,9 +12,9 @@ import Workloads
 package struct SessionAgent: Equatable, Sendable {
     /// `ssh-agent` or `gpg-agent`.
     let name: String
-    /// A real path under a mask.
+    /// The real path of the agent's socket.
     let socket: String
-    /// The masked directory above it.
+    /// The masked directory that contains the socket.
     let mask: String
     var isAdmitted = false
 }
@@ -25,7 +25,7 @@ extension MaskPlan {
             return
         }
         let isCommand = !configuration.isNamed && configuration.publish.isEmpty
-        // A keyring in another place than ~/.gnupg has a directory `d.HASH`.
+        // GnuPG uses a socket directory `d.HASH` for each keyring outside ~/.gnupg.
         let gnupg = "/run/user/\(account.userID)/gnupg"
         let keyrings =
             [gnupg] + FileBytes.names(in: gnupg).filter { $0.hasPrefix("d.") }.map { "\(gnupg)/\($0)" }
@@ -39,7 +39,7 @@ extension MaskPlan {
                 let mask = directories.first(where: { MaskPlan.holds($0, path) })
             else { continue }
             let given = binds.first { MaskPlan.holds($0.target, path) }
-            // A directory that `sockets` names is the host's own, as it is.
+            // Skip an agent in a directory that is listed under `sockets`, because that host directory is mounted unchanged.
             if let given, given.target != path { continue }
             if isCommand, given == nil { binds.append(Bind(path, at: path, isReadOnly: false)) }
             agents.append(
@@ -48,17 +48,17 @@ extension MaskPlan {
     }
 }
 
-/// Init's stand-ins for the agents that the workload doesn't have.
+/// The placeholder sockets on which init listens in place of the SSH and GPG agents that are hidden from the workload.
 struct AgentNotices {
-    /// By listener, each with a descriptor of its socket's directory.
+    /// The hidden agents, keyed by listening socket, each with a descriptor of the socket's directory.
     private var waiting: [Int32: (agent: SessionAgent, directory: Int32)] = [:]
 
     var listeners: [Int32] { Array(waiting.keys) }
 
-    /// Called once the masks are in place.
+    /// Creates the placeholder sockets. Must be called after the masks are mounted.
     init(_ agents: [SessionAgent] = []) {
         for agent in agents {
-            // gpg takes no directory that others may enter.
+            // Create the socket's parent directories with mode 0700, because gpg rejects a directory that others can enter.
             var directory = agent.mask
             for part in agent.socket.utf8.dropFirst(directory.utf8.count).split(separator: UInt8(ascii: "/"))
                 .dropLast()
@@ -74,13 +74,14 @@ struct AgentNotices {
         }
     }
 
-    /// A program has connected. From now on it finds no agent, and may start its own.
+    /// Prints a hint after a program has connected to `listener`, and deletes that placeholder so that the program can start its
+    /// own agent.
     mutating func tell(_ listener: Int32) {
         guard let (agent, directory) = waiting.removeValue(forKey: listener) else { return }
         StandardStreams.printError(
             "the session's \(agent.name) is hidden from a workload that has a name or publishes a port; "
                 + "to let it use your keys, add --socket \(agent.socket)")
-        // Init is in another mount namespace by now, where that path is the real agent's socket.
+        // Unlink relative to the saved directory, because init is now in a mount namespace where the path is the real agent's socket.
         unlinkat(directory, String(agent.socket.dropFirst(Directory.parent(of: agent.socket).count + 1)), 0)
         close(directory)
         close(listener)

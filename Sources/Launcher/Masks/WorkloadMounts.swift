@@ -1,11 +1,11 @@
-// Makes the file trees of a workload's programs, as `MountSetup` describes them.
+// Builds the mount namespaces of a workload's programs. See `MountSetup` for the design.
 
 import CLinuxShims
 import Glibc
 
 final class WorkloadMounts {
     let plan: LaunchPlan
-    /// Whether /sys shows W's devices.
+    /// Whether /sys lists the workload's network devices instead of the host's.
     let hasOwnDevices: Bool
     /// The mount namespace of each program that has an image of its own, in the order of the plan's parts.
     private(set) var parts: [Int32] = []
@@ -14,11 +14,11 @@ final class WorkloadMounts {
     private let gate: RunGate
     private var trees: [MaskedTree] = []
 
-    /// Leaves the caller in the tree of the workload's first program.
+    /// Builds all mount trees, and leaves the calling process in the mount namespace of the workload's first program.
     init(_ plan: LaunchPlan, gate: RunGate) throws(LaunchFailure) {
         self.plan = plan
         self.gate = gate
-        // Each entry of /run may take a descriptor for a moment. The program inherits the caller's limit.
+        // Raise the descriptor limit temporarily, because each entry of /run may need one. The program inherits the original limit.
         let resource = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
         var limit = rlimit()
         getrlimit(resource, &limit)
@@ -47,7 +47,7 @@ final class WorkloadMounts {
         if let image {
             try ImageMounts(image: image, mounts: self).apply()
         } else {
-            // A host without this file has nothing to mount over.
+            // Create /etc/resolv.conf if the host lacks it, because the workload's version needs a mount point.
             if !Directories.isLink("/etc/resolv.conf") { _ = try MountSetup.place(for: "/etc/resolv.conf") }
             try prepareTree(of: "/", access: .following).start(
                 at: try checked(open("/", Int32(MESH_PLACE_ONLY) | O_CLOEXEC), "cannot open /"))
@@ -55,7 +55,7 @@ final class WorkloadMounts {
         if trees.count > count { try MountSetup.share() }
     }
 
-    /// Call this while the host's files are in view.
+    /// Prepares the masks for the host directory `source`. Must be called while the host's files are still visible.
     func prepareTree(of source: String, access: MaskedTree.Access) throws(LaunchFailure) -> MaskedTree {
         let tree = MaskedTree(
             source, access: access, plan.masks,
@@ -65,7 +65,8 @@ final class WorkloadMounts {
         return tree
     }
 
-    /// Call this once the workload's first process exists. Nil if it sees nothing of the host that needs a mask.
+    /// Returns a monitor that keeps the masks up to date, or nil if no tree needs masks. Call this after the workload's first
+    /// process has started.
     func follow() throws(LaunchFailure) -> HostFollower? {
         guard trees.isEmpty else { return try HostFollower(trees, outer: outer, gate: gate, plan) }
         close(outer)

@@ -2,12 +2,11 @@
 //
 // Theory of operation
 //
-//   launcher ─ fork ─ builder: enters A → unshare net (M), unshare net (W), devices, addresses, routes
-//                              → descriptors to the launcher → clone init → ends
+//   launcher ─ fork ─ builder: enter user namespace A → unshare net (M, mesh's), unshare net (W, the workload's)
+//                              → devices, addresses, routes → send descriptors to the launcher → clone init → exit
 //
-//   Init is cloned as the builder's sibling, so that it is the launcher's child. The builder closes its
-//   namespace descriptors first, because inherited copies would keep the namespaces alive after the launcher
-//   exits.
+//   Init is cloned as the builder's sibling, so that it is the launcher's child. The builder closes its namespace descriptors
+//   first, because inherited copies would keep the namespaces alive after the launcher exits.
 
 import CLinuxShims
 import Glibc
@@ -19,12 +18,12 @@ struct Builder {
     let signals: InheritedSignals
     /// The socket to the launcher.
     let channel: Int32
-    /// User namespace A, which the sidecar is in (EarlyLaunch).
+    /// A descriptor for the outer user namespace (A), in which the sidecar runs. See `EarlyLaunch`.
     let userNamespace: Int32
     /// Init's end of its socket to the launcher.
     let initChannel: Int32
     let startPipe: Int32
-    /// The launcher's ends, which no process but the launcher may hold.
+    /// The launcher's ends of its channels. The builder closes them, because no other process may hold them.
     let launcherDescriptors: [Int32]
 
     func run() -> Never {
@@ -48,7 +47,7 @@ struct Builder {
         let maker = KernelNetworkMaker()
         try makeNetworks(maker)
         maker.closeAll()
-        // A sibling, not a child: the launcher is its parent.
+        // Clone init as a sibling of this process, so that the launcher is its parent.
         let initProcess = try checked(
             mesh_clone(UInt64(MESH_SIBLING | MESH_NEW_PROCESS_IDS | MESH_NEW_MOUNTS), 0),
             "cannot start the workload's init process"

@@ -1,11 +1,11 @@
-// From `user:` to the ids of a launch.
+// Chooses the ID mapping of a launch from the config's `user:` setting.
 
 import Glibc
 import SystemIO
 import Workloads
 
 extension IdentityPlan {
-    /// The ids that the configuration asks for, on this host, for the account that the launcher runs as.
+    /// Returns the ID mapping that the `user` setting requires when the launcher runs as `account`.
     static func choose(
         _ user: WorkloadConfiguration.User, account: Account
     ) throws(LaunchFailure) -> IdentityPlan {
@@ -15,7 +15,7 @@ extension IdentityPlan {
         case .keep: return keep(account)
         case .root: return isRoot ? try wholeRange() : try subordinate(account)
         case .named(let name):
-            // Root has become the named user by now.
+            // A root launcher has already switched to the named user, so any other account is an error.
             guard name == account.name else {
                 throw LaunchFailure(
                     "\(account.name) cannot run a workload as user \(name)",
@@ -25,9 +25,9 @@ extension IdentityPlan {
         }
     }
 
-    /// For a program of an image, which may run as any of its users.
+    /// Returns the ID mapping for a program in an image, which may run as any of the image's users.
     ///
-    /// - Parameter hasOneOwner: its files were unpacked without further ids.
+    /// - Parameter hasOneOwner: whether the image was unpacked without subordinate IDs, so that one user owns all its files.
     static func ofImage(
         _ account: Account, user: ImageUser, hasOneOwner: Bool
     ) throws(LaunchFailure) -> IdentityPlan {
@@ -36,7 +36,7 @@ extension IdentityPlan {
         return alone(account, as: user.userID, group: user.groupID)
     }
 
-    /// For the files of images: as many ids as there are.
+    /// Returns the ID mapping for working with images' files, which includes all IDs available to `account`.
     static func ofFiles(_ account: Account) throws(LaunchFailure) -> IdentityPlan {
         if account.userID == 0 { return try wholeRange() }
         let hasMapper = ["newuidmap", "newgidmap"].allSatisfy {

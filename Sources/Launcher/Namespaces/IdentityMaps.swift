@@ -1,14 +1,14 @@
-// Writing the maps of user namespaces.
+// Writes the uid_map and gid_map files of user namespaces.
 
 import Glibc
 import SystemIO
 
 extension IdentityPlan {
-    /// Maps A, for the process that is in it, from the namespace in which it was made.
+    /// Writes the ID maps of the outer user namespace (A), which `process` is in. The caller must be in the parent namespace.
     func write(_ process: pid_t) throws(LaunchFailure) {
         switch writer {
         case .anybody, .launcher:
-            // A user other than root may map a group only where setgroups(2) is given up.
+            // A non-root user may write gid_map only after setgroups(2) has been disabled.
             if writer == .anybody { try IdentityPlan.set("/proc/\(process)/setgroups", to: "deny") }
             try IdentityPlan.set("/proc/\(process)/uid_map", to: IdentityPlan.text(users))
             try IdentityPlan.set("/proc/\(process)/gid_map", to: IdentityPlan.text(groups))
@@ -18,7 +18,7 @@ extension IdentityPlan {
         }
     }
 
-    /// Maps B, by a process in A that holds A's capabilities.
+    /// Writes the ID maps of the inner user namespace (B). The caller must be in the outer namespace (A), with its capabilities.
     func writeInner(_ process: pid_t) throws(LaunchFailure) {
         try IdentityPlan.set("/proc/\(process)/uid_map", to: IdentityPlan.text(innerUsers))
         try IdentityPlan.set("/proc/\(process)/gid_map", to: IdentityPlan.text(innerGroups))

@@ -1,14 +1,14 @@
-// Which ids the user namespaces map.
+// The user and group ID mappings of a workload's two nested user namespaces.
 //
-//   caller's namespace ── A: owns the networks; launcher's helpers and the sidecar are its root
-//                         └─ B: the workload's own; its ids are what the program sees
+//   caller's namespace ── A (outer): owns the networks; the launcher's helpers and the sidecar run as its root
+//                         └─ B (inner): the workload's own; the program sees its IDs
 //
-//   keep                 A: 0 ← caller              B: caller ← 0
-//   root, by a user      A: 0 ← caller, 1… ← /etc/subuid's ranges     B: as A
-//   root, by root        A: every id that the launcher's namespace has, as it is     B: as A
+//   user: keep                   A: 0 ← caller                                B: caller ← 0
+//   user: root, run by a user    A: 0 ← caller, 1… ← /etc/subuid's ranges     B: same as A
+//   user: root, run by root      A: all of the launcher's IDs, unchanged      B: same as A
 
 package struct IdentityPlan: Equatable, Sendable {
-    /// `count` ids from `inside` on stand for those from `outside` on.
+    /// A line of an ID map: `count` IDs starting at `inside` map to the IDs starting at `outside`.
     package struct Extent: Equatable, Sendable {
         package var inside: UInt32
         package var outside: UInt32
@@ -21,23 +21,23 @@ package struct IdentityPlan: Equatable, Sendable {
         }
     }
 
-    /// The process that may write A's maps.
+    /// Specifies which process writes the ID maps of the outer user namespace.
     package enum Writer: Equatable, Sendable {
-        /// Any launcher: for its own id alone.
+        /// An unprivileged launcher, which can map only its own ID.
         case anybody
-        /// The launcher, as root.
+        /// A launcher that runs as root.
         case launcher
-        /// newuidmap and newgidmap, for ranges that root has set aside.
+        /// The newuidmap and newgidmap programs, which map the subordinate ranges that root has allocated to the user.
         case subordinate
     }
 
     package var users: [Extent]
     package var groups: [Extent]
     package var writer: Writer
-    /// The map of B; `outside` counts in A.
+    /// The user ID map of the inner namespace (B). Its `outside` values are IDs in the outer namespace (A).
     package var innerUsers: [Extent]
     package var innerGroups: [Extent]
-    /// The workload keeps its caller's ids, and so gets no capability and no new privileges.
+    /// Whether the workload keeps the caller's IDs, and so has no capabilities and can't gain privileges.
     package var isKept: Bool
 
     package static func keep(user: UInt32, group: UInt32) -> IdentityPlan {
@@ -46,9 +46,11 @@ package struct IdentityPlan: Equatable, Sendable {
             innerUsers: [Extent(user, 0, 1)], innerGroups: [Extent(group, 0, 1)], isKept: true)
     }
 
+    /// Returns a plan that maps every ID of the launcher's namespace to itself.
+    ///
     /// - Parameters:
-    ///   - users: the launcher's own /proc/self/uid_map.
-    ///   - groups: its gid_map.
+    ///   - users: the launcher's /proc/self/uid_map.
+    ///   - groups: the launcher's /proc/self/gid_map.
     package static func wholeRange(users: [Extent], groups: [Extent]) -> IdentityPlan {
         func same(_ extents: [Extent]) -> [Extent] {
             extents.map { Extent($0.inside, $0.inside, $0.count) }
@@ -81,18 +83,19 @@ package struct IdentityPlan: Equatable, Sendable {
         return extents
     }
 
-    /// The groups that may open ping sockets, as W's sysctl wants them: mapped ids only, within its limit.
+    /// The groups that may open ping sockets, for the workload's `ping_group_range` sysctl, which accepts only mapped IDs up to
+    /// Int32.max.
     package var pingGroups: ClosedRange<UInt32> {
         guard let first = groups.first(where: { $0.inside == 0 }), first.count > 0 else { return 0...0 }
         return 0...min(first.count - 1, UInt32(Int32.max))
     }
 
-    /// The text of a map file.
+    /// Formats `extents` as the contents of a uid_map or gid_map file.
     package static func text(_ extents: [Extent]) -> String {
         extents.map { "\($0.inside) \($0.outside) \($0.count)\n" }.joined()
     }
 
-    /// Reads a map file of /proc; nil where it holds something else.
+    /// Parses a uid_map or gid_map file. Returns nil if it is empty or malformed.
     package static func extents(_ text: String) -> [Extent]? {
         var extents: [Extent] = []
         for line in text.split(separator: "\n") {
@@ -116,7 +119,8 @@ package struct SubordinateRange: Equatable, Sendable {
         self.count = count
     }
 
-    /// The ranges of one user, named or by number, at most as many as a map may hold beside its own id.
+    /// Returns the ranges of the user with the given name or ID: at most four, which is what an ID map can hold besides the
+    /// user's own ID.
     package static func parse(_ text: String, name: String, userID: UInt32) -> [SubordinateRange] {
         let owners = [name, String(userID)]
         let lines = text.split(separator: "\n").compactMap { line -> SubordinateRange? in

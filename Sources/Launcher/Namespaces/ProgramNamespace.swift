@@ -1,22 +1,24 @@
-// The pid namespace in which an image's program is process 1.
+// The PID namespace in which an image's program runs as PID 1.
 //
 // Theory of operation
 //
-//   init ─ clone, with a new pid namespace of A ─► child: copies the image's mounts of A, and mounts its own /proc there
-//                                                         enters B, and copies the mounts again, where they are locked
-//        ◄─ descriptors of its pid and mount namespaces, for `mesh exec` and health checks ─
+//   1. Init clones a child into a new PID namespace, owned by the outer user namespace (A).
+//   2. The child copies the image's mounts, and mounts its own /proc there.
+//   3. The child enters the inner user namespace (B) and copies the mounts again, which locks them.
+//   4. The child sends init descriptors of its PID and mount namespaces, for `mesh exec` and health checks.
 //
-//   A /proc that was mounted from B wouldn't have its read-only parts locked. Init keeps its own /proc and numbers, and stays
-//   the parent of all that it starts. So the launcher's death, limits and the pause for a snapshot reach the program as any other.
+//   If /proc were mounted from B, its read-only parts wouldn't be locked. Init keeps its own /proc and PIDs, and remains the
+//   parent of everything it starts. So the launcher's exit, resource limits and the pause for a snapshot affect this program like
+//   any other.
 
 import CLinuxShims
 import Glibc
 import SystemIO
 
 struct ProgramNamespace {
-    /// An image's tree before it is locked.
+    /// An image's mount tree before its mounts are locked.
     struct Tree {
-        /// A descriptor of its mount namespace in A.
+        /// A descriptor of the tree's mount namespace, which the outer user namespace owns.
         let mounts: Int32
         /// The mount points of volumes below /proc, which a fresh /proc would hide.
         let processFiles: [String]
@@ -30,11 +32,11 @@ struct ProgramNamespace {
     let processes: Int32
     let mounts: Int32
 
-    /// Forks a process 1, and returns once that is in B.
+    /// Forks PID 1 of a new PID namespace, and returns once the child has entered the workload's user namespace.
     ///
     /// - Parameters:
-    ///   - user: B; nil for the workload's first process, which makes it.
-    ///   - body: what the child does then.
+    ///   - user: the workload's user namespace (B), or nil for the workload's first process, which creates it.
+    ///   - body: runs in the child after the setup.
     static func start(
         in tree: Tree, user: Int32?, _ body: () -> Never
     ) throws(LaunchFailure) -> (process: pid_t, namespace: ProgramNamespace) {
@@ -62,9 +64,7 @@ struct ProgramNamespace {
         return (child, ProgramNamespace(processes: packet.descriptors[0], mounts: packet.descriptors[1]))
     }
 
-    /// Forks a further process into the namespace.
-    ///
-    /// - Returns: 0 in the child.
+    /// Forks an additional process into this PID namespace. Returns its PID in the parent, and 0 in the child.
     func fork() throws(LaunchFailure) -> pid_t {
         let own: Int32 = try ProgramNamespace.own("pid")
         defer { close(own) }
@@ -72,10 +72,10 @@ struct ProgramNamespace {
         let child: pid_t = mesh_clone(0, SIGCHLD)
         let code: Int32 = errno
         if child == 0 { return 0 }
-        // All later children of init would begin in that namespace.
+        // Switch back to init's own PID namespace, or all its later children would start in the program's.
         guard mesh_enter_namespace(own, 0) == 0 else { _exit(ExitCode.ownFailure) }
         guard child < 0 else { return child }
-        // A namespace takes no new process once its first one has ended.
+        // Forking fails with ENOMEM if the namespace's PID 1 has exited.
         throw code == ENOMEM
             ? LaunchFailure("the program has exited, or the host is out of memory", fix: "see mesh ps")
             : LaunchFailure("cannot start a process: \(errorText(code))", fix: ProcessLimits.fix(code))
@@ -86,7 +86,7 @@ struct ProgramNamespace {
         close(mounts)
     }
 
-    /// A descriptor of one of the caller's namespaces.
+    /// Opens the calling process's namespace of the given type, such as `mnt` or `pid`.
     static func own(_ name: String) throws(LaunchFailure) -> Int32 {
         try checked(open("/proc/self/ns/\(name)", O_RDONLY | O_CLOEXEC), "cannot open the \(name) namespace")
     }
@@ -95,7 +95,7 @@ struct ProgramNamespace {
         do throws(LaunchFailure) {
             try checked(mesh_enter_namespace(tree.mounts, 0), "cannot enter the image's file system")
             try MountSetup.enterCopy()
-            // This /proc must not reach the image's tree, whose mounts may be shared.
+            // Stop outward propagation, so that the new /proc doesn't appear in the image's tree, whose mounts may be shared.
             try MountSetup.follow()
             try mountProcesses(keeping: tree.processFiles)
             if let user {

@@ -10,7 +10,7 @@ package struct AddressPrefix: Equatable, Sendable, CustomStringConvertible {
         self.length = length
     }
 
-    /// The address alone.
+    /// Creates a prefix that covers only `address` (/32 or /128).
     package init(_ address: IPAddress) { self.init(address, UInt8(address.bytes.count * 8)) }
 
     package var description: String { "\(address)/\(length)" }

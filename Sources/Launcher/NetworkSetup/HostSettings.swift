@@ -1,17 +1,17 @@
-// The settings of the host's network that hold inside a workload, too. A new network namespace begins with the kernel's defaults.
+// The host's network sysctls that are copied into a workload, because a new network namespace starts with the kernel's defaults.
 
 import SystemIO
 import Workloads
 
 struct HostSettings {
-    /// By their paths below /proc/sys/net.
+    /// The sysctl values, keyed by their paths under /proc/sys/net.
     var values: [String: String] = [:]
 
     private static let portRange = "ipv4/ip_local_port_range"
     private static let reuse = "ipv4/tcp_tw_reuse"
     private static let waitingMaximum = "ipv4/tcp_max_tw_buckets"
 
-    /// The kernel itself passes on the sizes of buffers.
+    /// The sysctls to copy. Buffer sizes are omitted, because the kernel already passes them on to new namespaces.
     private static let paths = [
         "core/somaxconn", portRange, "ipv4/ip_local_reserved_ports", "ipv4/ip_nonlocal_bind",
         "ipv4/tcp_keepalive_time", "ipv4/tcp_keepalive_intvl", "ipv4/tcp_keepalive_probes",
@@ -30,13 +30,14 @@ struct HostSettings {
         return settings
     }
 
-    /// A program that talks to its peers over the host's loopback uses a port again after a second, and so it does here.
+    /// Returns the sysctls to apply in the workload. They are adjusted so that a program can reuse a port after a second, as it
+    /// could when it reached its peers over the host's loopback.
     func settings(on datapath: WorkloadConfiguration.Datapath) -> [NetworkPlan.Setting] {
         var values = values
-        // 2 allows it on the loopback alone.
+        // The value 2 enables TIME_WAIT reuse only for loopback traffic, so widen it to 1.
         if values[HostSettings.reuse] == "2" { values[HostSettings.reuse] = "1" }
         let ends = values[HostSettings.portRange]?.split(separator: " ").compactMap { Int($0) } ?? []
-        // Reuse needs timestamps, which libslirp lacks. So connections in TIME_WAIT may have a quarter of the ports at most.
+        // Reuse requires TCP timestamps, which libslirp lacks. Instead, limit TIME_WAIT connections to a quarter of the ports.
         if datapath == .slirp, values[HostSettings.reuse] == "1", ends.count == 2 {
             let allowed = values[HostSettings.waitingMaximum].flatMap { Int($0) } ?? .max
             values[HostSettings.waitingMaximum] = "\(min(allowed, (ends[1] - ends[0]) / 4))"

@@ -1,4 +1,4 @@
-// Makes the networks in the real kernel.
+// The `NetworkMaker` that configures network namespaces in the real kernel.
 
 import CLinuxShims
 import Glibc
@@ -10,9 +10,9 @@ final class KernelNetworkMaker: NetworkMaker {
     private(set) var workload: Int32 = -1
     private(set) var mesh: Int32 = -1
     private(set) var tap: Int32 = -1
-    /// A netlink socket of M, by which its calls can be held; -1 where the kernel has none.
+    /// A netlink socket in the mesh-side network namespace (M), used to delay the workload's connection attempts; -1 if unsupported.
     private(set) var dials: Int32 = -1
-    /// The same kind of socket in W.
+    /// A netlink socket like `dials`, but in the workload's network namespace (W).
     private(set) var packets: Int32 = -1
 
     init() {}
@@ -22,7 +22,7 @@ final class KernelNetworkMaker: NetworkMaker {
             switch $0 {
             case ENOSPC: "raise the sysctl user.max_net_namespaces"
             case EPERM where HostKind.current == .container: HostKind.adviceForSeccomp
-            // AppArmor lets the user namespace be made, and takes its capabilities away.
+            // AppArmor may allow creating the user namespace but remove its capabilities.
             case EPERM:
                 "sysctl kernel.apparmor_restrict_unprivileged_userns=0 (Ubuntu); run `mesh check` for details"
             default: ""
@@ -101,8 +101,8 @@ final class KernelNetworkMaker: NetworkMaker {
         }
     }
 
-    /// Closes everything here: a netlink socket or descriptor that a child inherits would keep a
-    /// namespace alive after the launcher's end.
+    /// Closes all descriptors and netlink sockets, because a copy inherited by a child would keep a namespace alive after the
+    /// launcher exits.
     func closeAll() {
         abandon(.workload)
         abandon(.mesh)

@@ -1,35 +1,34 @@
-// The two network namespaces of a workload, as a value.
+// Describes the devices, addresses and routes of a workload's two network namespaces.
 //
 //   W, the workload's                               M, the mesh side
 //     eth0  OWN/16  ─────────── veth pair ───────────  m0  169.254.77.1/32
 //     tap0  to the user-space stack                     lo  local 10.198.0.0/16, in table main
 //     lo    127.0.0.1, local 10.199.0.0/16
 //
-//   That is for the range 10.198.0.0/15 (`MeshRange`). Its lower half goes via eth0, as does that of the alias;
-//   10.198.0.1 and everything else into the TAP. On slirp there is no M and no veth: the TAP is called eth0, and
-//   the default route carries the mesh too.
+//   The diagram shows the range 10.198.0.0/15 (`MeshRange`). Its lower half is routed via eth0, as is that of the alias range.
+//   10.198.0.1 and all other addresses are routed to the TAP. The slirp datapath has no M and no veth: the TAP is named eth0, and
+//   the default route also carries mesh traffic.
 //
-//   Programs take the address of the default route's device, or want the only one there is (consul). So on veth the TAP
-//   has none, and the default route names eth0, behind two routes of /1 that lead into the TAP.
+//   Programs use the address of the default route's device, or require a single address (Consul). So with veth the TAP has no
+//   address, and the default route names eth0 but is shadowed by two /1 routes to the TAP.
 //
-//   Where ports are published to the outside, eth0 has a second address, 169.254.77.2, to which clients' connections
-//   are made from their own addresses: M takes every address for its own (`local default`), and a rule of W's leads
-//   what comes from that address back by eth0, and nothing else.
+//   If ports are published externally, eth0 has a second address, 169.254.77.2. Outside clients' connections are made to it from
+//   their original source addresses: M treats every address as local (`local default`), and a routing rule in W sends only
+//   packets from that second address back via eth0.
 //
-//   eth0's prefix makes no route. It tells programs that serve their own network alone (dnsmasq, named's `localnets`) that
-//   callers are in it, while those from outside the mesh aren't.
+//   eth0's prefix creates no route. It tells programs that serve only their own subnet (dnsmasq, named's `localnets`) that mesh
+//   callers are in it, and outside clients aren't.
 //
-//   M's AnyIP route stands in table main, since table local is searched first, where it would swallow
-//   the workload's own /32.
+//   M's AnyIP route is in table main, because in table local, which is searched first, it would shadow the workload's own /32.
 //
-//   IPv6, on veth alone and where the kernel has it, in the domain's own /48:
+//   IPv6 uses the domain's own /48, and is available only with veth and kernel support:
 //
 //     eth0  OWN6/128 ────────── the same veth ─────────  m0  fe80::1/128
 //     lo    local, the upper /49                         lo  local, the lower /49, in table main
 //
-//   The lower /49 goes via fe80::1; nothing else leads out of W. No address is looked for on the wire
-//   before it is used (NODAD), and the kernel makes none by itself. The TAP has no IPv6: with a link-local
-//   address it would begin to talk, and so start the user-space stack, by itself.
+//   The lower /49 is routed via fe80::1; no other IPv6 route leaves W. Duplicate address detection (NODAD) and automatic
+//   addresses are disabled. The TAP has no IPv6, because with a link-local address it would send packets unprompted, which would
+//   start the user-space stack.
 
 import Identity
 import Primitives
@@ -38,11 +37,11 @@ import Workloads
 package struct NetworkPlan: Equatable, Sendable {
     package enum Space: Hashable, Sendable { case workload, mesh }
 
-    /// A file below /proc/sys, of the namespace that the writer is in.
+    /// A sysctl: a file under /proc/sys, which applies to the network namespace of the process that writes it.
     package struct Setting: Equatable, Sendable {
         package var path: String
         package var value: String
-        /// The kernel may lack it, or refuse it.
+        /// Whether it is acceptable for the kernel to lack or reject this setting.
         package var isOptional = false
     }
 
@@ -52,10 +51,10 @@ package struct NetworkPlan: Equatable, Sendable {
         package var device: String
         package var source: IPAddress?
         package var isLocal = false
-        /// The kernel refuses to connect or send by a broadcast route, unless the socket asks for broadcasts.
+        /// Whether this is a broadcast route, over which the kernel refuses to connect or send unless the socket has SO_BROADCAST.
         package var isBroadcast = false
         package var isInMainTable = true
-        /// In W's table for answers to the outside.
+        /// Whether the route belongs in the workload's routing table for replies to outside clients.
         package var isOfPortRelay = false
         /// Of two routes to one destination, the kernel prefers the lower metric.
         package var metric: UInt32 = 0
@@ -76,7 +75,8 @@ package struct NetworkPlan: Equatable, Sendable {
     }
 
     package static let vethMTU: UInt32 = 1500
-    /// The kernel passes many TCP segments over the pair as one packet. This has room for a sidecar's largest write, 256 KiB.
+    /// The maximum GSO packet size on the veth pair, which carries many TCP segments as one packet. A sidecar's largest write
+    /// (256 KiB) fits.
     static let vethPacketBytes: UInt32 = 264 << 10
     package static let tapMTU = UInt32(StackNetwork.transmissionUnit)
     package static let workloadDevice = WorkloadDevice.name
@@ -87,10 +87,11 @@ package struct NetworkPlan: Equatable, Sendable {
     package static let meshGatewayV6 = IPAddress(high: 0xFE80 << 48, low: 1)
 
     package var steps: [Placed]
-    /// These steps run last, and each may fail: then there is no IPv6.
+    /// The steps that configure IPv6. They run last, and if one fails the workload has no IPv6.
     package var stepsOfIPv6: [Placed]
 
-    /// The routes for outside clients of a program that listens on IPv6 alone. Each may fail, as eth0's does on slirp.
+    /// The local routes for the addresses that represent outside clients to an IPv6-only listener. Each may fail, as eth0's does
+    /// with slirp.
     package static let substitutesOfIPv6: [Placed] = [("lo", 0), (workloadDevice, 2048)].map {
         device, metric in
         let route = Route(
@@ -99,9 +100,11 @@ package struct NetworkPlan: Equatable, Sendable {
         return Placed(space: .workload, step: .route(route))
     }
 
+    /// Plans the networks of a workload.
+    ///
     /// - Parameters:
     ///   - datapath: `veth` or `slirp`.
-    ///   - own: the workload's own VIPs.
+    ///   - own: the workload's virtual IPs.
     package init(
         datapath: WorkloadConfiguration.Datapath, own: OwnAddress, hasTAP: Bool, hasPortProxy: Bool = false
     ) {
@@ -113,14 +116,15 @@ package struct NetworkPlan: Equatable, Sendable {
             steps += NetworkPlan.tap(besideVeth: datapath == .veth, source, gateway)
         }
         if hasPortProxy, datapath == .veth { steps += NetworkPlan.portProxy }
-        // Last, since the kernel wants its source to be there. Without one, a program's datagrams to a peer's
-        // local half would come from that very address, and not from where the peer's datagrams went.
+        // Add the local routes last, because their source address must already exist. Without a source, a program's datagrams to
+        // a peer's address in the local half of the range would come from that same address, instead of the one that the peer
+        // sent to.
         var locals = [AddressPrefix(IPAddress(v4: VirtualAddresses.localHalf(of: own.ranges.own.first)), 16)]
         if own.ranges.own != .original {
             locals.append(AddressPrefix(IPAddress(v4: SubstituteAddresses.base), 24))
         }
-        // A packet to the workload's own address reports eth0 as its device, and one to 127.0.0.1 reports lo. A reply that names
-        // this device, by IP_PKTINFO or SO_BINDTODEVICE, uses only the routes of that device.
+        // A packet to the workload's own address reports eth0 as its device, and one to 127.0.0.1 reports lo. Add the route on
+        // both, because a reply that selects a device (IP_PKTINFO or SO_BINDTODEVICE) uses only that device's routes.
         for local in locals {
             for (metric, device) in ["lo", NetworkPlan.workloadDevice].enumerated() {
                 let route = Route(
@@ -181,8 +185,8 @@ package struct NetworkPlan: Equatable, Sendable {
                 .route(Route(destination: destination, gateway: gateway, device: device, source: own)))
         }
         if besideVeth {
-            // A socket that is bound to eth0 can't use the TAP's routes, and the default route leads nowhere. These routes make
-            // its calls fail at once. The kernel would ignore a route of the type `unreachable` for such a socket.
+            // A socket bound to eth0 can't use the TAP's routes, and the default route drops its packets. These broadcast routes
+            // make its connections fail immediately. The kernel would ignore an `unreachable` route for such a socket.
             steps += halves.map {
                 .route(
                     Route(destination: $0, device: workloadDevice, source: own, isBroadcast: true, metric: 1))
@@ -193,7 +197,7 @@ package struct NetworkPlan: Equatable, Sendable {
         return steps.map { Placed(space: .workload, step: $0) }
     }
 
-    /// Both ends are up by then, which addresses and routes of IPv6 want.
+    /// Returns the steps that configure IPv6. They require both ends of the veth pair to be up.
     private static func ipv6(_ own: IPAddress) -> [Placed] {
         let network = own.high & ~0xFFFF
         let lower = AddressPrefix(IPAddress(high: network, low: 0), 49)
@@ -218,12 +222,12 @@ package struct NetworkPlan: Equatable, Sendable {
         ]
     }
 
-    /// The sysctls to set in a namespace before a device is made in it.
+    /// Returns the sysctls to set in a network namespace before any device is created in it.
     ///
-    /// - Parameter pingGroups: group ids of user namespace A.
+    /// - Parameter pingGroups: group IDs in the outer user namespace (A).
     package static func settings(_ space: Space, pingGroups: ClosedRange<UInt32>) -> [Setting] {
-        // A new namespace inherits the host's forwarding, and its settings for devices. The ends of the veth pair share no
-        // subnet, so hardening such as arp_ignore=2 would cut them off.
+        // Reset the forwarding and per-device settings that a new namespace inherits from the host. The ends of the veth pair
+        // share no subnet, so hardening such as arp_ignore=2 would disconnect them.
         let inherited: [Setting] = ["all", "default"].flatMap { devices in
             ["arp_ignore", "arp_filter", "rp_filter", "proxy_arp", "accept_local", "route_localnet"].map {
                 Setting(path: "net/ipv4/conf/\(devices)/\($0)", value: "0", isOptional: true)
@@ -232,19 +236,20 @@ package struct NetworkPlan: Equatable, Sendable {
         let common =
             inherited + [
                 Setting(path: "net/ipv4/ip_forward", value: "0"),
-                // A connection here ends at the sidecar, so nothing is lost or queued on its way, and BBR's pacing would only cost time.
+                // Use Reno: connections terminate at the local sidecar, with no loss or queueing, so BBR's pacing would only add delay.
                 Setting(path: "net/ipv4/tcp_congestion_control", value: "reno", isOptional: true),
             ]
         switch space {
-        // Deliveries come from the callers' ports, which those use again within a second.
+        // Allow TIME_WAIT reuse, because inbound connections are made from the callers' source ports, which may recur within a second.
         case .mesh: return common + [Setting(path: "net/ipv4/tcp_tw_reuse", value: "1", isOptional: true)]
         case .workload:
             return common + [
                 Setting(path: "net/ipv4/ip_unprivileged_port_start", value: "0"),
-                // The sidecar finds a UDP listener by the refusals of other routes, so those mustn't be rate-limited.
+                // Disable ICMP rate limits, because the sidecar locates a UDP listener from the ICMP errors of the other routes.
                 Setting(path: "net/ipv4/icmp_ratemask", value: "0", isOptional: true),
                 Setting(path: "net/ipv6/icmp/ratelimit", value: "0", isOptional: true),
-                // A server that reloads by SO_REUSEPORT, as Caddy does, would reset the connections in its former listener's queue.
+                // Without this, a server that reloads using SO_REUSEPORT, as Caddy does, would reset the connections queued on
+                // its old listener.
                 Setting(path: "net/ipv4/tcp_migrate_req", value: "1", isOptional: true),
                 Setting(
                     path: "net/ipv4/ping_group_range",
@@ -253,14 +258,13 @@ package struct NetworkPlan: Equatable, Sendable {
         }
     }
 
-    /// For both ends of the veth pair, before it is made: no address but those of the plan, and no search
-    /// for routers.
+    /// The sysctls that disable automatic IPv6 addresses and router discovery. Set them on both sides before creating the veth pair.
     package static let settingsOfIPv6 = [
         Setting(path: "net/ipv6/conf/default/addr_gen_mode", value: "1", isOptional: true),
         Setting(path: "net/ipv6/conf/default/accept_ra", value: "0", isOptional: true),
     ]
 
-    /// For the TAP, before it is made.
+    /// The sysctl that disables IPv6 on new devices. Set it before creating the TAP.
     package static let withoutIPv6 = Setting(
         path: "net/ipv6/conf/default/disable_ipv6", value: "1", isOptional: true)
 }

@@ -1,25 +1,25 @@
-// Making the networks: in which order, and what happens where the kernel refuses a part.
+// The order of the network setup steps, and the fallbacks if the kernel rejects one.
 
 import SystemIO
 import Workloads
 
-/// The kernel operations that the set-up needs. The process moves: a namespace that `enterNew` makes is the one that settings,
-/// TAP and later calls refer to.
+/// The kernel operations that network setup needs. `enterNew` moves the process into a new network namespace, to which later
+/// calls, such as setting sysctls and creating the TAP, apply.
 protocol NetworkMaker {
     mutating func enterNew(_ space: NetworkPlan.Space) throws(LaunchFailure)
-    /// - Returns: false for an optional setting that this kernel lacks.
+    /// Writes a sysctl. Returns false if it is optional and couldn't be set.
     @discardableResult
     mutating func set(_ setting: NetworkPlan.Setting) throws(LaunchFailure) -> Bool
-    /// Joins both namespaces, standing in the workload's.
+    /// Connects the two network namespaces with a veth pair. The process must be in the workload's namespace.
     mutating func makeVeth() throws(LaunchFailure)
     mutating func makeTAP() throws(LaunchFailure)
     mutating func perform(_ placed: NetworkPlan.Placed) throws(LaunchFailure)
-    /// Gives up a namespace that isn't used after all.
+    /// Releases a network namespace that turned out not to be needed.
     mutating func abandon(_ space: NetworkPlan.Space)
 }
 
 enum NetworkSetup {
-    /// Makes the networks of one workload, and says what they became.
+    /// Creates a workload's network namespaces, and returns the datapath and features that were actually set up.
     static func make(
         _ wanted: WorkloadConfiguration.Datapath, own: OwnAddress, pingGroups: ClosedRange<UInt32>,
         hasPortProxy: Bool = false, host: HostSettings = HostSettings(), by maker: inout some NetworkMaker
@@ -54,7 +54,7 @@ enum NetworkSetup {
         return network
     }
 
-    /// - Returns: whether this kernel has IPv6, as far as `hasVeth` makes it matter.
+    /// Enters a new network namespace and sets its sysctls. Returns whether the kernel supports IPv6, or false if `hasVeth` is false.
     private static func enter(
         _ space: NetworkPlan.Space, _ pingGroups: ClosedRange<UInt32>, hasVeth: Bool,
         _ maker: inout some NetworkMaker
@@ -85,7 +85,7 @@ enum NetworkSetup {
         }
     }
 
-    /// False at the first step that the kernel refuses: it may have IPv6 and forbid it.
+    /// Performs `steps`, and returns false at the first one that fails. A kernel may support IPv6 but forbid its use.
     private static func performAll(
         _ steps: [NetworkPlan.Placed], _ maker: inout some NetworkMaker
     ) -> Bool {

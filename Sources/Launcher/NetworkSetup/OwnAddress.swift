@@ -4,10 +4,10 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// The workload's own VIPs, which depend on its trust domain.
+/// The workload's own virtual IPs, which depend on its trust domain.
 package struct OwnAddress: Equatable, Sendable {
     package var v4: UInt32
-    /// Nil while there is no domain.
+    /// The IPv6 address, or nil if the trust domain doesn't exist yet.
     package var v6: IPAddress?
     package var ranges = LaunchRanges()
 
@@ -19,33 +19,32 @@ package struct OwnAddress: Equatable, Sendable {
         self.v6 = v6
     }
 
-    /// - Parameter domain: of the workload's certificates.
+    /// Derives the addresses from the workload's name and `domain`, the trust domain of its certificates.
     package init(_ workload: WorkloadName, instance: InstanceTag? = nil, domain: TrustDomainID) {
         v4 = VirtualAddresses.preferred(workload, instance: instance, domain: domain)
         v6 = VirtualAddresses.v6(of: v4, domain: domain)
     }
 
-    /// The same workload's addresses in other ranges.
+    /// Returns the workload's equivalent addresses in `ranges`.
     package func moved(to ranges: LaunchRanges) -> OwnAddress {
         var moved = OwnAddress(v4: v4 == 0 ? 0 : ranges.own.twin(of: v4), v6: v6)
         moved.ranges = ranges
         return moved
     }
 
-    /// How long the node may take to make a local domain, the first time that this user starts anything.
+    /// How long to wait for the node to create a local trust domain, on this user's first launch.
     private static let firstUseMillisecondsMaximum = 5_000
-    /// The same while the node runs, and may be waiting for a slow disk or a busy processor.
+    /// The extended wait for the trust domain if the node is running, since a slow disk or busy CPU may be delaying it.
     private static let runningNodeMillisecondsMaximum = 60_000
 
-    /// Reads the domain's bundle; where there is none yet, waits for the node that was started to make it.
+    /// Returns the workload's addresses, based on the trust bundle. If there is no bundle yet, waits for the node to create it.
     ///
-    /// - Parameter waits: false for a dry run, which has started no node and then gets
-    ///   `unknown`.
+    /// - Parameter waits: false for a dry run, which starts no node and gets `unknown` if the bundle is missing.
     static func of(
         _ workload: WorkloadName, in paths: MeshPaths, waits: Bool
     ) throws(LaunchFailure) -> OwnAddress {
         let file = paths.trustBundleFile
-        // The clock decides, because an attempt may wait for systemd for much longer than it sleeps.
+        // Measure elapsed time instead of counting attempts, because an attempt may block on systemd for much longer than the sleep.
         let start: UInt64 = MonotonicTime.current().nanoseconds
         var (attempt, elapsed, timeout): (Int, Int, Int) = (0, 0, firstUseMillisecondsMaximum)
         repeat {
@@ -81,7 +80,8 @@ package struct OwnAddress: Equatable, Sendable {
             fix: HostLoad.explaining("read \(paths.state)/node.log"))
     }
 
-    /// The issuer serves connections only after it has tried to create the domain, so a longer wait can't help then.
+    /// Returns whether the issuer is serving connections. If so, it has already tried to create the domain, and waiting longer
+    /// won't help.
     private static func hasIssuerStarted(_ paths: MeshPaths) -> Bool {
         guard let socket = Socket.connected(to: paths.issuerSocket, isBlocking: false) else { return false }
         defer { close(socket) }
@@ -96,7 +96,7 @@ package struct OwnAddress: Equatable, Sendable {
 }
 
 extension InstanceStatement {
-    /// Nil unless the runner gives this instance an address of its own.
+    /// The statement that the runner passed in the environment, or nil unless it gives this instance its own address.
     static var ordered: InstanceStatement? {
         Directories.environment(variableName).flatMap { InstanceStatement(parsing: $0.utf8) }
     }

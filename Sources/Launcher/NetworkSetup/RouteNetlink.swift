@@ -1,5 +1,5 @@
-// A netlink socket of one network namespace, by libnl-route-3. It stays in the namespace in which it was
-// opened, so that one process configures both without moving.
+// A routing netlink socket, using libnl-route-3. The socket stays bound to the network namespace in which it was opened, so one
+// process can configure both namespaces without switching.
 
 import CNetlink
 import Glibc
@@ -11,7 +11,7 @@ final class RouteNetlink {
     private let socket: OpaquePointer
     private var indexes: [String: Int32] = ["lo": 1]
 
-    /// Opens it in the namespace that the calling thread is in.
+    /// Opens a netlink socket in the calling thread's network namespace.
     init() throws(LaunchFailure) {
         guard let socket = nl_socket_alloc() else {
             throw LaunchFailure("cannot create a netlink socket", fix: "free some memory")
@@ -22,11 +22,11 @@ final class RouteNetlink {
 
     deinit { nl_socket_free(socket) }
 
-    /// The two ends get indexes of their own that differ: the kernel takes its time over the link state of
-    /// a device whose other end has the same one, and until then says that it isn't running.
+    /// Creates a veth pair. The ends get different interface indexes, because the kernel delays link state updates for a device
+    /// whose peer has the same index, and reports it as not running until then.
     ///
-    /// - Parameter peerNamespace: a descriptor of the namespace that gets the other end.
-    /// - Returns: the index of the other end.
+    /// - Parameter peerNamespace: a descriptor of the namespace in which to create the peer.
+    /// - Returns: the peer's interface index.
     func addVeth(
         _ name: String, peer: String, mtu: UInt32, peerNamespace: Int32
     ) throws(LaunchFailure) -> Int32 {
@@ -53,7 +53,7 @@ final class RouteNetlink {
         return index + 1
     }
 
-    /// Records a device's index, which spares asking the kernel.
+    /// Caches a device's interface index, to avoid querying the kernel.
     func know(_ device: String, index: Int32) { indexes[device] = index }
 
     func change(_ device: String, up: Bool = false, mtu: UInt32? = nil) throws(LaunchFailure) {
@@ -72,7 +72,7 @@ final class RouteNetlink {
             rtnl_link_change(socket, link, wanted, 0), "cannot configure the device \(device)")
     }
 
-    /// Lets IPv4 packets of so many bytes cross the device in one piece. Linux before 6.3 has no such setting, and keeps 64 KiB.
+    /// Sets the device's maximum IPv4 GSO packet size. Linux before 6.3 lacks this setting, and keeps 64 KiB.
     func allowPackets(ofBytes bytes: UInt32, on device: String) {
         guard let index = try? index(of: device), let request = nlmsg_alloc_simple(Int32(RTM_SETLINK), 0)
         else { return }
@@ -80,14 +80,14 @@ final class RouteNetlink {
         link.ifi_index = index
         nlmsg_append(request, &link, MemoryLayout<ifinfomsg>.size, Int32(NLMSG_ALIGNTO))
         nla_put_u32(request, RouteNetlink.packetSizeAttribute, bytes)
-        // Frees the request.
+        // nl_send_sync also frees the request.
         nl_send_sync(socket, request)
     }
 
     /// IFLA_GSO_IPV4_MAX_SIZE, which older headers lack.
     private static let packetSizeAttribute: Int32 = 63
 
-    /// Usable at once: the kernel doesn't ask the wire whether somebody has it (IPv6). Routes are the plan's alone.
+    /// Adds an address to `device`. IPv6 addresses skip duplicate address detection, and IPv4 addresses create no prefix route.
     func add(_ prefix: AddressPrefix, to device: String) throws(LaunchFailure) {
         let index = try index(of: device)
         guard let address = rtnl_addr_alloc() else { throw RouteNetlink.outOfMemory }
@@ -123,7 +123,7 @@ final class RouteNetlink {
             rtnl_route_nh_set_gateway(hop, address)
             rtnl_route_nh_set_flags(hop, UInt32(RTNH_F_ONLINK))
         }
-        // The entry owns the hop from here on.
+        // The route takes ownership of the next hop.
         rtnl_route_add_nexthop(entry, hop)
         if let source = route.source {
             let address = try RouteNetlink.address(AddressPrefix(source))
@@ -135,7 +135,7 @@ final class RouteNetlink {
             "cannot add the route to \(route.destination) on \(route.device)")
     }
 
-    /// Answers that come from this address are routed by the port proxy's table, before any other but the kernel's own.
+    /// Adds a rule that routes replies from `source` using the port proxy's table, ahead of all tables but the kernel's local one.
     func addPortProxyRule(from source: AddressPrefix) throws(LaunchFailure) {
         guard let rule = rtnl_rule_alloc() else { throw RouteNetlink.outOfMemory }
         defer { rtnl_rule_put(rule) }

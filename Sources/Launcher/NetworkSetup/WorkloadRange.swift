@@ -1,4 +1,4 @@
-// Gathers the inputs of `RangeChoice`, and keeps its decision: STATE/addresses/NAMESPACE/NAME.
+// Chooses a workload's virtual IP range with `RangeChoice`, and stores the result in STATE/addresses/NAMESPACE/NAME.
 
 import Glibc
 import Identity
@@ -7,7 +7,7 @@ import SystemIO
 import Workloads
 
 enum WorkloadRange {
-    /// - Parameter keeps: false for a dry run.
+    /// Returns the workload's virtual IP ranges. The choice is stored if `keeps` is true, which it isn't in a dry run.
     static func choose(
         _ configuration: WorkloadConfiguration, in paths: MeshPaths, keeps: Bool
     ) throws(LaunchFailure) -> LaunchRanges {
@@ -15,7 +15,8 @@ enum WorkloadRange {
         let directory = "\(paths.state)/addresses/\(workload.namespace)"
         let file = "\(directory)/\(workload.name)"
         var choice = RangeChoice(configuration)
-        // Before the file is read: a launch beside this one writes that first, and its records later.
+        // Check for existing records before reading the range file, because a concurrent launch writes that file first and its
+        // records later.
         choice.isEarlier = [paths.recordsDirectory(workload), paths.stateDataDirectory(workload)].contains(
             where: Directories.exists)
         choice.kept = FileBytes.text(file).flatMap {
@@ -38,14 +39,14 @@ enum WorkloadRange {
                     + "an egress rule overlaps its old range of virtual IPs"
             )
         }
-        // A full disk doesn't stop a launch.
+        // Errors are ignored, so that a full disk doesn't prevent a launch.
         try? Directory.makeDurably(directory)
-        // Without this file, the workload's records would make it count as one of an earlier release.
+        // Without this file, the workload's records would make a later launch assume that an earlier release created it.
         try? FileBytes.replace(file, with: Array("\(ranges.own)\n".utf8))
         return ranges
     }
 
-    /// Routes that are wider than any private network lead to the internet, as the two halves of a VPN do.
+    /// Parses /proc/net/route. Routes wider than /8 are skipped, because they lead to the internet, like a VPN's two /1 routes.
     static func routes(_ table: String) -> [IPNetwork] {
         table.split(separator: "\n").compactMap { line in
             let columns = line.split(whereSeparator: \.isWhitespace)
@@ -56,7 +57,7 @@ enum WorkloadRange {
         }
     }
 
-    /// The networks of the host's devices, whose routes may be in other tables, or gone while a device is down.
+    /// Returns the IPv4 networks of the host's devices, whose routes may be in other tables, or absent while a device is down.
     private static func ownNetworks() -> [IPNetwork] {
         var list: UnsafeMutablePointer<ifaddrs>?
         guard getifaddrs(&list) == 0, let first = list else { return [] }

@@ -1,4 +1,4 @@
-// The socket at which the launcher takes orders for further programs, from the workload's own user or root only.
+// The socket on which the launcher accepts requests to run additional programs, only from the workload's user or root.
 
 import Glibc
 import SystemIO
@@ -7,12 +7,12 @@ import Workloads
 struct OrderSocket {
     let listener: Int32
 
-    /// - Parameter directory: the instance's own, which a mask hides from the workload.
+    /// Listens in `directory`, the instance directory, which is hidden from the workload.
     init(in directory: String) throws(LaunchFailure) {
         listener = try UnixAddress.listen(at: directory + "/" + MeshPaths.ordersSocketName, .packets)
     }
 
-    /// The next authorized connection; nil if there is none.
+    /// Accepts the next connection from an authorized user, or returns nil if none is pending.
     func accept() -> Int32? {
         while let (connection, _) = Socket.accept(from: listener) {
             if Socket.peerIsOwnUserOrRoot(connection) { return connection }
@@ -23,7 +23,7 @@ struct OrderSocket {
 }
 
 extension UnixAddress {
-    /// A listener that doesn't block.
+    /// Returns a non-blocking Unix socket that listens at `path`.
     static func listen(at path: String, _ kind: Socket.Kind) throws(LaunchFailure) -> Int32 {
         try checked(
             Socket.listening(at: path, kind, backlog: 256, isBlocking: false) ?? -1,

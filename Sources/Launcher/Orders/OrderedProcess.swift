@@ -1,28 +1,28 @@
-// A process that init has forked, on its way into the workload, up to the moment in which it becomes the program.
+// The steps that a child of init takes to enter the workload and execute a requested program.
 //
-// It stays non-dumpable until then, as init is: the workload's other processes can't look into it.
+// Like init, the child stays non-dumpable until the exec, so that the workload's other processes can't inspect it.
 
 import CLinuxShims
 import Glibc
 import SystemIO
 import Workloads
 
-/// Where the workload's programs run, as init keeps it for further ones.
+/// The namespaces, environment and credentials of a workload's programs, which init retains for starting additional ones.
 struct ExecutionContext {
-    /// Descriptors of the workload's user and mount namespaces, as its first process found them.
+    /// Descriptors of the user and mount namespaces that the workload's first process started in.
     let user: Int32
     private let mounts: Int32
-    /// The namespace of the program that is process 1, while it runs.
+    /// The namespaces of the program that runs as PID 1, while it is running.
     var namespace: ProgramNamespace?
-    /// Set if each run of the program is process 1.
+    /// The image's mount tree if each run of the program is PID 1 of a new namespace; otherwise nil.
     var tree: ProgramNamespace.Tree?
     let environment: WorkloadEnvironment
     let directory: SystemText?
-    /// The workload has its caller's ids, and so no capability.
+    /// Whether the workload keeps the caller's IDs, and so has no capabilities.
     let isKept: Bool
     /// The workload's address in the mesh.
     let own: UInt32
-    /// Set for programs of an image.
+    /// The user and capabilities of a program in an image, or nil for a host program.
     let rights: ImageRights?
 
     init(_ plan: LaunchPlan, workload: pid_t, namespace: ProgramNamespace?) throws(LaunchFailure) {
@@ -51,7 +51,7 @@ struct ExecutionContext {
         rights = part.image.rights
     }
 
-    /// Enters the workload, with no more rights than its first process had.
+    /// Enters the workload's namespaces, with no more privileges than its first process had.
     func enter() throws(LaunchFailure) {
         for descriptor in [user, namespace?.mounts ?? mounts] {
             try checked(mesh_enter_namespace(descriptor, 0), "cannot enter the workload's namespaces")
@@ -68,13 +68,15 @@ struct OrderedProcess {
     let streams: [Int32]
     let connection: Int32
 
-    /// - Parameter isInside: the process has entered the workload's namespaces already.
+    /// Runs the requested program, probe or file transfer in this process.
+    ///
+    /// - Parameter isInside: whether the process has already entered the workload's namespaces.
     func run(isInside: Bool = false) -> Never {
         do throws(LaunchFailure) {
             setsid()
             if !isInside { try context.enter() }
             let rights: ImageRights? = try orderedRights()
-            // A transfer has the rights of the workload's root, as with docker.
+            // A file transfer runs as the workload's root, as with Docker.
             if order.transfer == nil {
                 try enterDirectory()
                 try rights?.take(streams: streams)
@@ -93,7 +95,7 @@ struct OrderedProcess {
         }
     }
 
-    /// Looks the user up in the files that the workload has now.
+    /// Returns the credentials for the requested user, looked up in the workload's current /etc/passwd and /etc/group.
     private func orderedRights() throws(LaunchFailure) -> ImageRights? {
         guard let name = order.user else { return context.rights }
         guard let own = context.rights else {

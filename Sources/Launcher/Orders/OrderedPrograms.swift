@@ -1,12 +1,12 @@
-// The programs that init has started by order, and who asked for them.
+// The programs that init has started on request, and the clients that requested them.
 //
 // Theory of operation
 //
-//   launcher ─ a connection, whose other end it has judged ─► init ─ fork ─► the program, in the workload's namespaces
+//   launcher ─ passes an authorized connection ─► init ─ fork ─► the program, in the workload's namespaces
 //
-//   From then on whoever asks speaks to init itself: one order, signals for its program, and the program's end. What the
-//   program writes goes past both, by the streams that came with the order. A connection that is closed while its program
-//   runs is a terminal that is gone: SIGHUP, for all that the program has started.
+//   The client then talks directly to init: it sends one request (`ProgramOrder`) and any signals, and receives the exit status.
+//   The program's output bypasses both, using the streams sent with the request. Closing the connection while the program runs
+//   acts like a terminal hangup: its process group gets SIGHUP.
 
 import CLinuxShims
 import Glibc
@@ -17,13 +17,13 @@ import Workloads
 struct OrderedPrograms {
     private struct Client {
         let connection: Int32
-        /// 0 before its order has come.
+        /// The PID of the client's program, or 0 until its request has arrived.
         var process: pid_t = 0
         var hasEnded = false
-        /// Which of the workload's programs it runs.
+        /// The name of the workload's configured program that this client runs, if any.
         var run: String?
         var stopSignal = SIGTERM
-        /// The client only follows a program that another client has ordered.
+        /// Whether the client only monitors a program that another client started.
         var isFollower = false
         var isDetached: Bool = false
     }
@@ -33,7 +33,7 @@ struct OrderedPrograms {
     private var contexts: [String: ExecutionContext]
     /// The programs that run as process 1, by name.
     private var firstProcesses: [String: ProcessOne] = [:]
-    /// The program whose files are the workload's.
+    /// The name of the program whose image is the workload's main image.
     private let leader: String?
     private var clients: [Client] = []
     /// The pids of the running programs, which are their session ids, too.
@@ -50,7 +50,7 @@ struct OrderedPrograms {
 
     mutating func admit(_ connection: Int32) { clients.append(Client(connection: connection)) }
 
-    /// Takes what has come on a connection.
+    /// Handles all pending requests on a client's connection.
     mutating func take(from connection: Int32) {
         while let index = clients.firstIndex(where: { $0.connection == connection }) {
             switch Packet.receive(from: connection) {
@@ -69,7 +69,7 @@ struct OrderedPrograms {
         }
     }
 
-    /// - Returns: false where the process is none that was ordered.
+    /// Reports the exit of `process` to its clients. Returns false if it isn't a program that was started on request.
     mutating func ended(_ process: pid_t, _ status: Int32) -> Bool {
         guard processes.remove(process) != nil else { return false }
         var status: Int32 = status
@@ -81,13 +81,13 @@ struct OrderedPrograms {
         }
         for index in clients.indices where clients[index].process == process {
             clients[index].hasEnded = true
-            // The client closes the connection: a close here, with a signal unread, would lose the report.
+            // Leave it to the client to close the connection, because closing it with a signal request unread would discard the report.
             OrderedPrograms.report(.ended(waitStatus: status), to: clients[index].connection)
         }
         return true
     }
 
-    // MARK: One order
+    // MARK: Handling a request
 
     private mutating func begin(_ index: Int, _ descriptors: [Int32]) {
         let connection = clients[index].connection
@@ -113,7 +113,7 @@ struct OrderedPrograms {
         }
     }
 
-    /// A further program joins the namespace of the program that runs, or else init's.
+    /// Forks the requested process: as PID 1 of a new PID namespace if required, or else in the running program's namespace or init's.
     private mutating func fork(_ process: OrderedProcess) throws(LaunchFailure) -> pid_t {
         if let name = process.order.run, name == process.order.program, let tree = process.context.tree,
             firstProcesses[name] == nil
@@ -134,7 +134,8 @@ struct OrderedPrograms {
     }
 
     private func context(of order: ProgramOrder) throws(LaunchFailure) -> ExecutionContext {
-        // A program without an image of its own outlives the leader's runs.
+        // A configured program without its own image uses the workload's default context, because it outlives restarts of the
+        // main program.
         guard let program = order.program ?? (order.run == nil ? leader : nil) else { return context }
         if let context = contexts[program] { return context }
         let names = contexts.keys.sorted().joined(separator: ", ")
@@ -161,7 +162,7 @@ struct OrderedPrograms {
         return order
     }
 
-    /// For a client that is to end one of the workload's programs, and no other.
+    /// Attaches a client to the running program named `program`, so that it can stop just that program.
     private mutating func follow(_ index: Int, _ program: String) {
         guard let known = clients.first(where: { $0.run == program && $0.process != 0 && !$0.hasEnded })
         else {
@@ -179,7 +180,7 @@ struct OrderedPrograms {
         guard client.process != 0, !client.hasEnded else { return }
         let number = client.isFollower && number == SIGTERM ? client.stopSignal : number
         if let name = client.run, firstProcesses[name]?.takeDefaultAction(of: number) == true { return }
-        // A process that has only just been forked leads no group yet.
+        // Fall back to signaling the process alone, because a newly forked process doesn't lead a group yet.
         if !toGroup || kill(-client.process, number) < 0 { ProgramSignal.send(number, to: client.process) }
     }
 

@@ -1,4 +1,5 @@
-// A check of the workload's own port, by a process inside that has the rights of a program there and runs no other.
+// Runs a health check of the workload's port. The checking process is inside the workload, has a program's privileges, and
+// executes nothing.
 
 import CLinuxShims
 import Glibc
@@ -9,13 +10,13 @@ import Workloads
 
 struct ProbeRun {
     let probe: ServiceProbe
-    /// The workload's address in the mesh, where a program may listen alone.
+    /// The workload's mesh address, which may be the only address that the program listens on.
     let own: UInt32
 
     private static let lineBytesMaximum = 1_024
 
-    /// Ends the process: with exit code 0 where all is well, else with the reason on standard output. The client ends a probe
-    /// that waits for too long.
+    /// Runs the probe and exits: with 0 if healthy, otherwise with 1 after printing the reason to stdout. The client enforces the
+    /// timeout.
     func run() -> Never {
         if let reason = reason() {
             StandardStreams.write(Array("\(reason)\n".utf8), to: 1)
@@ -40,8 +41,8 @@ struct ProbeRun {
         return ProbeRun.judge(Array(call.received.prefix(ProbeRun.lineBytesMaximum)))
     }
 
-    /// The listeners that a connection to the port reaches, by the kernel's table: a program may take one connection alone, and
-    /// couldn't tell ours from a caller's. Nil where the kernel doesn't tell.
+    /// Returns the listening sockets for the port from the kernel's socket table, or nil if that is unavailable. This avoids
+    /// connecting, because a program may accept only one connection and can't distinguish a probe from a caller.
     private func listeners() -> [mesh_listener]? {
         let diagnosis = mesh_diagnosis_socket()
         guard diagnosis >= 0 else { return nil }
@@ -57,14 +58,14 @@ struct ProbeRun {
         }
     }
 
-    /// The problem of a port with these listeners; nil if there is none.
+    /// Returns why a port with these listeners is unhealthy, or nil if it is healthy.
     static func judge(_ listeners: [mesh_listener], of port: UInt16) -> String? {
         if listeners.isEmpty { return "port \(port): \(errorText(ECONNREFUSED))" }
         let isStuck = listeners.allSatisfy { $0.is_full != 0 }
         return isStuck ? "port \(port): not accepting connections (listen queue is full)" : nil
     }
 
-    /// The problem with an answer's status line; nil for a success or a redirect.
+    /// Returns why an HTTP response is unhealthy, or nil if its status is a success or redirect.
     static func judge(_ answer: [UInt8]) -> String? {
         let head = HTTPMessageHead(parsing: answer)
         guard let status = head.status else {
@@ -73,7 +74,7 @@ struct ProbeRun {
         return (200..<400).contains(status) ? nil : head.startLine
     }
 
-    /// The first address at which somebody listens; nil with errno of the first one that was tried.
+    /// Connects to the port on the loopback addresses, then the mesh address. Returns nil with the first attempt's errno if all fail.
     private func connect() -> Int32? {
         var first: Int32?
         for address in [IPAddress(v4: 0x7F00_0001), IPAddress(high: 0, low: 1), IPAddress(v4: own)] {

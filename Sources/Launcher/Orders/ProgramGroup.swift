@@ -1,12 +1,12 @@
-// The programs of a workload that has several: kept by the launcher, and started by init as those by order are.
+// The programs of a multi-program workload. The launcher supervises them, and init starts them like any other requested program.
 //
 // Theory of operation
 //
 //   launcher ── a connection for each run of a program ──► init ── fork ──► the program
-//       ◄──────────────────────── its end ──────────────────┘
+//       ◄───────────────────── exit status ─────────────────┘
 //
-//   The workload's first process is a placeholder, which holds the namespaces and never runs anything. A `ProgramSet` decides
-//   which programs start, and when the workload ends.
+//   The workload's first process is a placeholder that only keeps the namespaces alive. A `ProgramSet` decides which programs
+//   start, and when the workload exits.
 
 import CLinuxShims
 import Glibc
@@ -19,7 +19,7 @@ struct ProgramGroup {
         /// The connection to init while the program runs; else -1.
         var connection: Int32 = -1
         var log: OutputLog?
-        /// See `OpenInput`. All runs of the program share the descriptor.
+        /// The program's standard input, if it has an `OpenInput`. All runs of the program share the descriptor.
         var input: Int32?
         /// The signal that the program gets in place of SIGTERM.
         var stopSignal = SIGTERM
@@ -32,7 +32,7 @@ struct ProgramGroup {
     private let standingsFile: String
     private var hasComplained = false
 
-    /// - Parameter channel: to init.
+    /// Creates the group and opens each program's log. `channel` is the socket to init.
     init(_ plan: LaunchPlan, channel: Int32) {
         let wanted = plan.configuration.programs
         programs = ProgramSet(wanted, ends: plan.configuration.ends, at: MonotonicTime.current())
@@ -51,7 +51,7 @@ struct ProgramGroup {
         }
     }
 
-    // MARK: The loop
+    // MARK: Event loop
 
     /// The descriptors that the launcher polls.
     var descriptors: [Int32] { members.flatMap { [$0.connection] + ($0.log?.readers ?? []) } }
@@ -71,9 +71,9 @@ struct ProgramGroup {
         }
     }
 
-    /// Does what is due.
+    /// Starts and signals programs as `ProgramSet` directs, until nothing more is due.
     mutating func act() {
-        // A start may be what another program waits for.
+        // Repeat, because starting one program may unblock another.
         while true {
             let orders = programs.orders(at: MonotonicTime.current())
             for order in orders {
@@ -86,9 +86,9 @@ struct ProgramGroup {
         }
     }
 
-    /// Passes a signal that the launcher got on to every program.
+    /// Forwards a signal that the launcher received to every running program.
     ///
-    /// - Parameter isLast: nothing is to be started after it.
+    /// - Parameter isLast: if true, no more programs are started afterwards.
     mutating func pass(_ number: Int32, isLast: Bool) {
         signal(number)
         if isLast { programs.end() }
@@ -101,7 +101,7 @@ struct ProgramGroup {
         }
     }
 
-    // MARK: One program
+    // MARK: Running a single program
 
     private mutating func start(_ index: Int) {
         do throws(LaunchFailure) {
@@ -114,7 +114,7 @@ struct ProgramGroup {
         } catch { ended(index, ExitCode.ownFailure << 8, "failed to start: \(error)") }
     }
 
-    /// - Returns: the connection that stands for the program.
+    /// Asks init to start the program at `index`, and returns the connection on which init reports its exit.
     private func order(_ index: Int) throws(LaunchFailure) -> Int32 {
         let program = programs.entries[index].program
         var order = ProgramOrder(words: program.command.map { Array($0.utf8) })
@@ -180,10 +180,10 @@ struct ProgramGroup {
         let wall = WallTime.current()
         let standings = programs.standings(
             at: MonotonicTime.current(), wall: UInt64(max(0, wall.milliseconds)))
-        // If the disk is full, the previous statuses stay.
+        // Errors are ignored: if the disk is full, the previous statuses remain.
         try? FileBytes.replace(standingsFile, with: ProgramStatus.encoded(standings), isDurable: false)
     }
 
-    /// Drains the remaining output, once no process of the workload runs.
+    /// Drains the remaining output. Call this after all of the workload's processes have exited.
     mutating func finish() { for index in members.indices { members[index].log?.drain() } }
 }

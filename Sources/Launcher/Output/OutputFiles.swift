@@ -1,7 +1,7 @@
-// The files that a workload's output is kept in: appended to, and begun again where one is full.
+// The log files that store a workload's output. They are appended to, and rotated when full.
 //
-// What the disk refuses is lost and counted, and the program never hears of it. The next entry that finds room says
-// before itself how much that was.
+// Output that can't be written is dropped and counted, without any error to the program. The next successful write is preceded by
+// an entry that reports the number of bytes lost.
 
 import Glibc
 import Identity
@@ -11,18 +11,18 @@ import Workloads
 struct OutputFiles {
     private let path: String
     private let keeping: OutputRetention
-    /// Held for as long as this process lives.
+    /// The lock on the log directory, held until this process exits.
     private let lock: Int32
-    /// -1 where it couldn't be made.
+    /// The current log file, or -1 if it couldn't be opened.
     private var file: Int32 = -1
     private var size: UInt64 = 0
-    /// The count of lost output bytes, and the errno.
+    /// The number of output bytes dropped since the last successful write, and the errno of the failure.
     private var lost: (count: Int, code: Int32)?
     private var hasComplained = false
 
-    /// Takes the workload's first directory that no other instance writes to, and goes on there.
+    /// Locks the workload's first log directory that no other instance is using, and appends to the log there.
     ///
-    /// - Parameter program: the one of several whose output this is.
+    /// - Parameter program: the name of the program, if the workload has several.
     init(
         _ workload: WorkloadName, _ keeping: OutputRetention, in paths: MeshPaths, owner: uid_t,
         program: String? = nil
@@ -49,7 +49,7 @@ struct OutputFiles {
             fix: "stop some of them")
     }
 
-    /// A lock of this process alone, which children don't inherit, and which others can ask for without taking it.
+    /// Tries to lock the file with fcntl, because children don't inherit such a lock and others can test it without acquiring it.
     private static func take(_ lock: Int32) -> Bool {
         var whole = flock()
         whole.l_type = Int16(F_WRLCK)
@@ -57,14 +57,16 @@ struct OutputFiles {
         return fcntl(lock, F_SETLK, &whole) == 0
     }
 
-    /// Descriptors that no other process is to have.
+    /// The descriptors that child processes must close.
     var descriptors: [Int32] { [lock, file].filter { $0 >= 0 } }
 
     // MARK: Writing
 
+    /// Appends log entries, rotating the files first if necessary.
+    ///
     /// - Parameters:
-    ///   - entries: whole ones.
-    ///   - count: bytes of the program's in them.
+    ///   - entries: complete, formatted entries.
+    ///   - count: the number of bytes of program output in them.
     mutating func append(_ entries: ArraySlice<UInt8>, holding count: Int, at time: WallTime) {
         guard !entries.isEmpty else { return }
         if size > 0, size + UInt64(entries.count) > keeping.bytes { rotate() }
@@ -97,7 +99,7 @@ struct OutputFiles {
             if count < 0, errno == EINTR { continue }
             guard count > 0 else {
                 let code = errno
-                // Somebody else may have emptied the file since.
+                // Remove the partial write. Measure from the actual end, because another process may have truncated the file.
                 let written = bytes.count - rest.count
                 if written > 0 { ftruncate(file, lseek(file, 0, SEEK_END) - off_t(written)) }
                 errno = code
@@ -109,7 +111,7 @@ struct OutputFiles {
         return true
     }
 
-    // MARK: Files
+    // MARK: Rotation
 
     private mutating func rotate() {
         for number in stride(from: Int(keeping.files) - 1, through: 1, by: -1) {
@@ -125,7 +127,7 @@ struct OutputFiles {
         file = open(path, O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else { return }
         size = UInt64(max(0, lseek(file, 0, SEEK_END)))
-        // A machine that went down may have left a part of an entry.
+        // Terminate a partial last entry, which a machine crash may have left.
         var last: UInt8 = 0
         if size > 0, pread(file, &last, 1, off_t(size - 1)) == 1, last != UInt8(ascii: "\n") {
             _ = write([UInt8(ascii: "\n")])
@@ -134,6 +136,6 @@ struct OutputFiles {
 }
 
 extension Limits {
-    /// Instances of one workload whose output is kept.
+    /// The maximum number of instances of one workload whose output is logged.
     package static let outputDirectoriesMaximum = 256
 }

@@ -2,11 +2,11 @@
 //
 // Theory of operation
 //
-//   program ─ a pipe each for standard output and error ─► launcher ─ entries, a line each ─► files
+//   program ─ a pipe each for stdout and stderr ─► launcher ─ one entry per line ─► files
 //
-//   The launcher reads in its one loop, as much as a pipe holds at a time, and writes before it reads again: nothing
-//   waits in its memory, and what it had read isn't lost with it. A line whose end hasn't come is an entry of its
-//   own, which the next one of its stream goes on with.
+//   The launcher's event loop reads up to a pipe's capacity at a time, and writes it before reading again. So nothing is buffered
+//   in memory, where it would be lost if the launcher died. An incomplete line becomes its own entry, which the stream's next
+//   entry continues.
 
 import CLinuxShims
 import Glibc
@@ -15,15 +15,15 @@ import SystemIO
 import Workloads
 
 struct OutputLog {
-    /// The launcher's ends; -1 once nobody writes any more.
+    /// The read ends of the stdout and stderr pipes. Each becomes -1 at end of file.
     private(set) var readers: [Int32] = [-1, -1]
-    /// The program's standard output and error. Closed here once it has them.
+    /// The write ends of the stdout and stderr pipes. The launcher closes them once the program has inherited them.
     let writers: [Int32]
     private var files: OutputFiles
     private let buffer: UnsafeMutableRawBufferPointer
     private var entries: [UInt8] = []
 
-    /// Nil where the configuration wants none, or the program has the terminal.
+    /// Opens the log, or returns nil if logging isn't configured or the program's output goes to a terminal.
     static func make(_ plan: LaunchPlan, program: String? = nil) throws(LaunchFailure) -> OutputLog? {
         guard let keeping = plan.configuration.log, isatty(1) == 0 else { return nil }
         return try OutputLog(
@@ -38,7 +38,7 @@ struct OutputLog {
         for index in readers.indices {
             var ends: [Int32] = [-1, -1]
             try checked(mesh_pipe(&ends), "pipe")
-            // A program that writes more than there is room for waits.
+            // Make the write end blocking, so that the program waits when the pipe is full.
             _ = fcntl(ends[1], F_SETFL, 0)
             readers[index] = ends[0]
             writers.append(ends[1])
@@ -47,15 +47,15 @@ struct OutputLog {
         buffer = .allocate(byteCount: OutputLog.bufferBytes, alignment: 16)
     }
 
-    /// A pipe's capacity.
+    /// The size of the read buffer, which equals a pipe's capacity.
     private static let bufferBytes = 64 << 10
 
-    /// Descriptors that no process but the launcher may have.
+    /// The descriptors that only the launcher may hold open.
     var descriptors: [Int32] { readers + files.descriptors }
 
     // MARK: Reading
 
-    /// Takes what has come, at most a pipe's content. False: there is nothing.
+    /// Reads up to a pipe's capacity from stream `index` and logs it. Returns false if there was nothing to read.
     @discardableResult
     mutating func take(_ index: Int) -> Bool {
         guard readers[index] >= 0 else { return false }
@@ -80,7 +80,7 @@ struct OutputLog {
             let room = min(OutputLine.textBytesMaximum, bytes.count - start)
             let newline = memchr(bytes.baseAddress! + start, Int32(UInt8(ascii: "\n")), room)
             let end = newline.map { UnsafeRawPointer($0) - bytes.baseAddress! } ?? start + room
-            // Files end between entries.
+            // Flush only between entries, so that rotation never splits an entry.
             if entries.count + whole.count + end - start + 1 > OutputLog.batchBytes {
                 flush(holding: held, at: time)
                 held = 0
@@ -95,7 +95,7 @@ struct OutputLog {
         flush(holding: held, at: time)
     }
 
-    /// Bytes of one write; below the smallest size limit of a file.
+    /// The maximum size of one write, which is below the smallest allowed log file size.
     private static let batchBytes = 60 << 10
 
     private mutating func flush(holding count: Int, at time: WallTime) {
@@ -103,17 +103,17 @@ struct OutputLog {
         entries.removeAll(keepingCapacity: true)
     }
 
-    // MARK: The end
+    // MARK: Shutdown
 
-    /// Drains the output once every process of the workload has ended, and logs the outcome.
+    /// Drains the output and logs the outcome. Call this after all of the workload's processes have exited.
     mutating func finish(_ outcome: Outcome, _ why: String? = nil) {
         note(outcome.text + (why.map { ": it \($0)" } ?? ""))
     }
 
-    /// Takes what is left.
+    /// Reads and logs all remaining output.
     mutating func drain() { for index in readers.indices { while take(index) {} } }
 
-    /// Adds a line of mesh's own after what the program has said.
+    /// Logs a message from mesh itself, after any pending output of the program.
     mutating func note(_ text: String) {
         drain()
         let time = WallTime.current()
@@ -124,7 +124,7 @@ struct OutputLog {
 }
 
 extension Outcome {
-    /// For the log's last line.
+    /// A description of the outcome, used as the last line of the log.
     var text: String {
         switch self {
         case .workload(let status, let failure):
