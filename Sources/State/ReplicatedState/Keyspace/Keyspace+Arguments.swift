@@ -1,4 +1,4 @@
-// Reading arguments, with the errors that Redis gives.
+// Parses command arguments, with the same error messages as Redis.
 
 import Primitives
 
@@ -22,7 +22,7 @@ extension Keyspace {
         return value
     }
 
-    /// A positive integer, or `error`.
+    /// Parses argument `index` as an integer of at least `least`, or throws `error`.
     func count(_ index: Int, atLeast least: Int64, or error: String) throws(RedisError) -> Int {
         guard let value = arguments[index].integer, value >= least else { throw RedisError(error) }
         return Int(value)
@@ -39,7 +39,7 @@ extension Keyspace {
         return Int(number)
     }
 
-    /// The seconds of a blocking command, in milliseconds.
+    /// Parses the timeout of a blocking command, which is given in seconds, and returns it in milliseconds.
     func timeout(_ index: Int) throws(RedisError) -> Int64 {
         guard let seconds = ExtendedDouble(arguments[index]) else {
             throw RedisError("timeout is not a float or out of range")

@@ -1,8 +1,8 @@
-// A number that says whether two keyspaces hold the same.
+// Computes a digest of a keyspace, for checking whether two keyspaces have the same contents.
 
 extension Keyspace {
-    /// 40 hexadecimal digits of everything in every database; zeros: nothing. Order doesn't matter where it
-    /// doesn't to users.
+    /// Returns a digest of all databases as 40 hexadecimal digits, which are all zero if there is no data. The digest depends on
+    /// order only where users can observe it.
     package func digest() -> [UInt8] {
         var total = DigestSum()
         for (number, database) in databases.enumerated() {
@@ -66,7 +66,7 @@ extension Keyspace {
     }
 }
 
-/// The sum of hashes under a fixed key.
+/// An order-independent digest: the sum of hashes computed with fixed hash keys.
 private struct DigestSum {
     private var (high, low): (UInt64, UInt64) = (0, 0)
 

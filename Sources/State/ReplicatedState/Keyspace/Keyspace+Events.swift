@@ -1,16 +1,16 @@
-// Keyspace notifications for subscribers (notify.c).
+// Keyspace notifications for subscribers (Redis's notify.c).
 //
 // Theory of operation
 //
-//   A command that changes a key notes an event of Redis's name there, in Redis's order. While nobody wants events,
-//   which is the default, that costs the test of a flag. The server publishes what was noted when the command is
-//   done, a transaction or a script as a whole: a client that subscribes in RESP3 and writes on one connection never
-//   finds a message within a reply.
+//   A command that changes a key queues events with the same names and order as in Redis. While notifications are disabled, which
+//   is the default, this costs one flag test. The server publishes the queued events after the command, transaction or script has
+//   finished. So a client that subscribes in RESP3 and writes on the same connection never receives a message in the middle of a
+//   reply.
 //
-//   What other replicas change is noted too, as it is applied: their commands aren't known here, only the mutations,
-//   so the event is the one of the command that does no more than that. The same event of the same key
-//   several times in a row is one. Each replica publishes for its own subscribers, and no event goes from one to
-//   another, but from the leader of a strong state: see Keyspace+SharedEvents.swift.
+//   Changes from other replicas also queue events as they are applied. Only their mutations are known, not their commands, so the
+//   event is that of the simplest command with the same effect. Consecutive identical events for a key are merged. Each replica
+//   publishes to its own subscribers. Events aren't sent between replicas, except by the leader under strong consistency: see
+//   Keyspace+SharedEvents.swift.
 
 import Primitives
 
@@ -18,9 +18,9 @@ import Primitives
 struct KeyEventClasses: OptionSet, Sendable {
     let rawValue: UInt16
 
-    /// `__keyspace@0__:key`, with the event as its message.
+    /// Publishes on the channel `__keyspace@0__:key`, with the event as the message.
     static let keyspace = KeyEventClasses(rawValue: 1)
-    /// `__keyevent@0__:event`, with the key as its message.
+    /// Publishes on the channel `__keyevent@0__:event`, with the key as the message.
     static let keyevent = KeyEventClasses(rawValue: 1 << 1)
     static let generic = KeyEventClasses(rawValue: 1 << 2)
     static let string = KeyEventClasses(rawValue: 1 << 3)
@@ -29,20 +29,20 @@ struct KeyEventClasses: OptionSet, Sendable {
     static let hash = KeyEventClasses(rawValue: 1 << 6)
     static let sorted = KeyEventClasses(rawValue: 1 << 7)
     static let expired = KeyEventClasses(rawValue: 1 << 8)
-    /// Nothing is ever evicted.
+    /// Accepted for compatibility. This event never occurs, because keys aren't evicted.
     static let evicted = KeyEventClasses(rawValue: 1 << 9)
     static let stream = KeyEventClasses(rawValue: 1 << 10)
-    /// There are no modules.
+    /// Accepted for compatibility. This event never occurs, because modules aren't supported.
     static let module = KeyEventClasses(rawValue: 1 << 11)
     static let new = KeyEventClasses(rawValue: 1 << 12)
     static let missed = KeyEventClasses(rawValue: 1 << 13)
 
-    /// All but misses and new keys.
+    /// The classes that Redis's letter `A` selects: all except key misses and new keys.
     static let most: KeyEventClasses = [
         .generic, .string, .list, .set, .hash, .sorted, .expired, .evicted, .stream, .module,
     ]
 
-    /// In the order in which CONFIG GET tells them.
+    /// The configuration letter of each class, in the order in which CONFIG GET prints them.
     private static let letters: [(Unicode.Scalar, KeyEventClasses)] = [
         ("g", .generic), ("$", .string), ("l", .list), ("s", .set), ("h", .hash), ("z", .sorted),
         ("x", .expired), ("e", .evicted), ("t", .stream), ("d", .module), ("n", .new), ("K", .keyspace),
@@ -51,7 +51,7 @@ struct KeyEventClasses: OptionSet, Sendable {
 }
 
 extension KeyEventClasses {
-    /// nil: there is another letter.
+    /// Parses the letters of `notify-keyspace-events`. Returns nil if a letter is unknown.
     init?(_ text: ByteString) {
         self = []
         for byte in text.bytes {
@@ -79,7 +79,7 @@ extension KeyEventClasses {
     }
 }
 
-/// Something that happened to a key.
+/// A keyspace notification that is waiting to be published.
 struct KeyEvent: Equatable, Sendable {
     let name: String
     let database: Int
@@ -87,7 +87,7 @@ struct KeyEvent: Equatable, Sendable {
 }
 
 extension Keyspace {
-    /// Notes an event of a key of the selected database, where such events are published.
+    /// Queues an event for a key of the selected database, if events of this class are enabled.
     @inline(__always)
     mutating func notify(_ kind: KeyEventClasses, _ name: @autoclosure () -> String, _ key: ByteString) {
         if settings.events.union(strong.sharedEvents).isDisjoint(with: kind) { return }
@@ -108,11 +108,11 @@ extension Keyspace {
         return taken
     }
 
-    // MARK: Of other replicas
+    // MARK: Events for changes from other replicas
 
-    /// The event of a mutation that was decided elsewhere; several alike in a row are one.
+    /// Queues the event for a mutation from another replica, unless it equals the previous event.
     ///
-    /// - Parameter left: how many elements the list has after it.
+    /// - Parameter left: for a list, the number of elements after the mutation.
     mutating func notify(of mutation: Mutation, _ key: ByteString, left: Int = 0) {
         if settings.events.isEmpty { return }
         guard let (kind, name) = Keyspace.event(of: mutation, left) else { return }

@@ -3,15 +3,16 @@
 import Primitives
 
 extension Keyspace {
-    // MARK: Finding
+    // MARK: Lookup
 
-    /// The key's index in `databases[selected].items`, unless it is missing or expired. Valid until a key is added or removed.
+    /// Returns the key's index in `databases[selected].items`, or nil if it is missing or expired. The index is valid until a key
+    /// is added or removed.
     @inline(__always)
     mutating func find(_ key: ByteString) -> Int? {
         guard let index = databases[selected].items.index(of: key) else { return nil }
         let expiry = databases[selected].items[index].value.expiry
         if expiry != Item.never, ends > expiry {
-            // Only a read comes here while a job has the key, and it changes nothing.
+            // Don't remove an expired key while a background job has locked it. Only reads reach this point in that case.
             if large.locksKeys, large.holds(key, writes: true) { return nil }
             remove(key, at: index, as: .expire(stored(key)))
             if !touched.isEmpty { touched[touched.count - 1].hasExpired = true }
@@ -22,7 +23,7 @@ extension Keyspace {
         return index
     }
 
-    /// As `find`, for a command that reads: hits and misses are counted, and the use is noted.
+    /// Looks up a key like `find`, for a read command: also counts the hit or miss, and updates the key's access time.
     @inline(__always)
     mutating func findToRead(_ key: ByteString) -> Int? {
         guard let index = find(key) else {
@@ -45,7 +46,7 @@ extension Keyspace {
         findToRead(key).map { value(at: $0) }
     }
 
-    /// The string of a key; nil: there is no key.
+    /// Returns the string stored at `key`, or nil if the key doesn't exist.
     mutating func stringToRead(_ key: ByteString) throws(RedisError) -> ByteString? {
         guard let index = findToRead(key) else { return nil }
         guard let string = value(at: index).string else { throw .wrongType }
@@ -54,9 +55,9 @@ extension Keyspace {
 
     // MARK: Adding and changing
 
-    /// Adds a key that isn't there, without a mutation.
+    /// Adds a key that must not exist yet, without recording a mutation.
     ///
-    /// - Parameter isNew: false: another value stood there just now.
+    /// - Parameter isNew: false if the key's previous value was just removed, in which case no `new` event is queued.
     @discardableResult
     mutating func add(_ key: ByteString, _ value: Value, isNew: Bool = true) -> Int {
         var item = Item(value)
@@ -68,16 +69,16 @@ extension Keyspace {
         return index
     }
 
-    /// Replaces a key's value, whatever it was, without a mutation. The expiry stays.
+    /// Replaces a key's value of any type, without recording a mutation or changing the expiry.
     mutating func replace(at index: Int, _ value: Value) {
         databases[selected].items[index].value.value = value
         changed(at: index)
     }
 
-    /// The value at `index` was changed.
+    /// Handles a change to the value at `index`: updates its memory footprint and notifies its watchers.
     mutating func changed(at index: Int) { changed(resized(at: index)) }
 
-    /// Counts the footprint of the value at `index` again, and returns its key.
+    /// Recomputes the memory footprint of the value at `index`, and returns its key.
     @discardableResult
     mutating func resized(at index: Int) -> ByteString {
         let key = databases[selected].items[index].key
@@ -112,7 +113,7 @@ extension Keyspace {
 
     // MARK: Removing
 
-    /// Removes a key with its expiry. `mutation`: what is recorded of it, if anything is.
+    /// Removes a key and its expiry, and records `mutation` unless it is nil.
     @discardableResult
     mutating func remove(_ key: ByteString, at index: Int, as mutation: Mutation?) -> Value {
         let item = databases[selected].items.remove(at: index)
@@ -128,7 +129,7 @@ extension Keyspace {
         return item.value
     }
 
-    /// Removes a key if it is there, without an event.
+    /// Deletes a key without queuing a keyspace event. Returns whether the key existed.
     @discardableResult
     mutating func delete(_ key: ByteString) -> Bool {
         guard let index = find(key) else { return false }
@@ -136,7 +137,7 @@ extension Keyspace {
         return true
     }
 
-    /// The collection at `index` was changed: it is gone where nothing is left in it.
+    /// Finishes a change to the collection at `index`: deletes the key if the collection is empty, and otherwise marks it as changed.
     mutating func settle(_ key: ByteString, at index: Int, isEmpty: Bool) {
         if isEmpty {
             remove(key, at: index, as: nil)
@@ -155,7 +156,7 @@ extension Keyspace {
         record(.setExpiry(stored(key), time))
     }
 
-    /// Returns false if the expiry is unchanged.
+    /// Sets a key's expiry without recording a mutation. Returns false if the expiry is unchanged.
     @discardableResult
     mutating func placeExpiry(_ key: ByteString, at index: Int, _ expiry: Int64) -> Bool {
         let old = databases[selected].items[index].value.expiry
@@ -199,7 +200,7 @@ extension Keyspace {
         return removed
     }
 
-    // MARK: Recording
+    // MARK: Recording mutations
 
     @inline(__always)
     mutating func record(_ mutation: consuming Mutation) {
@@ -231,7 +232,7 @@ extension Keyspace {
         mutationBytesMaximum = max(Limits.replicatedTurnBytesMaximum, bytes * 2)
     }
 
-    /// Swaps the recorded mutations for an empty array, so that two arrays serve all turns.
+    /// Swaps the recorded mutations for an empty array, so that the same two buffers are reused in every event loop turn.
     mutating func swapMutations(_ empty: inout [Mutation]) {
         swap(&mutations, &empty)
         mutationPositions.removeAll(keepingCapacity: mutationPositions.capacity <= Limits.stateArgumentsKept)
@@ -240,7 +241,7 @@ extension Keyspace {
         mutationBytesMaximum = Limits.replicatedTurnBytesMaximum
     }
 
-    /// A key of the selected database as mutations name it.
+    /// Returns the form that a key of the selected database has in mutations, which also encodes the database.
     @inline(__always)
     func stored(_ key: ByteString) -> ByteString { Keyspace.stored(key, in: selected) }
 
@@ -251,7 +252,7 @@ extension Keyspace {
         return ByteString([0, isMarked ? Catalog.escape : UInt8(truncatingIfNeeded: database)] + key.bytes)
     }
 
-    /// The database and key that a mutation names; nil: no database of ours.
+    /// Decodes a mutation's key into its database and key. Returns nil if it belongs to no database, as a catalog entry does.
     static func resolve(_ stored: ByteString) -> (database: Int, key: ByteString)? {
         guard stored.first == 0 else { return (0, stored) }
         guard stored.count >= 2, !Catalog.holds(stored) else { return nil }

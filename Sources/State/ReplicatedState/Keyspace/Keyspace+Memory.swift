@@ -1,20 +1,21 @@
-// How much memory keys take: their bytes, and what tables and the allocator add to them on average.
+// Estimates of the memory that keys use: their bytes, plus the average overhead of tables and the allocator.
 //
-// The numbers follow from the layouts. `Tests/Benchmarks/collections` compares the sums with the process's size.
+// The numbers are derived from the memory layouts. `Tests/Benchmarks/collections` compares the totals with the process's size.
 
 enum Footprint {
-    /// The memory of a number of more than six characters, stored as a string.
+    /// The bytes used by a number of more than six characters when it is stored as a string.
     static let numberText = 40
-    /// A key's entry and bucket.
+    /// The bytes used by a key's hash table entry and bucket.
     static let key = 46
-    /// A collection's object and its first arrays.
+    /// The bytes used by a collection's object and its initial arrays.
     static let collection = 224
-    /// A node among the keys that expire.
+    /// The bytes used by a key's entry in the expiry index.
     static let expiry = 32
 
-    /// The memory that a key and its value take in the keyspace.
+    /// Returns the estimated bytes that a key and its value use.
     ///
-    /// - Parameter hasReplicas: the store has as strings what the keyspace has as numbers, or unpacked.
+    /// - Parameter hasReplicas: whether to add the replicated store's copies, which are strings where the keyspace has numbers or
+    ///   unpacked entries.
     @inline(__always)
     static func of(_ key: ByteString, _ value: Value, hasReplicas: Bool) -> Int {
         let own = Footprint.key &+ key.allocatedBytes &+ value.footprint
@@ -29,7 +30,7 @@ enum Footprint {
 }
 
 extension Keyspace {
-    /// The keys of the selected database take so many bytes more.
+    /// Adds `bytes`, which may be negative, to the memory footprint of the keyspace and the selected database.
     @inline(__always)
     mutating func grow(by bytes: Int) {
         guard bytes != 0 else { return }
@@ -39,7 +40,7 @@ extension Keyspace {
 }
 
 extension Entry.Contents {
-    /// The memory that the store takes for a key that is more than a plain string, without the bytes that the keyspace has too.
+    /// The bytes that the replicated store uses for a key that is more than a plain string, excluding those shared with the keyspace.
     var footprint: Int {
         var bytes = 208 + list.count * 68 + members.cells.count * 60
         bytes += (hash.cells.count + scores.cells.count + entries.cells.count) * 75
@@ -50,12 +51,14 @@ extension Entry.Contents {
 }
 
 extension ReplicatedStore {
-    /// Dots, times and sums of all keys, of removed ones too until every replica knows of the removal.
+    /// The bytes of replication metadata (change IDs, timestamps and sums) of all keys. A removed key counts until every replica
+    /// knows of the removal.
     var footprint: Int { entries.count * 46 + entryBytes }
 }
 
 extension StateServer {
-    /// The bytes that count against `memory`. Queues empty by themselves, so they take at most a quarter from the keys.
+    /// The bytes that count against the `memory` limit. Queues count for at most a quarter of the limit, because they drain by
+    /// themselves.
     var countedMemory: Int {
         keyspace.footprint &+ replicationBytes
             &+ min(queuedBytes &+ unreadInput, configuration.memoryMaximum / 4)

@@ -1,17 +1,19 @@
-// Events that the leader of a strong state passes on, so that each replica publishes those of the command.
+// Keyspace events that the Raft leader replicates, so that every replica publishes the events of the original command.
 //
 // Theory of operation
 //
-//   Replicas say in their hellos which classes of events they publish. The leader puts those into each entry, as
-//   mutations of a key that is in no database, which release 0.1.0 therefore skips. The first names the classes; of these
-//   a follower publishes what the entry says, and of others what it guesses from the changes.
+//   Each replica announces in its hello message which classes of events it publishes. The leader adds events of those classes to
+//   each log entry, as mutations of a key that belongs to no database, which release 0.1.0 therefore skips. The first such
+//   mutation lists the classes. For those classes a follower publishes the entry's events; for other classes it infers events
+//   from the changes.
 
 import Primitives
 
 extension Keyspace {
     private static let eventsKey = ByteString([0, 0xE0])
 
-    /// Runs before the leader's commands; `strong.sharedEvents` is cleared after them.
+    /// Starts recording events for the other replicas. Called before the leader runs commands; `strong.sharedEvents` is cleared
+    /// afterwards.
     mutating func shareEvents() {
         strong.sharedEvents = strong.wantedEvents
         guard !strong.sharedEvents.isEmpty else { return }
@@ -28,7 +30,7 @@ extension Keyspace {
         record(.addMember(Keyspace.eventsKey, ByteString(out.bytes)))
     }
 
-    /// A mutation of a key that is in no database.
+    /// Applies a mutation that carries the leader's event classes or one of its events. Other mutations are ignored.
     mutating func applySharedEvent(_ mutation: Mutation) {
         guard !settings.events.isEmpty else { return }
         switch mutation {

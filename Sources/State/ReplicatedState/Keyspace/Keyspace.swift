@@ -1,16 +1,16 @@
-// Sixteen databases, and one command at a time that reads and changes them.
+// The sixteen Redis databases, and the state of the one command that is running on them.
 //
 // Theory of operation
 //
-//   A command is a function of this structure alone: of the databases, its arguments, the time and the random numbers that are
-//   set before it runs. It writes its answer to `reply`, and appends to `mutations` what it changed. It knows no connection; what
-//   it wants of one (to wait for a key, say) it leaves in a field that the server looks at afterwards.
+//   A command depends only on this structure: the databases, the arguments, and the time and random numbers that are set before
+//   it runs. It writes its answer to `reply`, and appends its changes to `mutations`. It has no access to the connection. If it
+//   needs something from the connection, such as blocking on a key, it sets a field that the server checks afterwards.
 //
-//   An expired key is removed when a command accesses it, or by the timer, whichever is first, and in both cases a mutation says
-//   so. Time is the wall clock's, fixed for a command and for a whole transaction.
+//   An expired key is removed when a command accesses it or by the timer, whichever is first. Both record a mutation. The time is
+//   wall clock time, and is fixed during a command or a whole transaction.
 //
-//   Mutations know one space of keys: a key of database n > 0 is recorded with the prefix 0, n, and a key of
-//   database 0 that begins with a zero byte with 0, 0. So the replicas' store needs to know of none of it.
+//   Mutations use a single key space: a key of database n > 0 is recorded with the prefix 0, n, and a key of database 0 that
+//   begins with a zero byte with the prefix 0, 0. So the replicated store needn't know about databases.
 
 import Primitives
 
@@ -20,51 +20,51 @@ package struct Keyspace {
     var databases: [Database]
     var catalog = Catalog()
     var settings = KeyspaceSettings()
-    /// Roughly the bytes that all keys take; see `Footprint`.
+    /// The estimated memory use of all keys, in bytes; see `Footprint`.
     var footprint = 0
     var statistics = Statistics()
     var strong = StrongNeeds()
     var large = LargeWork()
 
-    // MARK: The command that runs
+    // MARK: Inputs of the running command
 
     var arguments: ContiguousArray<ByteString> = []
     var command: RedisCommand?
-    /// The name of the command as errors give it: `config|get`.
+    /// The command's name as it appears in error messages, such as `config|get`.
     var commandName: String { command?.name ?? "" }
     var reply = RESPWriter()
-    /// The database of the client whose command it is.
+    /// The database that the calling client has selected.
     var selected = 0
-    /// Milliseconds since 1970.
+    /// The current time, in milliseconds since 1970.
     var now: Int64 = 0
     /// Keys whose expiry is before this time have expired. Equals `now`, unless expiry is decided elsewhere.
     var ends: Int64 = 0
     var dice: CommandRandom
-    /// A command of a transaction or a script doesn't wait.
+    /// Whether the command may block. This is false inside a transaction or a script.
     var mayWait = true
     var isInScript = false
 
-    // MARK: What it leaves
+    // MARK: Outputs of the running command
 
     /// The commands' changes, in order, if they are recorded.
     package var mutations: [Mutation] = []
-    /// For the leading mutations, as far as they set strings: the key's index in its database. An eventual replica's store gets
-    /// the same keys in the same order, and so mostly has them at the same index.
+    /// The item index of the key of each leading mutation that sets a string. This is a lookup hint for the eventually consistent
+    /// store, which receives the same keys in the same order and so usually has them at the same index.
     var mutationPositions: ContiguousArray<Int> = []
-    /// Roughly the bytes of the values in `mutations`.
+    /// The approximate size of the values in `mutations`, in bytes.
     var mutationBytes = 0
-    /// Above this size, overwritten mutations are dropped.
+    /// The value of `mutationBytes` above which overwritten mutations are dropped.
     var mutationBytesMaximum = Limits.replicatedTurnBytesMaximum
     package var isRecording = true
-    /// How many changes there were, recorded or not.
+    /// The total number of changes, whether or not they were recorded as mutations.
     var changes = 0
-    /// The command waits for one of these keys.
+    /// The condition that the command has blocked on, or nil if it hasn't blocked.
     var wait: Wait?
-    /// Keys that got elements while somebody waited for one.
+    /// Keys with blocked clients that may now be served, for example because elements were added.
     var ready: [(database: Int, key: ByteString)] = []
     /// Keyspace events, in order, if they are enabled; see `notify`.
     var events: [KeyEvent] = []
-    /// A client tracks keys, so changed keys and flushes are noted; see `TrackingTable`.
+    /// Whether any client uses key tracking, in which case changed keys and flushes are recorded; see `TrackingTable`.
     var isTracked = false
     var touched: [TouchedKey] = []
     var isEmptied = false
@@ -82,8 +82,8 @@ package struct Keyspace {
     }
 
     struct Item {
-        // In this order the fields take three words.
-        /// Milliseconds since 1970; `never`.
+        // This field order packs an item into three machine words.
+        /// The expiry time in milliseconds since 1970, or `never`.
         var expiry = Item.never
         var value: Value
         private var footprintShift: UInt8 = 0
@@ -94,7 +94,7 @@ package struct Keyspace {
 
         init(_ value: Value) { self.value = value }
 
-        /// The second of its last use.
+        /// The time of the key's last access, in seconds since 1970.
         var touched: Int64 {
             get { Int64(second) }
             set { second = UInt32(clamping: newValue) }
@@ -103,7 +103,7 @@ package struct Keyspace {
         /// The key's share of the keyspace's footprint, to 16 significant bits.
         var footprint: Int { Int(footprintBits) &<< Int(footprintShift) }
 
-        /// Counts the footprint again, and returns its growth.
+        /// Recomputes the item's memory footprint, and returns the change in bytes.
         mutating func measure(under key: ByteString, hasReplicas: Bool) -> Int {
             let before = footprint
             let bytes = Footprint.of(key, value, hasReplicas: hasReplicas)
@@ -116,7 +116,7 @@ package struct Keyspace {
 
     struct Database {
         var items: HashTable<Item>
-        /// Keys that expire, by their time.
+        /// The keys that have an expiry, ordered by expiry time.
         var expiries = ScoreTree()
         /// This database's share of the keyspace's footprint.
         var footprint = 0
@@ -132,20 +132,20 @@ package struct Keyspace {
         }
     }
 
-    /// The requirements that a strong state's other replicas place on this one.
+    /// The requirements that the other replicas place on this replica under strong consistency.
     struct StrongNeeds {
-        /// Another replica runs release 0.1.0, and would forget consumer groups.
+        /// Whether another replica runs release 0.1.0, which would lose consumer groups.
         var hasOlder = false
-        /// The events that they publish, and those of them that go into the entry which is being made.
+        /// The event classes that the replicas publish, and the classes being recorded in the current log entry.
         var wantedEvents: KeyEventClasses = []
         var sharedEvents: KeyEventClasses = []
-        /// The events that the entry which is being applied names itself.
+        /// The event classes for which the log entry being applied carries explicit events.
         var toldEvents: KeyEventClasses = []
     }
 
     struct Watch {
         let client: ClientID
-        /// The key had expired, and was still there, when it was watched.
+        /// Whether the key had expired, but wasn't yet removed, when WATCH was called.
         var wasExpired: Bool
     }
 
@@ -156,7 +156,7 @@ package struct Keyspace {
     }
 }
 
-/// A connection's number, as CLIENT ID says it. Never used twice.
+/// A connection's number, as returned by CLIENT ID. Numbers are never reused.
 package struct ClientID: Hashable, Comparable, Sendable {
     package let number: UInt64
     package init(_ number: UInt64) { self.number = number }
@@ -171,10 +171,11 @@ struct Wait {
         case popMany(from: ListEnd, count: Int)
         case popScore(highest: Bool)
         case popScores(highest: Bool, count: Int)
-        /// 0: all there are.
+        /// A blocked XREAD, which returns up to `count` entries after the given ID of a stream.
         case read(after: [ByteString: EntryID], count: Int)
         case readGroup(GroupRead)
-        /// The group's leader is asked again; see StateServer+Group.swift. `group`: that of XREADGROUP.
+        /// A forwarded command, which is sent to the Raft leader again when a key is ready; see StateServer+Group.swift. `group`
+        /// is the consumer group of an XREADGROUP.
         case ask(Value.Kind, group: ByteString?)
 
         var kind: Value.Kind {
@@ -189,7 +190,7 @@ struct Wait {
 
     var keys: [ByteString]
     var purpose: Purpose
-    /// Milliseconds; 0: no limit.
+    /// The timeout in milliseconds, or 0 for none.
     var timeout: Int64
 }
 

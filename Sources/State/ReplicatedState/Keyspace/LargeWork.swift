@@ -1,30 +1,32 @@
-// Work that grows with a collection is done on other threads, so that other clients are answered meanwhile.
+// Work that is proportional to a collection's size runs on other threads, so that other clients are served meanwhile.
 //
 // Theory of operation
 //
-//   The core has no threads. It hands out jobs (`takeJobs`), each of which owns what it changes and shares the rest
-//   copy-on-write. The shell runs a job anywhere, then calls `finish` on the state's thread and ends a turn.
+//   The core has no threads. It produces jobs (`takeJobs`), each of which owns the data that it changes and shares the rest
+//   copy-on-write. The I/O shell runs a job on any thread, then calls `finish` on the state's thread and ends the event loop
+//   turn.
 //
-//   - A value that is removed is freed by a job.
-//   - RENAME, COPY, MOVE and FLUSHDB record one `LargeChange`, however much they move.
-//   - A command that has to touch many elements runs in a job, on copies of its keys (StateServer+Background.swift).
-//   - An eventual replica lends its store to a job (StateReplica+Background.swift).
+//   - A removed value is freed by a job.
+//   - RENAME, COPY, MOVE and FLUSHDB record one `LargeChange`, however much data they move.
+//   - A command that touches many elements runs in a job, on copies of its keys (StateServer+Background.swift).
+//   - An eventually consistent replica hands its store to a job temporarily (StateReplica+Background.swift).
 //
-//   Requests for the keys of a job wait (`KeyLock`), which keeps every command atomic.
+//   Requests for a job's keys wait (`KeyLock`), so that every command stays atomic.
 import Primitives
 
-/// `@unchecked Sendable`: between `takeJobs` and `finish` only `run` touches what a subclass holds.
+/// Work that runs off the state's thread. `@unchecked Sendable`: between `takeJobs` and `finish`, only `run` accesses a
+/// subclass's data.
 package class BackgroundJob: @unchecked Sendable {
-    /// A client waits for this job. The shell doesn't queue it behind jobs for which nobody waits.
+    /// Whether a client is waiting for this job. An urgent job isn't queued behind jobs that aren't urgent.
     package let isUrgent: Bool
     var isDone = false
 
     init(isUrgent: Bool) { self.isUrgent = isUrgent }
 
-    /// On any thread.
+    /// Performs the job. May be called on any thread.
     package func run() {}
 
-    /// On the state's thread, after `run`.
+    /// Marks the job as done. Must be called on the state's thread, after `run`.
     package final func finish() { isDone = true }
 }
 
@@ -34,11 +36,11 @@ private final class FreeingJob: BackgroundJob, @unchecked Sendable {
     override func run() { garbage = [] }
 }
 
-/// Many mutations as one, which are listed only where they are needed.
+/// A single change that represents many mutations, which are generated only on demand.
 ///
-/// `@unchecked Sendable`: `mutations` reads copies that nobody changes.
+/// `@unchecked Sendable`: `mutations` reads only copies that are never modified.
 package final class LargeChange: Hashable, @unchecked Sendable {
-    /// A short form of the change, if it has one, for a strong state's log.
+    /// A compact description of a change, which the Raft log stores instead of the individual mutations.
     enum Summary: Hashable {
         /// Copies the value, without its expiry, to a new key.
         case copy(ByteString, to: ByteString)
@@ -46,10 +48,10 @@ package final class LargeChange: Hashable, @unchecked Sendable {
     }
 
     let summary: Summary?
-    /// Empty where only the summary was read from a log.
+    /// Generates the individual mutations. Returns none if only the summary was read from a log.
     let mutations: () -> [Mutation]
 
-    /// The only key that it changes; nil: it may be any.
+    /// The only key that the change affects, or nil if it may affect any key.
     let key: ByteString?
 
     init(_ summary: Summary?, key: ByteString? = nil, _ mutations: @escaping () -> [Mutation] = { [] }) {
@@ -65,13 +67,13 @@ package final class LargeChange: Hashable, @unchecked Sendable {
     package func hash(into hasher: inout Hasher) { hasher.combine(summary) }
 }
 
-/// Keys, in whichever database, for which requests wait.
+/// A set of locked keys, in any database. Requests that need them must wait.
 struct KeyLock {
-    /// Nil: all keys.
+    /// The locked keys, or nil if all keys are locked.
     var keys: Set<ByteString>? = []
     var holdsReads = false
 
-    /// - Parameter stored: a key as mutations name it; nil: all keys.
+    /// Adds a key to the lock. `stored` is the key in the form used in mutations, or nil to lock all keys.
     mutating func add(_ stored: ByteString?) {
         guard let stored else {
             keys = nil
@@ -80,7 +82,7 @@ struct KeyLock {
         if let key = Keyspace.resolve(stored)?.key { keys?.insert(key) }
     }
 
-    /// - Parameter key: nil: any key.
+    /// Returns whether the lock blocks a read or write of `key`. A nil key means any key.
     func holds(_ key: ByteString?, writes: Bool) -> Bool {
         guard writes || holdsReads else { return false }
         guard let key, let keys else { return true }
@@ -88,22 +90,22 @@ struct KeyLock {
     }
 }
 
-/// A keyspace's state of background work.
+/// A keyspace's bookkeeping for background jobs.
 struct LargeWork {
-    /// Work on at least this many elements is large; `max`: the shell runs no jobs.
+    /// The number of elements from which work runs in the background. `Int.max` disables background jobs.
     var threshold = Int.max
-    /// The reader of the mutations understands a `LargeChange`.
+    /// Whether the consumer of the recorded mutations supports `LargeChange`.
     var isUnderstood = false
-    /// Elements that the large changes among the recorded mutations stand for.
+    /// The number of elements that the large changes among the recorded mutations affect.
     var elements = 0
-    /// A snapshot shares the store's collections, so the first change of one copies it.
+    /// Whether a snapshot is sharing the store's collections, so that the first change to a collection copies it.
     var isSnapshotRunning = false
-    /// The command that ran has done nothing, and is to run in a job.
+    /// Whether the last command returned without doing anything, and must be run again in a background job.
     var isDeferred = false
     /// Counts the batches of mutations that jobs commit; see `StateClient.seen`.
     var batch: UInt64 = 2
 
-    /// The locks of the command that runs in a job, and of the store's job.
+    /// The keys locked by the command that is running in a job, and by the replicated store's job.
     var commandLock: KeyLock? { didSet { noteLocks() } }
     var storeLock: KeyLock? { didSet { noteLocks() } }
     var holdsWriters = false
@@ -136,7 +138,7 @@ struct LargeWork {
 }
 
 extension Keyspace {
-    /// Disposes of a removed value with this many elements.
+    /// Frees a removed value in the background if it has enough `elements` to be large.
     @inline(__always)
     mutating func discard(_ value: @autoclosure () -> Any, elements: Int) {
         guard elements >= large.threshold else { return }
@@ -167,9 +169,10 @@ extension Keyspace {
         record(change, elements: value.pieces)
     }
 
-    /// A command asks this before it changes or answers anything. True: it returns, and is run again in a job.
+    /// Returns whether the command is large enough to run in a background job. A command calls this before it changes or replies
+    /// anything, and must return if the result is true.
     ///
-    /// Transactions and scripts run at once, and so does everything in a strong state.
+    /// Transactions, scripts and commands under strong consistency are never deferred.
     mutating func defers(touching elements: Int) -> Bool {
         large.isDeferred = elements >= large.threshold && mayWait && !isInScript && settings.hasReplicas
         return large.isDeferred
@@ -177,8 +180,8 @@ extension Keyspace {
 }
 
 extension Limits {
-    /// Work on so many elements takes a few milliseconds, and is done in the background.
+    /// The number of elements from which work takes a few milliseconds, and so runs in the background.
     package static let largeElements = 2_048
-    /// Where only bytes are known, so many count as one element.
+    /// The number of bytes that count as one element when only a size in bytes is known.
     static let largeElementBytes = 128
 }

@@ -1,6 +1,6 @@
 // The encoding of mutations, for entries of a replicated log and for whole keyspaces.
 //
-// Each begins with its kind; its top bit says that the key is that of the mutation before, which is left out.
+// Each mutation begins with a kind byte. If its top bit is set, the key is omitted because it equals the previous mutation's key.
 
 import Primitives
 
@@ -10,10 +10,10 @@ extension Mutation {
         case expire, deleteAll, setExpiry, persist, setString, editString, addToString, setField, addToField,
             removeField, addMember, removeMember, setScore, addToScore, removeScored, setEntry, removeEntry,
             insertElements, setElement, removeElements
-        /// Kinds of their own, so that release 0.1.0 refuses a log with consumer groups, and doesn't drop them.
+        /// Consumer group records have separate kinds, so that release 0.1.0 rejects a log that contains them instead of dropping them.
         case setGroupRecord = 32
         case removeGroupRecord
-        /// The first release doesn't read these two; see StrongReplica+Summaries.swift.
+        /// Release 0.1.0 can't decode `copy` and `flush`; see StrongReplica+Summaries.swift.
         case copy = 100
         case flush
     }
@@ -46,7 +46,7 @@ extension Mutation {
         }
     }
 
-    /// - Parameter last: the key of the mutation before; becomes this one's.
+    /// Encodes the mutation. `last` is the previous mutation's key, and is updated to this mutation's key.
     func encode(into out: inout CompactWriter, after last: inout ByteString?) {
         if case .large(let change) = self, change.summary == nil {
             for one in change.mutations() { one.encode(into: &out, after: &last) }

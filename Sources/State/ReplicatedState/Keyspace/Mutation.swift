@@ -1,77 +1,74 @@
-// A mutation is a change that a command has made. It is the interface between the keyspace, which knows Redis's commands, and
-// whatever keeps its changes (the log, the replicas).
+// A mutation is a change that a command has made. It is the interface between the keyspace, which implements Redis's commands,
+// and the log and replicas, which store the changes.
 //
 // Theory of operation
 //
-//   A command is a pure function of the keyspace, its arguments and the time that is passed in. It answers,
-//   and it leaves a list of mutations, in order, which say what changed and nothing of why: SPOP leaves the
-//   members that it took, SETNX that didn't set leaves nothing. To apply the mutations of a command to an
-//   equal keyspace makes an equal keyspace.
+//   A command is a pure function of the keyspace, its arguments and the given time. It produces a reply and an ordered list of
+//   mutations, which describe what changed but not why. SPOP records the members that it removed, and a SETNX that had no effect
+//   records nothing. Applying a command's mutations to an equal keyspace produces an equal keyspace.
 //
-//   Under `eventual` the replicated store takes the mutations of the own workload's commands, gives each a
-//   dot, and makes a delta of them. A delta from another replica is joined to the store, which answers the
-//   mutations that bring the keyspace to what its users shall see now. So the keyspace knows nothing of
-//   replicas, and the store nothing of commands.
+//   Under `eventual` consistency, the replicated store assigns a dot (a change ID) to each local mutation, and builds a delta
+//   from them. A delta from another replica is merged into the store, which returns the mutations that bring the keyspace up to
+//   date. So the keyspace knows nothing of replicas, and the store knows nothing of commands.
 //
-//   A key whose last element is removed is gone, with its expiry, without a mutation that says so.
+//   When a key's last element is removed, the key and its expiry are deleted without a separate mutation.
 
 import Primitives
 
 package enum Mutation: Hashable, Sendable {
-    /// The key and all that it holds is gone, and so is its expiry.
+    /// Deletes the key, its value and its expiry.
     case delete(ByteString)
-    /// The key has expired. As `delete`, but not of the workload's doing: under `eventual` only the replica that set the winning
-    /// expiry says so to the others.
+    /// Deletes the key because it expired. Under `eventual` consistency, only the replica that set the winning expiry replicates this.
     case expire(ByteString)
-    /// Every key is gone.
+    /// Deletes every key.
     case deleteAll
-    /// The key's expiry; nil: never.
+    /// Sets the key's expiry time, or removes the expiry if the time is nil.
     case setExpiry(ByteString, WallTime?)
 
-    // Strings. A key of another type is deleted by a mutation before.
+    // String mutations. If the key had another type, a preceding mutation deletes it.
 
-    /// The whole value. The expiry stays as it is.
+    /// Sets the whole string value, leaving the expiry unchanged.
     case setString(ByteString, ByteString)
-    /// As `setString`, for a command that changed only a part. Unlike SET, that implies nothing about the expiry.
+    /// Sets the whole string value after a partial edit, such as APPEND. Unlike SET, this implies nothing about the expiry.
     case editString(ByteString, ByteString)
-    /// INCR and its relatives, on an integer or on nothing.
+    /// Adds to an integer string, as INCRBY does. A missing key counts as zero.
     case addToString(ByteString, Int64)
 
-    // Hashes.
+    // Hash mutations.
     case setField(ByteString, field: ByteString, ByteString)
-    /// HINCRBY, on an integer or on nothing.
+    /// Adds to an integer field, as HINCRBY does. A missing field counts as zero.
     case addToField(ByteString, field: ByteString, Int64)
     case removeField(ByteString, field: ByteString)
 
-    // Sets.
+    // Set mutations.
     case addMember(ByteString, ByteString)
     case removeMember(ByteString, ByteString)
 
-    // Sorted sets. A score is never a NaN.
+    // Sorted set mutations. A score is never NaN.
     case setScore(ByteString, member: ByteString, Double)
-    /// ZINCRBY, on a score or on nothing.
+    /// Adds to a member's score, as ZINCRBY does. A missing member counts as zero.
     case addToScore(ByteString, member: ByteString, Double)
     case removeScored(ByteString, member: ByteString)
 
-    // Streams. An id is sixteen bytes, an entry its words as `StreamWords` has them; the id 0-0 has the last id.
-    // Under names of other lengths stand its consumer groups (`GroupRecord`) and its count of removals.
+    // Stream mutations. An ID is sixteen bytes, and an entry is encoded by `StreamWords`. The ID 0-0 holds the stream's last ID.
+    // Names of other lengths hold its consumer groups (`GroupRecord`) and its count of removed entries.
 
     case setEntry(ByteString, id: ByteString, ByteString)
     case removeEntry(ByteString, id: ByteString)
 
-    // Lists. An index counts from the head, at the time of the mutation.
+    // List mutations. An index counts from the head of the list at the time of the mutation.
 
-    /// The elements stand at `index`, `index + 1`, … afterwards.
+    /// Inserts the elements so that the first one ends up at `index`.
     case insertElements(ByteString, index: Int, [ByteString])
     case setElement(ByteString, index: Int, ByteString)
     case removeElements(ByteString, index: Int, count: Int)
 
-    /// Many mutations; only a keyspace whose `large.isUnderstood` records it.
+    /// A batch of many mutations. Recorded only if the keyspace's `large.isUnderstood` is set.
     case large(LargeChange)
 }
 
 extension Mutation {
-    /// The key that it changes; nil: all.
+    /// The key that the mutation changes, or nil if it may change any key.
     var key: ByteString? {
         switch self {
         case .deleteAll: nil
@@ -87,7 +84,7 @@ extension Mutation {
         }
     }
 
-    /// The bytes of its key and of its values.
+    /// The total size of the mutation's key and values, in bytes.
     var valueBytes: Int {
         switch self {
         case .delete(let key), .expire(let key), .setExpiry(let key, _), .addToString(let key, _),

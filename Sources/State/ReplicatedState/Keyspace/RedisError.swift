@@ -1,8 +1,8 @@
-/// Why a command did nothing, in the words of Redis 7.0.
+/// The error reply of a failed command, worded as in Redis 7.0.
 struct RedisError: Error {
     let text: ByteString
 
-    /// `text` without its code is an `ERR`.
+    /// Creates an error from `text`, prefixed with the generic code `ERR`.
     init(_ text: String) { self.text = ByteString("ERR " + text) }
     init(coded text: String) { self.text = ByteString(text) }
     init(_ before: String, _ bytes: ByteString, _ after: String = "") {

@@ -1,52 +1,52 @@
 import Primitives
 
-/// The server's state for administrative commands. No ordinary command looks here while `isGuarded` is false.
+/// The server's state for administrative commands. Ordinary commands don't access it while `isGuarded` is false.
 final class Administration {
-    // MARK: As the catalog has them
+    // MARK: State loaded from the catalog
 
-    /// The default user is among them only while it differs from `AccessUser.unrestricted`.
+    /// The ACL users by name. The default user is included only while it differs from `AccessUser.unrestricted`.
     var users: [ByteString: AccessUser] = [:]
     var hasHadUsers = false
     var libraries: [ByteString: ScriptLibrary] = [:]
     /// The functions by lower-case name.
     var functions: [ByteString: (library: ScriptLibrary, function: ScriptLibrary.Function)] = [:]
 
-    // MARK: Of this replica, until it ends
+    // MARK: Local state that is neither replicated nor saved
 
-    /// The newest first.
+    /// The entries of ACL LOG, newest first.
     var denials: [AccessLogEntry] = []
-    /// The newest last.
+    /// The entries of SLOWLOG, newest last.
     var slowCalls: [SlowCall] = []
     var slowCallCount = 0
     var latencies: [String: LatencyEvent] = [:]
     var monitors: [ClientID] = []
-    /// The lines that the monitors are sent once the request is answered.
+    /// The output to send to MONITOR clients once the current request is answered.
     var monitorLines: [UInt8] = []
     var pause: (end: MonotonicTime, isOfAll: Bool)?
-    /// Clients whose next request waits for the end of the pause.
+    /// Clients whose next request is waiting for CLIENT PAUSE to end.
     var held: [ClientID] = []
-    /// When idle connections are looked for.
+    /// The time of the next check for idle connections.
     var nextIdleLook: MonotonicTime?
-    /// The error of the last command of the script that runs, which is counted already.
+    /// The error from the running script's last command, which has already been counted in the statistics.
     var scriptError: ByteString?
     /// The keys that the running script declared.
     var scriptKeys: [ByteString] = []
 }
 
-/// The server's access to the machine. The defaults are a simulation's, in which commands take no time.
+/// The server's access to clocks and randomness. The defaults are for simulations, in which commands take no time.
 package struct StateSystem: Sendable {
-    /// Monotonic nanoseconds. It is read once for each command.
+    /// Returns monotonic time in nanoseconds. Called once for each command.
     package var clock: @convention(c) () -> UInt64 = { 0 }
-    /// Microseconds that the process has spent in the kernel, and outside it.
+    /// Returns the system and user CPU time of the process, in microseconds.
     package var processorTime: (@Sendable () -> (system: Int, user: Int))?
-    /// A source of random numbers that are good enough for a password.
+    /// Returns a random number that is secure enough for a password.
     package var secretNumber: (@Sendable () -> UInt64)?
 
     package init() {}
 }
 
 extension StateServer {
-    /// A setting that is a number.
+    /// Returns the value of the numeric setting `name`, or 0 if it isn't set to a number.
     func setting(_ name: String) -> Int {
         Int(configuration.remembered.first { $0.name == name }?.value.integer ?? 0)
     }
@@ -54,7 +54,7 @@ extension StateServer {
     /// Updates the flags that every command checks, from the users, monitors, pause and settings.
     mutating func settleGuards() {
         let isMonitored = !administration.monitors.isEmpty
-        // A request of the last user may be under way when that user is removed.
+        // Keep checking permissions once any user has existed, because a request may be in flight when the last user is removed.
         if !administration.users.isEmpty { administration.hasHadUsers = true }
         isGuarded = isMonitored || administration.hasHadUsers || administration.pause != nil
         observedDuration = isMonitored ? 0 : min(slowDuration, latencyDuration)
@@ -63,7 +63,7 @@ extension StateServer {
         alarm = .earlier(administration.pause?.end, administration.nextIdleLook)
     }
 
-    /// The time of `alarm` has come.
+    /// Handles the `alarm` timer: ends an expired CLIENT PAUSE, and closes idle connections.
     mutating func ring() {
         if let pause = administration.pause, pause.end <= now.monotonic { endPause() }
         if let look = administration.nextIdleLook, look <= now.monotonic {

@@ -1,14 +1,14 @@
-// The encoding of the calls that a strong replica forwards to the leader for its clients, and of their answers.
+// The encoding of the client calls that a replica forwards to the Raft leader, and of the leader's answers.
 
 import Primitives
 
-/// Requests of one client, one after the other.
+/// A batch of consecutive requests from one client, forwarded to the Raft leader.
 package struct GroupCalls: Hashable, Sendable {
     package struct Call: Hashable, Sendable {
         package var words: [ByteString]
-        /// Nil: `words` is a command. Else they are the keys that the client watched, and this is what EXEC runs.
+        /// The commands that EXEC runs, in which case `words` holds the watched keys. Nil for a single command in `words`.
         package var transaction: [[ByteString]]?
-        /// A watched key is known to have changed.
+        /// Whether a watched key is already known to have changed.
         package var isDisturbed = false
     }
 
@@ -60,15 +60,15 @@ package struct GroupCalls: Hashable, Sendable {
 
 /// The leader's answer to one client.
 package struct GroupAnswer: Hashable, Sendable {
-    /// The last call waits for one of these keys: it is to be asked again once there is something.
+    /// The keys on which the last call has blocked. The call must be sent again once one of them has data.
     package struct Waiting: Hashable, Sendable {
         var keys: [ByteString]
         var kind: Value.Kind
-        /// Milliseconds; 0: no limit.
+        /// The timeout in milliseconds, or 0 for none.
         var timeout: Int64
     }
 
-    /// The database that is selected afterwards.
+    /// The client's selected database after the calls have run.
     package var database: Int
     /// A reply for each call, except for the last call if it blocks.
     package var replies: [[UInt8]]

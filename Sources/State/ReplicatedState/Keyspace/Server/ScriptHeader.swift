@@ -1,7 +1,6 @@
-/// The line of a script that names its engine, and what it says of the script (script.c, eval.c):
-/// `#!lua flags=no-writes,allow-oom`.
+/// A script's shebang line, which names its engine and flags, such as `#!lua flags=no-writes,allow-oom` (Redis's script.c and eval.c).
 struct ScriptHeader {
-    /// There is no such line. Then each command is looked at when it is called, and none before.
+    /// Whether the script has no shebang line. If so, nothing is checked up front, and each command is checked when it is called.
     var isAbsent = true
     var writesNothing = false
     var runsWithoutMemory = false
@@ -36,7 +35,7 @@ struct ScriptHeader {
             switch String(decoding: flag, as: UTF8.self) {
             case "no-writes": writesNothing = true
             case "allow-oom": runsWithoutMemory = true
-            // There is neither a cluster nor a replica that waits for its master.
+            // Ignore these flags, because this server has neither a cluster mode nor replicas that wait for a master.
             case "allow-stale", "no-cluster", "allow-cross-slot-keys": break
             default: throw RedisError("Unexpected flag in script shebang: ", ByteString(Array(flag)))
             }
@@ -47,8 +46,8 @@ struct ScriptHeader {
 /// The restrictions on a running script's commands.
 struct ScriptRun {
     var isReadOnly: Bool
-    /// Memory was exhausted when the script began, and it hasn't declared that it can run anyway.
+    /// Whether memory was exhausted when the script began, and the script hasn't declared that it can run anyway.
     var isShortOfMemory: Bool
-    /// The keyspace's changes when it began.
+    /// The keyspace's change count when the script began.
     let changesBefore: Int
 }

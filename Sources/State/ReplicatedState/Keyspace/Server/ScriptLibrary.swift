@@ -1,4 +1,4 @@
-/// A library of FUNCTION LOAD. What it registers is stored with its code, so that no replica has to run it to know.
+/// A library loaded by FUNCTION LOAD. Its function list is stored with its code, so that replicas needn't run the code to learn it.
 struct ScriptLibrary {
     struct Function {
         let name: ByteString
@@ -14,7 +14,7 @@ struct ScriptLibrary {
 
     var code: ByteString { words[0] }
 
-    /// Nil: the words are no library.
+    /// Decodes a library from its catalog entry. Returns nil if the words are malformed.
     init?(_ name: ByteString, stored words: [ByteString]) {
         guard words.count % 3 == 1 else { return nil }
         self.name = name
@@ -31,7 +31,7 @@ struct ScriptLibrary {
         }
     }
 
-    /// The name in a library's first line: `#!lua name=mine`.
+    /// Parses the library name from the first line of `code`, such as `#!lua name=mine`.
     static func name(of code: ByteString) throws(RedisError) -> ByteString {
         guard code.starts(with: "#!".utf8) else { throw RedisError("Missing library metadata") }
         guard let end = code.bytes.firstIndex(of: 10) else { throw RedisError("Invalid library metadata") }

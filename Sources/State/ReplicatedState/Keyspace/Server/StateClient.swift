@@ -3,31 +3,31 @@ import Primitives
 /// The server's state of one connection.
 final class StateClient {
     let id: ClientID
-    /// As CLIENT LIST gives it: `127.0.0.1:40000`.
+    /// The peer's address as CLIENT LIST shows it, such as `127.0.0.1:40000`.
     let address: String
     let localAddress: String
     let opened: Now
     var lastUse: Now
 
-    // MARK: Bytes
+    // MARK: Input and output
 
     var parser = RequestParser()
-    /// All that arrived was run, or is the beginning of a request: only more input helps.
+    /// Whether all complete requests have been run, so that the connection needs more input to make progress.
     var isHungry = true
     /// This connection's share of the server's `unreadInput`.
     var unreadInput = 0
-    /// Replies and pushes that wait to be taken.
+    /// Replies and push messages that are waiting to be sent.
     var output: [UInt8] = []
-    /// The connection is in the server's list of those with output.
+    /// Whether the connection is in the server's list of connections with pending output.
     var isListed = false
-    /// The connection takes no more bytes for now.
+    /// Whether the connection currently accepts no more output.
     var isPaused = false
-    /// The connection is in the server's list of those whose requests wait.
+    /// Whether the connection is in the server's list of connections with waiting requests.
     var isWaiting = false
-    /// No more input is read, and the connection closes once its output is taken.
+    /// Whether the connection reads no more input, and will close once its output has been sent.
     var isClosing = false
 
-    // MARK: What it has said of itself
+    // MARK: Settings chosen by the client
 
     var version: UInt8 = 2
     var database = 0
@@ -36,31 +36,32 @@ final class StateClient {
     var libraryVersion = ByteString.empty
     var isAuthenticated: Bool
     var user = AccessUser.defaultName
-    /// The client has authenticated, rather than being the default user because that needs no password.
+    /// Whether the client has authenticated, rather than being the default user because that needs no password.
     var hasSignedIn = false
     var noEvict = false
     var replies = Replies.all
-    /// nil: none has run yet.
+    /// The client's most recent command, or nil if it hasn't run any.
     var lastCommand: RedisCommand?
 
-    // MARK: What the group decides; see StateServer+Group.swift
+    // MARK: Requests that need the Raft group; see StateServer+Group.swift
 
-    /// Requests that the replicas of a strong state answer together, in order.
+    /// The requests, in order, that must go through the Raft group before they are answered.
     var postponed: [PostponedCall] = []
     var asking = Asking.nothing
-    /// None of its requests is read until those are answered.
+    /// Whether reading further requests is suspended until the outstanding ones are answered.
     var isStalled = false
     /// The deadline of a blocking command, across its retries.
     var waitDeadline: MonotonicTime?
-    /// The last log entry that the client's output reflects; in an eventual state, the last large batch.
+    /// The index of the last log entry that the client's output reflects. Under eventual consistency, the number of the last
+    /// large batch.
     var seen: UInt64 = 0
 
-    // MARK: What it does
+    // MARK: Transactions, blocking and subscriptions
 
     var transaction: Transaction? { didSet { isInTransaction = transaction != nil } }
     var watched: [(database: Int, key: ByteString)] = []
     var tracking: TrackingOptions?
-    /// A key that it watches has changed.
+    /// Whether a key that the client watches has changed.
     var isDisturbed = false
     var blocked: Blocked?
     var isMonitor = false
@@ -84,7 +85,7 @@ final class StateClient {
     struct Transaction {
         var calls: [(command: RedisCommand, arguments: ContiguousArray<ByteString>)] = []
         var bytes = 0
-        /// A call was refused: EXEC will be too.
+        /// Whether a command was rejected while being queued, so that EXEC will fail.
         var hasFailed = false
     }
 
@@ -103,9 +104,9 @@ final class StateClient {
         self.isAuthenticated = isAuthenticated
     }
 
-    /// The client's line of CLIENT LIST.
+    /// Returns the client's line in CLIENT LIST.
     ///
-    /// - Parameter unread: bytes that arrived and aren't read yet.
+    /// - Parameter unread: the number of received bytes that haven't been parsed yet.
     func description(now: Now, unread: Int) -> String {
         var flags = ""
         if isMonitor { flags += "O" }

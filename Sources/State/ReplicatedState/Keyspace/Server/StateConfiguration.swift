@@ -14,27 +14,27 @@ package struct StateConfiguration: Sendable {
         }
     }
 
-    /// The treatment of commands that are atomic on their own replica only.
+    /// The policy for commands that are atomic only on the local replica, not across replicas.
     package enum Conditional: String, Sendable {
         case allow, warn, deny
     }
 
     package var consistency = Consistency.none
     package var conditional = Conditional.allow
-    /// nil: nobody has to say AUTH.
+    /// The password that AUTH requires, or nil if none is configured.
     package var password: ByteString?
-    /// Bytes that the state may take; 0: any number.
+    /// The memory limit in bytes, or 0 for no limit.
     package var memoryMaximum = 0
-    /// Work on so many elements goes to background jobs; `max`: the shell runs none.
+    /// The number of elements from which work runs in a background job. `Int.max` disables background jobs.
     package var largeElements = Int.max
     package var clientsMaximum = Limits.stateClientsMaximum
-    /// Whether DEBUG is there, for tests.
+    /// Whether the DEBUG command is enabled, for tests.
     package var allowsDebug = false
     package var keyspace = KeyspaceSettings()
     package var system = StateSystem()
-    /// The port that INFO tells.
+    /// The port that INFO reports.
     package var port: UInt16 = 6379
-    /// Settings that are kept as their text. Most change nothing.
+    /// Settings that are stored as text for CONFIG GET. Most have no effect.
     var remembered: [(name: String, value: ByteString)] = StateConfiguration.defaults
 
     package init() {}

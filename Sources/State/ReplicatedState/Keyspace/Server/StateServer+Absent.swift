@@ -1,4 +1,4 @@
-// Commands about absent features. They get truthful answers, since clients probe for those features.
+// Commands for Redis features that this server lacks. They reply accurately, because clients probe for those features.
 
 extension StateServer {
     // MARK: Clusters (cluster.c)
@@ -7,9 +7,9 @@ extension StateServer {
         throw RedisError("This instance has cluster support disabled")
     }
 
-    // MARK: A master, an allocator's statistics
+    // MARK: Replication from a master, and allocator statistics
 
-    /// REPLICAOF NO ONE succeeds, since it changes nothing.
+    /// Rejects REPLICAOF, except for REPLICAOF NO ONE, which succeeds because it changes nothing.
     mutating func replicate() throws(RedisError) {
         guard keyspace.arguments[1].isWord("no"), keyspace.arguments[2].isWord("one") else {
             throw RedisError(
@@ -22,7 +22,7 @@ extension StateServer {
         keyspace.reply.verbatim(Array("Stats not supported for the current allocator".utf8))
     }
 
-    // MARK: A configuration file, modules
+    // MARK: Configuration file and modules
 
     mutating func rewriteSettings() throws(RedisError) {
         throw RedisError("The server is running without a config file")

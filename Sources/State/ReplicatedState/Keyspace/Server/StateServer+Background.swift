@@ -1,22 +1,22 @@
-// Commands that run in a job, and requests that wait for the keys of a job: see LargeWork.swift.
+// Commands that run in a background job, and requests that wait for a job's locked keys; see LargeWork.swift.
 import Primitives
 
-/// The server's state while jobs run.
+/// The server's bookkeeping for background jobs.
 struct ServerBackground {
     var command: CommandJob?
-    /// Requests that were read and wait for a lock, in their order. Their connections are stalled.
+    /// Parsed requests that are waiting for a lock, in arrival order. Their connections are stalled.
     var lockedOut: [(client: ClientID, words: ContiguousArray<ByteString>)] = []
-    /// Keys that got elements from a change which is applied in parts.
+    /// Keys with blocked clients that gained elements from a change that is still being applied in parts.
     var ready: [(database: Int, key: ByteString)] = []
-    /// Long output, which leaves a piece a turn and before the rest of its connection's.
+    /// Long output by client. One piece is sent per event loop turn, before the connection's other output.
     var replies: [ClientID: ArraySlice<UInt8>] = [:]
 }
 
-/// A command with a keyspace of its own, which has copies of its keys. The originals are read meanwhile.
+/// A job that runs a command on a scratch keyspace with copies of its keys. The originals stay readable meanwhile.
 final class CommandJob: BackgroundJob, @unchecked Sendable {
     let client: ClientID
     var scratch: Keyspace
-    /// The keys that it has changed.
+    /// The keys that the command has changed.
     var changed: [ByteString] = []
 
     init(_ client: ClientID, _ scratch: Keyspace) {
@@ -37,7 +37,7 @@ final class CommandJob: BackgroundJob, @unchecked Sendable {
 extension StateServer {
     // MARK: Locks
 
-    /// Whether the request that was read has to wait.
+    /// Returns whether the client's current request must wait for a background job's lock.
     mutating func isLockedOut(_ client: StateClient) -> Bool {
         guard let command = try? commandOfCall() else { return false }
         guard let transaction = client.transaction else { return isLocked(command, keyspace.arguments) }
@@ -46,7 +46,7 @@ extension StateServer {
 
     private func isLocked(_ command: RedisCommand, _ arguments: ContiguousArray<ByteString>) -> Bool {
         let flags = command.flags
-        // RANDOMKEY goes on until it has removed the keys that have expired.
+        // RANDOMKEY may write to any key, because it removes the expired keys that it encounters.
         let mayTouchAny =
             command.group == .scripting && flags.contains(.movableKeys) || command.name == "debug"
             || command.name == "randomkey"
@@ -61,7 +61,7 @@ extension StateServer {
         return keys.contains { keyspace.large.holds($0, writes: writes) || writes && isMovedFrom($0) }
     }
 
-    /// A client waits in BLMOVE for the key, and so a push to it writes to another one.
+    /// Returns whether a client is blocked in BLMOVE on `key`, in which case a push to it also writes to another key.
     private func isMovedFrom(_ key: ByteString) -> Bool {
         keyspace.databases.contains { database in
             (database.waiting[key] ?? []).contains {
@@ -75,7 +75,7 @@ extension StateServer {
         background.lockedOut.append((client.id, keyspace.arguments))
     }
 
-    /// A lock is gone: the requests that waited are tried again.
+    /// Retries the requests that were waiting, after a lock was released.
     mutating func admitLockedOut() {
         guard !background.lockedOut.isEmpty else { return }
         let requests = background.lockedOut
@@ -93,7 +93,8 @@ extension StateServer {
 
     // MARK: Commands
 
-    /// The command that ran has deferred its work. One job runs at a time, and none beside another lock.
+    /// Starts a background job for the command that has just deferred its work. If any keys are already locked, the request waits
+    /// instead.
     mutating func startJob(for client: StateClient) {
         keyspace.large.isDeferred = false
         guard let command = keyspace.command else { return }
@@ -161,7 +162,7 @@ extension StateServer {
         finish()
     }
 
-    /// A part of another replica's change, whose keys are locked. Those who wait for them are served after the last.
+    /// Applies one part of another replica's change, whose keys are locked. Clients blocked on them are served after the last part.
     mutating func apply(part mutations: [Mutation], isLast: Bool, now: Now) {
         setTime(now)
         keyspace.apply(mutations)
@@ -176,7 +177,7 @@ extension StateServer {
 
     // MARK: Long replies
 
-    /// The next piece of a long output; nil: the connection has none.
+    /// Returns the next piece of a long output, or nil if the connection has none.
     mutating func nextPiece(for client: StateClient) -> ArraySlice<UInt8>? {
         let size = Limits.stateUnreadReplyBytesMaximum
         if client.output.count > 2 * size, keyspace.large.isEnabled, background.replies[client.id] == nil {
@@ -192,7 +193,7 @@ extension StateServer {
 }
 
 extension Keyspace {
-    /// Replaces a key with what a job has made of it; nil: it is gone.
+    /// Replaces a key with a background job's result, or deletes it if `item` is nil.
     fileprivate mutating func install(_ item: Item?, under key: ByteString) {
         if let index = databases[selected].items.index(of: key) { remove(key, at: index, as: nil) }
         guard let item else { return }
@@ -202,7 +203,7 @@ extension Keyspace {
 }
 
 extension RedisCommand {
-    /// The keys of a call; empty where it has none, or they aren't known before it runs.
+    /// Returns the keys of a call. The result is empty if it has none, or if they aren't known before it runs.
     fileprivate func allKeys(in arguments: ContiguousArray<ByteString>) -> [ByteString] {
         if flags.contains(.movableKeys) || keys.first == 0 {
             guard !specs.contains("?") else { return [] }

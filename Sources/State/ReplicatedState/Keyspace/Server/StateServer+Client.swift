@@ -1,4 +1,4 @@
-// CLIENT (networking.c).
+// The subcommands of CLIENT (Redis's networking.c).
 
 extension StateServer {
     mutating func clientID() { keyspace.reply.integer(Int(current.id.number)) }
@@ -57,7 +57,7 @@ extension StateServer {
         guard client === current else {
             return client.description(now: now, unread: client.parser.pendingBytes)
         }
-        // The request that asks is still in the buffer.
+        // Count the current request as unread too, because it is reported as still being in the query buffer.
         var request = RESPWriter()
         request.array(keyspace.arguments.count)
         for word in keyspace.arguments { request.bulk(word) }

@@ -1,14 +1,14 @@
-// The end of a connection.
+// Closing client connections and releasing their state.
 
 extension StateServer {
-    /// The connection is gone, and what it had asked for with it.
+    /// Handles a closed connection: discards its pending output and removes all of its state.
     mutating func forget(_ client: StateClient) {
         client.isClosing = true
         client.output = []
         remove(client)
     }
 
-    /// Nothing refers to the client any more.
+    /// Removes every reference to the client: its blocked command, watches, tracking, monitor and subscriptions.
     mutating func remove(_ client: StateClient) {
         unblock(client)
         unwatch(client)
@@ -28,7 +28,7 @@ extension StateServer {
         }
     }
 
-    /// Closes a connection once it has its output, from this side.
+    /// Closes a connection from the server's side once its pending output has been sent.
     mutating func closeSoon(_ client: StateClient) {
         client.isClosing = true
         unblock(client)

@@ -159,7 +159,7 @@ extension StateServer {
         writeSet(names, simple: false)
     }
 
-    /// X HELP: the subcommands of X.
+    /// Implements the HELP subcommand of the command `name`, which lists its subcommands.
     mutating func help(_ name: String) {
         guard let command = table.command(ByteString(name)) else { return }
         let lines = command.subcommands.filter { !$0.name.hasSuffix("|help") }.flatMap { subcommand in

@@ -3,7 +3,7 @@
 import Primitives
 
 extension StateConfiguration {
-    /// Settings that programs read, or set to their current value. Only those in `effective` have an effect.
+    /// The default values of settings that programs read, or set to their current value. Only those in `effective` have an effect.
     static let defaults: [(name: String, value: ByteString)] = [
         ("acl-pubsub-default", "resetchannels"), ("acllog-max-len", "128"), ("bind", "state.mesh"),
         ("busy-reply-threshold", "5000"), ("daemonize", "no"), ("maxmemory-clients", "0"), ("replicaof", ""),
@@ -22,7 +22,7 @@ extension StateConfiguration {
         ("stream-node-max-bytes", "4096"), ("tcp-keepalive", "300"),
         ("timeout", "0"),
     ]
-    /// Settings that accept no other value, since the server wouldn't honour it.
+    /// Settings that accept only their default value, because the server wouldn't honour any other.
     static let fixed = [
         "databases", "appendonly", "appendfsync", "maxmemory-policy", "save",
         "activedefrag", "min-replicas-to-write", "acl-pubsub-default", "maxmemory-clients",
@@ -135,7 +135,7 @@ extension StateServer {
         }
         switch name {
         case "maxmemory":
-            // 0 takes back an earlier CONFIG SET.
+            // A value of 0 restores the limit from the workload's config.
             let asked = try memory(value, label)
             let bytes = asked == 0 ? memoryGranted : asked
             guard memoryGranted == 0 || 1...memoryGranted ~= bytes else {
@@ -180,7 +180,7 @@ extension StateServer {
         return bytes
     }
 
-    /// `100mb`, `1g`: Redis's spelling of bytes.
+    /// Parses a byte count in Redis's notation, such as `100mb` or `1g`.
     private func memoryValue(_ value: ByteString) -> Int? {
         let text = value.lowercased.text
         let digits = text.prefix { $0.isNumber || $0 == "-" }

@@ -3,7 +3,7 @@
 import Primitives
 
 extension StateServer {
-    // MARK: Who it is
+    // MARK: HELLO
 
     mutating func hello() throws(RedisError) {
         let arguments = keyspace.arguments
@@ -59,10 +59,10 @@ extension StateServer {
         keyspace.reply.emptyArray()
     }
 
-    /// The version of Redis whose commands and errors these are: clients choose by it what they send.
+    /// The Redis version that this server emulates. Clients use it to choose which commands to send.
     static let redisVersion = "7.0.15"
 
-    // MARK: Small talk
+    // MARK: PING, ECHO, SELECT and other simple commands
 
     mutating func ping() throws(RedisError) {
         guard keyspace.arguments.count <= 2 else { throw .arity("ping") }
@@ -89,7 +89,7 @@ extension StateServer {
         keyspace.reply.ok()
     }
 
-    /// As if the connection were new.
+    /// Implements RESET, which returns the connection to its initial state.
     mutating func reset() {
         let client = current
         endTransaction(client)
@@ -116,7 +116,7 @@ extension StateServer {
         keyspace.reply.bulk(String(now.wall.milliseconds % 1000 * 1000))
     }
 
-    /// WAIT: how many replicas have everything; it doesn't wait for more of them.
+    /// Implements WAIT: replies with the number of replicas that have acknowledged all writes, without waiting for more.
     mutating func waitForReplicas() throws(RedisError) {
         _ = try keyspace.integer(1)
         guard let timeout = keyspace.arguments[2].integer else {

@@ -1,4 +1,4 @@
-// DEBUG, for tests alone: the configuration says whether it is there (debug.c).
+// The DEBUG command, which is for tests and must be enabled in the configuration (Redis's debug.c).
 
 import Primitives
 
@@ -12,7 +12,7 @@ extension StateServer {
         } else if word.isWord("object"), arguments.count >= 3 {
             try describeObject(arguments[2])
         } else if word.isWord("sleep"), arguments.count == 3 {
-            // The loop never sleeps; what a test wants of it is a while in which nothing runs.
+            // The event loop doesn't really sleep. A test only needs a period in which no command runs.
             try sleep(arguments[2])
         } else if word.isWord("protocol"), arguments.count == 3 {
             try debugProtocol(arguments[2])

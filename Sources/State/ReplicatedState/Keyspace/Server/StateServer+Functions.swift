@@ -7,7 +7,8 @@ extension StateServer {
         administration.libraries.keys.sorted().compactMap { administration.libraries[$0] }
     }
 
-    /// Two replicas of an eventual state may each have taken a library with the same function: the first by name has it.
+    /// Rebuilds the index of functions by name. Under eventual consistency, two replicas may each have loaded a library with the
+    /// same function; the library whose name sorts first wins.
     func indexFunctions() {
         administration.functions = [:]
         for library in sortedLibraries.reversed() {
@@ -55,7 +56,7 @@ extension StateServer {
         }
     }
 
-    /// Replaces all libraries with these and the kept ones, or changes nothing.
+    /// Replaces all libraries with `added` and `kept`. Changes nothing if it throws.
     private mutating func store(
         _ added: [ScriptLibrary], beside kept: [ByteString: ScriptLibrary]
     ) throws(RedisError) {
@@ -129,7 +130,7 @@ extension StateServer {
         keyspace.reply.ok()
     }
 
-    // MARK: Telling
+    // MARK: Listing functions
 
     mutating func listFunctions() throws(RedisError) {
         var words = keyspace.arguments.dropFirst(2)
@@ -169,7 +170,7 @@ extension StateServer {
         for flag in function.flags { keyspace.reply.simple(flag.text) }
     }
 
-    /// No function runs while another command does.
+    /// Implements FUNCTION STATS. `running_script` is always null, because no function runs concurrently with another command.
     mutating func countFunctions() {
         keyspace.reply.map(2)
         keyspace.reply.bulk("running_script")

@@ -2,47 +2,47 @@
 //
 // Theory of operation
 //
-//   What concerns a connection alone (PING, SELECT, SUBSCRIBE, MULTI) is answered at once. Everything else is
-//   postponed, and the owner takes it at the end of the turn (`takeAskings`): all of a connection's requests so far
-//   together. Where one of them may write the group's leader runs them all (`execute`), and the answers come back
-//   (`answer`). Where they only read, they run here once this replica's keyspace has all that was acknowledged before
-//   (`read`). Meanwhile the connection's next requests wait, so that answers keep their order.
+//   Commands that concern only the connection (PING, SELECT, SUBSCRIBE, MULTI) are answered immediately. All others are
+//   postponed, and the owner collects them at the end of the event loop turn (`takeAskings`), in one batch per connection. If any
+//   request of a batch may write, the Raft leader runs them all (`execute`) and sends back the answers (`answer`). If they only
+//   read, they run locally once this replica has applied all previously acknowledged writes (`read`). Meanwhile the connection's
+//   next requests wait, so that replies stay in order.
 //
-//   A command that waits for an element isn't kept at the leader: it is answered with what it waits for, and asked again
-//   as soon as that is here.
+//   A blocking command doesn't wait at the leader. The leader replies with the keys that it is blocked on, and it is sent again
+//   once one of them has data on this replica.
 //
-//   Only the leader expires keys. So time stands still for them here, except while `execute` runs.
+//   Only the leader expires keys, so keys expire here only while `execute` or `endKeys` runs.
 //
 //   The leader's keyspace is ahead of the committed state. Replies that reflect uncommitted changes stay in the client's output
-//   until those are committed (`committed`).
+//   until those changes are committed (`committed`).
 
 import Primitives
 
-/// A request that the group answers.
+/// A client request that must wait for the Raft group before it is answered.
 struct PostponedCall {
     enum Way {
-        /// The leader runs it.
+        /// The request is forwarded to the leader, which runs it.
         case leader
         /// The request runs locally, once this replica has all acknowledged writes.
         case here
-        /// The request runs locally, after the earlier ones.
+        /// The request runs locally, after the client's earlier requests have been answered.
         case behind
     }
 
     let words: ContiguousArray<ByteString>
     let way: Way
-    /// Nobody wants its reply.
+    /// Whether the reply is suppressed by CLIENT REPLY.
     var isSilent = false
-    /// No later request goes in the same batch.
+    /// Whether this request ends its batch.
     var isLast = false
 }
 
 /// The progress of a client's postponed requests.
 enum Asking {
     case nothing
-    /// The owner takes them at the end of the turn.
+    /// The requests are queued, and will be collected at the end of the event loop turn.
     case listed
-    /// This many leading requests were sent.
+    /// The given number of leading requests has been sent to the Raft group.
     case sent(Int)
 }
 
@@ -54,7 +54,7 @@ package enum GroupAsking {
 extension StateServer {
     // MARK: Postponing
 
-    /// Whether the request that came is to wait for those before it.
+    /// Queues the current request behind the client's postponed requests, if there are any. Returns whether it was queued.
     mutating func postponeBehind() -> Bool {
         guard !current.postponed.isEmpty else { return false }
         if let command = try? commandOfCall(), let way = way(of: command), !goesAlone(command) {
@@ -67,12 +67,12 @@ extension StateServer {
         return true
     }
 
-    /// Whether the command changes the connection, so that no other request goes to the group with it.
+    /// Returns whether the command may change the connection's state, so that it can't be batched with other requests.
     private func goesAlone(_ command: RedisCommand) -> Bool {
         command.group == .transactions || command.group == .connection
     }
 
-    /// Nil: it is answered at once.
+    /// Returns how the command must be run under strong consistency, or nil if it can be answered immediately.
     mutating func way(of command: RedisCommand) -> PostponedCall.Way? {
         switch command.name {
         case "watch", "auth": return .here
@@ -107,7 +107,8 @@ extension StateServer {
         askers.append(client.id)
     }
 
-    /// The leader is sent the script's text, which it may not know. A script that can't run is refused here.
+    /// Returns whether the script is cached, caching a valid EVAL script first. The text is needed because the leader may not
+    /// have it. A script that can't run is rejected locally.
     private mutating func knowsScript(named name: String) -> Bool {
         if name == "evalsha" { return scripts[keyspace.arguments[1]] != nil }
         let script = keyspace.arguments[1]
@@ -128,9 +129,9 @@ extension StateServer {
         return words
     }
 
-    // MARK: The owner's turn
+    // MARK: Calls from the replica
 
-    /// Takes the requests that clients have made since the last call.
+    /// Removes and returns the batches of requests that clients have queued since the last call.
     package mutating func takeAskings() -> [GroupAsking] {
         guard !askers.isEmpty else { return [] }
         let ids = askers
@@ -196,9 +197,9 @@ extension StateServer {
         }
     }
 
-    /// Fails a client's requests that the group won't answer.
+    /// Fails a client's requests that the Raft group won't answer.
     ///
-    /// - Parameter text: with its code.
+    /// - Parameter text: the error message, including its error code.
     mutating func refuse(_ id: ClientID, _ text: String) {
         guard let client = clients[id], case .sent(let count) = client.asking else { return }
         let error = Array("-\(text)\r\n".utf8)
@@ -207,7 +208,7 @@ extension StateServer {
             now: now)
     }
 
-    /// Runs these clients' reads. The keyspace now has every write that was acknowledged before they asked.
+    /// Runs these clients' reads. The keyspace must have every write that was acknowledged before the reads arrived.
     package mutating func read(_ ids: [ClientID], now: Now) {
         setTime(now)
         for id in ids {
@@ -240,12 +241,12 @@ extension StateServer {
         client.replies = replies
     }
 
-    /// Runs the requests that waited behind the answered ones, and queues the next ones for the group.
+    /// Runs the requests that were queued behind the answered ones, and queues the next batch for the Raft group.
     mutating func goOn(_ client: StateClient) {
         while let next = client.postponed.first, !client.isClosing, client.blocked == nil {
             guard next.way == .behind else { return list(client) }
             enter(client)
-            // This request may itself need the group, as EXEC does.
+            // Set the remaining requests aside, because this one may itself need the Raft group, as EXEC does.
             let words = client.postponed.removeFirst().words
             let rest = client.postponed
             client.postponed = []
@@ -265,7 +266,7 @@ extension StateServer {
         closeSoon(client)
     }
 
-    // MARK: Waiting for an element
+    // MARK: Blocking commands
 
     private mutating func wait(_ client: StateClient, _ waiting: GroupAnswer.Waiting) {
         if client.waitDeadline == nil, waiting.timeout > 0 {
@@ -276,7 +277,8 @@ extension StateServer {
         keyspace.wait = Wait(keys: waiting.keys, purpose: .ask(waiting.kind, group: group), timeout: 0)
         block()
         if let timeout = client.waitDeadline { timeouts.set(client.id, at: timeout) }
-        // The leader is ahead of what it has said. XREAD is asked again at once, and then waits here.
+        // Data may have arrived since the leader answered, so retry if it has. XREAD is always retried immediately, and then
+        // blocks locally.
         let isRead = waiting.kind == .stream && group == nil
         if isRead
             || waiting.keys.contains(where: { supply(of: $0, in: client.database, waiting.kind, group) > 0 })
@@ -285,11 +287,11 @@ extension StateServer {
         }
     }
 
-    // MARK: The leader
+    // MARK: Running requests on the leader
 
-    /// Runs another replica's requests, or this replica's own.
+    /// Runs a batch of requests on the leader, which may come from any replica, and returns the replies.
     ///
-    /// - Parameter isDisturbed: whether one of these keys has changed since its client watched it.
+    /// - Parameter isDisturbed: returns whether one of the given keys has changed since the client watched it.
     package mutating func execute(
         _ asked: GroupCalls, now: Now, isDisturbed: ([ByteString]) -> Bool
     ) -> GroupAnswer {
@@ -371,9 +373,9 @@ extension StateServer {
         finish()
     }
 
-    // MARK: A leader that was wrong
+    // MARK: Rolling back a deposed leader
 
-    /// The entries from `index` on were discarded. Disconnects the clients whose replies reflect them.
+    /// Disconnects the clients whose replies reflect log entries from `index` on, because those entries were discarded.
     package mutating func disown(from index: UInt64, now: Now) {
         setTime(now)
         for id in clients.keys.sorted() {
@@ -394,6 +396,6 @@ extension StateServer {
 }
 
 extension Limits {
-    /// Requests of one client that are asked for together.
+    /// The maximum number of one client's requests in a batch for the Raft group.
     static let groupCallsMaximum = 4_096
 }

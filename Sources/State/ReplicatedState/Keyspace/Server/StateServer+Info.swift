@@ -44,7 +44,7 @@ extension StateServer {
         keyspace.reply.verbatim(Array(text.utf8))
     }
 
-    /// MEMORY STATS: the figures of INFO, by its names.
+    /// Implements MEMORY STATS, which reports the figures of INFO under different names.
     mutating func describeMemory() {
         let figures = Dictionary(uniqueKeysWithValues: memoryFields)
         let names: [(String, String)] = [
@@ -74,7 +74,7 @@ extension StateServer {
     }
 
     private var clientFields: [(String, String)] {
-        // A count depends on no order.
+        // The dictionary's iteration order doesn't matter for a count.
         let blocked = clients.values.reduce(0) { $0 + ($1.blocked == nil && $1.heldCall == nil ? 0 : 1) }
         return [
             ("connected_clients", String(clients.count)), ("cluster_connections", "0"),
@@ -132,7 +132,7 @@ extension StateServer {
         [
             ("consistency", configuration.consistency.rawValue),
             ("conditional", configuration.conditional.rawValue),
-            // Atomic on this replica only.
+            // The number of commands run that were atomic on this replica only.
             ("unsafe_conditional_ops", String(statistics.conditionalCommands)),
         ]
     }
@@ -141,7 +141,7 @@ extension StateServer {
         keyspace.databases.enumerated().compactMap { number, database in
             guard database.items.count > 0 else { return nil }
             let expiring = database.expiries.count
-            // The median expiry stands in for the mean.
+            // Report the median TTL as an approximation of the mean.
             let middle = expiring > 0 ? database.expiries[expiring / 2].score - Double(keyspace.now) : 0
             let life = max(0, min(middle, 9e15))
             return (

@@ -1,12 +1,12 @@
 // CRDT.*: commands that inspect and manage the replicas from redis-cli.
 
-/// A replica, as CRDT.REPLICAS tells of it.
+/// A replica as reported by CRDT.REPLICAS.
 package struct ReplicaDescription: Sendable {
     package var name: String
-    /// `own`, `live`, `left`, `sealed` or `retired`; see ReplicatedStore+Seal.swift.
+    /// The replica's lifecycle status: `own`, `live`, `left`, `sealed` or `retired`; see ReplicatedStore+Seal.swift.
     package var standing: String
     package var isConnected: Bool
-    /// How many of its changes have come here.
+    /// The number of that replica's changes that have been received here.
     package var changes: UInt64
     /// The version vector that the replica last reported: names and counters.
     package var seen: [(name: String, counter: UInt64)]
@@ -41,7 +41,8 @@ extension StateServer {
         }
     }
 
-    /// CRDT.FORGET: its name as CRDT.REPLICAS gives it, with an epoch or without. All of its epochs go.
+    /// Implements CRDT.FORGET, which removes all epochs of a replica. The argument is its name from CRDT.REPLICAS, with or
+    /// without the epoch.
     mutating func forgetReplica() throws(RedisError) {
         guard let forget = hooks.forget else { throw noReplicas }
         let word = keyspace.arguments[1].text

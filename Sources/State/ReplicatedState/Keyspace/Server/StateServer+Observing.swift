@@ -1,14 +1,14 @@
 // Observation of commands: statistics, SLOWLOG, LATENCY and MONITOR.
 //
-// The clock is read once for each command: one command's end is the next one's beginning. A command that took less than
-// `observedDuration` is only counted.
+// The clock is read once per command: one command's end time is the next one's start time. A command that took less than
+// `observedDuration` is only counted in the statistics.
 
 import Primitives
 
 struct CallStatistics: Sendable {
     var calls = 0
     var nanoseconds: UInt64 = 0
-    /// Calls that were refused before they ran.
+    /// The number of calls that were rejected before they ran.
     var rejected = 0
     var failed = 0
 }
@@ -23,7 +23,7 @@ struct SlowCall {
 }
 
 struct LatencyEvent {
-    /// The longest of each second, the newest last.
+    /// The highest latency of each second, newest last.
     var samples: [(second: Int64, milliseconds: Int)] = []
     var longest = 0
 }
@@ -56,14 +56,14 @@ extension StateServer {
         statistics.errors &+= 1
         let code = text.bytes.prefix(32).prefix { $0 > 32 && $0 < 127 && $0 != UInt8(ascii: ":") }
         let name = code.isEmpty || code.count == 32 ? "ERR" : String(decoding: code, as: UTF8.self)
-        // Scripts can make up any number of codes.
+        // Limit the number of distinct error codes, because scripts can invent any number of them.
         guard
             statistics.errorCodes[name] != nil || statistics.errorCodes.count < Limits.stateErrorCodesMaximum
         else { return }
         statistics.errorCodes[name, default: 0] += 1
     }
 
-    /// Counts the call in the keyspace's arguments as one that wasn't run.
+    /// Counts the call in `keyspace.arguments` as rejected.
     mutating func noteRejection(_ text: ByteString) {
         noteError(text)
         if let command = table.command(calledBy: keyspace.arguments) {
@@ -94,7 +94,7 @@ extension StateServer {
         administration.slowCalls.removeFirst(max(administration.slowCalls.count - most, 0))
     }
 
-    /// The words of a call without its passwords.
+    /// Returns the arguments of a call with passwords replaced by `(redacted)`.
     private func redacted(_ command: RedisCommand, _ words: ContiguousArray<ByteString>) -> [ByteString] {
         words.indices.map { position in
             let isSecret =
@@ -196,7 +196,7 @@ extension StateServer {
         settleGuards()
     }
 
-    /// Notes a call of the current client for the monitors. One that the leader runs is shown where its client is.
+    /// Queues a MONITOR line for a call of the current client. A call forwarded to the leader is shown on its client's replica.
     func show(_ command: RedisCommand, _ words: ContiguousArray<ByteString>) {
         guard !administration.monitors.isEmpty, !command.flags.contains(.admin),
             current !== guest || keyspace.isInScript,
@@ -220,7 +220,7 @@ extension StateServer {
         administration.monitorLines += line + [13, 10]
     }
 
-    /// The leader has answered this call of the current client.
+    /// Handles the leader's reply to a call of the current client: updates its authentication, and shows the call to monitors.
     func noteAnswer(_ reply: [UInt8], to words: ContiguousArray<ByteString>) {
         if reply.first == UInt8(ascii: "+") { keepAccess(current, after: words) }
         guard !administration.monitors.isEmpty else { return }
@@ -241,8 +241,8 @@ extension StateServer {
 }
 
 extension Limits {
-    /// Codes that INFO errorstats tells apart.
+    /// The maximum number of distinct error codes in INFO errorstats.
     static let stateErrorCodesMaximum = 128
-    /// Entries of the slow log and of ACL LOG, whatever their settings say.
+    /// The maximum number of entries in the slow log and in ACL LOG, regardless of their settings.
     static let stateLogEntriesMaximum = 10_000
 }

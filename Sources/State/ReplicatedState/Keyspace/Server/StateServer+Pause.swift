@@ -1,4 +1,4 @@
-// CLIENT PAUSE. It holds this replica's clients; what other replicas change goes on arriving, and keys go on expiring.
+// CLIENT PAUSE, which pauses only this replica's clients. Changes from other replicas still arrive, and keys still expire.
 
 import Primitives
 
@@ -33,7 +33,8 @@ extension StateServer {
         administration.held = []
     }
 
-    /// Whether the request that came waits for the end of the pause. One that is on its way to the leader doesn't.
+    /// Holds the current request if CLIENT PAUSE applies to it, and returns whether it did. A request already passed to the Raft
+    /// group isn't held.
     mutating func holds(_ client: StateClient) -> Bool {
         guard let pause = administration.pause, !isDeciding, client.isAuthenticated,
             let command = try? commandOfCall(), pause.isOfAll || mayWrite(command, keyspace.arguments)
@@ -44,7 +45,7 @@ extension StateServer {
         return true
     }
 
-    /// Runs the request that a stalled client was held with, if it may run. Returns whether the next ones may too.
+    /// Runs the request that CLIENT PAUSE held, if it may run now. Returns whether the client's next requests may run too.
     mutating func resume(_ client: StateClient) -> Bool {
         guard let words = client.heldCall, client.postponed.isEmpty, !client.isClosing,
             !administration.held.contains(client.id)
@@ -70,7 +71,7 @@ extension StateServer {
         case "evalsha": return writes(scripts[words[1]])
         case "fcall":
             return administration.functions[words[1].lowercased]?.function.header.writesNothing != true
-        // Redis pauses PFCOUNT, since it writes there.
+        // Redis treats PFCOUNT as a write, because it caches the count, so pause it here too.
         case "pfcount": return true
         default: return !command.flags.isDisjoint(with: [.write, .mayReplicate])
         }

@@ -1,9 +1,9 @@
-// Channels (pubsub.c).
+// Publish and subscribe commands (Redis's pubsub.c).
 
 import Primitives
 
-/// The channels of SSUBSCRIBE and SPUBLISH. There are no shards, so they are ordinary channels behind a marker, which no
-/// pattern matches.
+/// The channels of SSUBSCRIBE and SPUBLISH. This server has no shards, so they are ordinary channels with a marker prefix, and
+/// pattern subscriptions don't match them.
 enum Shard {
     private static let marker = Array("\0mesh-shard:".utf8)
 
@@ -11,7 +11,7 @@ enum Shard {
         isShard ? ByteString(marker + name.bytes) : name
     }
 
-    /// Nil: it is an ordinary channel.
+    /// Returns a shard channel's name without the marker, or nil for an ordinary channel.
     static func name(of channel: ByteString) -> ByteString? {
         channel.starts(with: marker) ? ByteString(Array(channel.bytes[marker.count...])) : nil
     }
@@ -177,7 +177,7 @@ extension StateServer {
     }
 
     mutating func countSubscribers(isShard: Bool = false) {
-        // Pairs, and no map in RESP3 either.
+        // Reply with a flat array of pairs rather than a map, even in RESP3.
         keyspace.reply.array(2 * (keyspace.arguments.count - 2))
         for index in 2..<max(keyspace.arguments.count, 2) {
             let name = keyspace.arguments[index]

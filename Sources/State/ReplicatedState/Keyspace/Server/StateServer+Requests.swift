@@ -1,12 +1,12 @@
-// From bytes to commands (networking.c, server.c).
+// Parses client input and dispatches commands (Redis's networking.c and server.c).
 //
-// What runs for every command is `mutating` throughout: to call a method that isn't, on the server that is being
-// changed, the compiler copies the whole server, a kilobyte, for the time of the call.
+// Every method on the per-command path is `mutating`. To call a non-mutating method on a server that is being modified, the
+// compiler would copy the whole server, about a kilobyte, for the duration of the call.
 
 import Primitives
 
 extension StateServer {
-    /// Makes `client` the one whose replies are written.
+    /// Makes `client` the current client, to which replies are written.
     mutating func enter(_ client: StateClient) {
         guard client !== current else { return }
         swap(&current.output, &keyspace.reply.bytes)
@@ -25,7 +25,7 @@ extension StateServer {
         listed.append(client.id)
     }
 
-    /// Runs a connection's requests until there are no more, or it has to wait.
+    /// Runs a connection's requests until none is left or the connection has to wait.
     mutating func work(_ client: StateClient) {
         if client.isStalled, !resume(client) { return }
         enter(client)
@@ -80,10 +80,10 @@ extension StateServer {
         waiting.append(client.id)
     }
 
-    /// Ends a call by running the requests of the clients that it has woken.
+    /// Finishes a call into the server by running the requests of the clients that it has woken.
     mutating func finish() {
         if keyspace.isTracked { tellTrackers() }
-        // The loop ends, since a client that is woken again has consumed some of its input.
+        // This loop terminates, because a client that is woken again has consumed some of its input.
         while !woken.isEmpty {
             let id = woken.removeFirst()
             tick = configuration.system.clock()
@@ -129,7 +129,7 @@ extension StateServer {
                 keyspace.reply.bytes.removeLast(keyspace.reply.bytes.count - start)
             }
             if client.replies == .allButThis { client.replies = .all }
-        // SKIP itself has run, which is answered nothing.
+        // CLIENT REPLY SKIP has just run. It has no reply itself, and suppresses the next one.
         case (_, .allButNext): client.replies = .allButThis
         default: break
         }
@@ -150,8 +150,8 @@ extension StateServer {
         call(command)
     }
 
-    /// `POST` and `Host:` are no commands. A program that fetches URLs for others can be made to send them, with
-    /// commands behind them.
+    /// Whether the request looks like HTTP (`POST` or `Host:`). A program that fetches URLs for others can be tricked into
+    /// sending such a request, followed by Redis commands.
     private var speaksHTTP: Bool {
         keyspace.arguments[0].isWord("post") || keyspace.arguments[0].isWord("host:")
     }
@@ -165,7 +165,7 @@ extension StateServer {
                 + " workload may have been tricked into fetching a URL that points to its state store")
     }
 
-    /// The command isn't run; a transaction that it belongs to won't be either.
+    /// Rejects the current command with `error`, and makes its transaction fail, if there is one.
     private mutating func refuse(_ error: RedisError) {
         guard keyspace.arguments[0].isWord("exec") else {
             noteRejection(error.text)
@@ -181,7 +181,7 @@ extension StateServer {
         keyspace.reply.error(ByteString(text))
     }
 
-    /// The command that the arguments name, with as many words as it takes.
+    /// Looks up the command or subcommand named by the current arguments, and checks their count.
     mutating func commandOfCall() throws(RedisError) -> RedisCommand {
         if keyspace.arguments[0] != called.word {
             guard let index = table.index(of: keyspace.arguments[0]) else { throw unknownCommand() }
@@ -204,7 +204,7 @@ extension StateServer {
     }
 
     private mutating func unknownCommand() -> RedisError {
-        // As C has it, a word ends at its first zero byte.
+        // Cut each argument at its first zero byte, as Redis's C strings do.
         func word(_ argument: ByteString) -> ArraySlice<UInt8> { argument.bytes.prefix { $0 != 0 } }
         var text = Array("unknown command '".utf8) + word(keyspace.arguments[0]).prefix(128)
         text += Array("', with args beginning with: ".utf8)
@@ -217,7 +217,7 @@ extension StateServer {
         return RedisError("", ByteString(text))
     }
 
-    /// Whether the command may run now, on this connection.
+    /// Throws unless the command may run now on this connection.
     private mutating func admit(_ command: RedisCommand) throws(RedisError) {
         if !current.isAuthenticated, !command.flags.contains(.noAuth) {
             throw RedisError(coded: "NOAUTH Authentication required.")
@@ -301,7 +301,7 @@ extension StateServer {
         }
     }
 
-    /// Runs a command that was admitted.
+    /// Runs a command that has passed all checks.
     mutating func call(_ command: RedisCommand) {
         // The command usually repeats, and skipping the assignment avoids reference counting.
         if keyspace.command !== command { keyspace.command = command }
@@ -325,7 +325,7 @@ extension StateServer {
 }
 
 extension RedisCommand {
-    /// Whether this call depends on what it finds; see `Condition`.
+    /// Returns whether this call's effect depends on the data that it finds; see `Condition`.
     func isConditional(_ arguments: ContiguousArray<ByteString>) -> Bool {
         switch conditional {
         case .never: return false

@@ -1,5 +1,5 @@
-// BGSAVE and its relatives (rdb.c). Writes reach the log according to `fsync`, regardless of these commands; a snapshot stands
-// for the log so far, and makes it shorter.
+// BGSAVE and related commands (Redis's rdb.c). Writes reach the log according to `fsync`, regardless of these commands. A
+// snapshot replaces the log written so far, which shortens it.
 
 import Primitives
 
@@ -30,7 +30,7 @@ extension StateServer {
                 + " BGSAVE to create a snapshot")
     }
 
-    /// Without a snapshot, replies with the start time, as Redis does.
+    /// Implements LASTSAVE. If there is no snapshot, replies with the server's start time, as Redis does.
     mutating func lastSave() {
         keyspace.reply.integer((hooks.lastSnapshot() ?? started.wall).milliseconds / 1000)
     }

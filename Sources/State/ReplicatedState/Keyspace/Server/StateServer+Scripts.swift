@@ -1,23 +1,23 @@
-// EVAL and its relatives (eval.c). The engine is the sidecar's; here is what surrounds it.
+// EVAL and related commands (Redis's eval.c). The sidecar supplies the script engine; this file has the command handling around it.
 
 import Primitives
 
-/// Runs scripts. It is called while a command runs, and returns when the script is done or was stopped.
+/// An interpreter for scripts. Calls are synchronous: they return when the script has finished or was stopped.
 package protocol ScriptEngine: AnyObject {
-    /// nil: the script can be run; else why not, as Redis would say it, without its code.
+    /// Returns nil if the script can be run, and otherwise Redis's error message without its error code.
     func problem(of script: ByteString) -> String?
 
     /// Runs the code of a library, which registers its functions.
     func load(_ library: ByteString, code: ByteString) -> LibraryLoading
 
-    /// Runs a script. `call` runs one command for it and returns its reply as RESP of the version that the script
-    /// has chosen. What is returned is the reply to the client, as RESP of `version`.
+    /// Runs a script, and returns the reply to the client, encoded in RESP `version`. `call` runs one command for the script, and
+    /// returns its reply in the RESP version that the script has chosen.
     func run(
         _ script: Script, keys: [ByteString], arguments: [ByteString], version: UInt8,
         call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
     ) -> [UInt8]
 
-    /// The clients that wait for the script which is about to run; nil once that has ended.
+    /// Sets the clients that will wait while the next script runs. Called with nil when that script has finished.
     func note(waiting clients: WaitingClients?)
 }
 
@@ -31,13 +31,14 @@ package enum Script {
 }
 
 package enum LibraryLoading {
-    /// Three words for each function: its name, its description behind a `=` or nothing, and its flags with commas.
+    /// The library's functions, as three words each: the name, the description prefixed with `=` (empty if none), and the
+    /// comma-separated flags.
     case registered([ByteString])
-    /// Why not, as Redis would say it, without its code.
+    /// Loading failed with this Redis error message, which has no error code.
     case refused(String)
 }
 
-/// Scripts by the SHA-1 of their text.
+/// A cache of scripts, indexed by the SHA-1 of their text.
 package struct ScriptCache {
     private var scripts: HashTable<ByteString>
 
@@ -125,12 +126,12 @@ extension StateServer {
         }
         guard reply.first == UInt8(ascii: "-"), let command else { return }
         statistics.calls[command.number].failed += 1
-        // An error that it only passes on is counted once.
+        // Don't count an error again if the script merely passed it on from a command.
         let isCounted = administration.scriptError.map { reply.dropFirst().starts(with: $0.bytes) } ?? false
         if !isCounted { noteError(ByteString(Array(reply.dropFirst()))) }
     }
 
-    /// Whether a script with this header may begin now.
+    /// Returns the restrictions for a script with this header, or throws if it may not start now.
     private func admit(_ header: ScriptHeader, _ isReadOnly: Bool) throws(RedisError) -> ScriptRun {
         let isFull = configuration.memoryMaximum > 0 && countedMemory > configuration.memoryMaximum
         let runsWithoutMemory = header.runsWithoutMemory || header.writesNothing
@@ -196,7 +197,7 @@ extension StateServer {
         return kept.bytes
     }
 
-    /// Whether the script's user may make this call.
+    /// Implements `redis.acl_check_cmd`: returns a RESP reply that says whether the script's user may make this call.
     private func checkForScript(_ words: ContiguousArray<ByteString>) -> [UInt8] {
         guard let command = table.command(calledBy: words) else {
             return Array("-ERR Invalid command passed to redis.acl_check_cmd()\r\n".utf8)
@@ -211,7 +212,7 @@ extension StateServer {
         if scriptRun.isReadOnly, !command.flags.isDisjoint(with: [.write, .mayReplicate]) {
             throw RedisError("Write commands are not allowed from read-only scripts.")
         }
-        // A script that has written already isn't stopped half-way.
+        // Skip the disk and memory checks once the script has written, so that it isn't stopped halfway.
         guard keyspace.changes == scriptRun.changesBefore else { return }
         if let writeRefusal, command.flags.contains(.write) { throw RedisError(coded: writeRefusal) }
         if scriptRun.isShortOfMemory, command.flags.contains(.denyoom) { throw .noMemory }
@@ -243,7 +244,7 @@ extension StateServer {
         keyspace.reply.ok()
     }
 
-    /// A script is over before the next command is read.
+    /// Implements SCRIPT KILL, which always fails, because a script finishes before the next command is read.
     mutating func killScript() throws(RedisError) {
         throw RedisError(coded: "NOTBUSY No scripts in execution right now.")
     }

@@ -1,11 +1,11 @@
-// CLIENT TRACKING and what belongs to it; see `TrackingTable`.
+// CLIENT TRACKING and related commands for client-side caching; see `TrackingTable`.
 
 import Primitives
 
 /// A pending notice to a client that keys have changed.
 struct Invalidation {
     let client: ClientID
-    /// nil: all.
+    /// The changed keys, or nil to invalidate all keys.
     var keys: [ByteString]?
 }
 
@@ -63,7 +63,7 @@ extension StateServer {
         return (options, optsIn && optsOut)
     }
 
-    /// Refuses options that conflict with each other, or with the client's earlier ones.
+    /// Rejects tracking options that conflict with each other, or with the client's current options.
     private func checkTracking(_ wanted: (TrackingOptions, hasBoth: Bool)) throws(RedisError) {
         let options = wanted.0
         let old = current.tracking
@@ -177,7 +177,7 @@ extension StateServer {
         keyspace.reply.ok()
     }
 
-    // MARK: What a command did
+    // MARK: Tracking reads and sending invalidations
 
     /// Runs after each command, also within transactions and scripts. Queues notices for the keys that it changed, and remembers
     /// the keys that it read.
@@ -186,15 +186,15 @@ extension StateServer {
         guard let options = current.tracking, options.remembersReads, command.flags.contains(.readonly),
             command.group != .scripting
         else { return }
-        // A script that reads has read all keys that it declared, as in Redis 7.0.
+        // As in Redis 7.0, any read in a script counts as reading all keys that the script declared.
         for key in keys(of: command) + (keyspace.isInScript ? administration.scriptKeys : []) {
             tracking.note(current.id, reads: key)
         }
         trimTracking()
     }
 
-    /// A strong state's leader has run this call, and doesn't know that its client caches. So each key that it may have
-    /// read is invalidated right behind the reply.
+    /// Invalidates, right after the reply, each key that a call forwarded to the Raft leader may have read. The leader doesn't
+    /// know that the client caches keys.
     mutating func invalidateLeadersReads(_ words: ContiguousArray<ByteString>, of client: StateClient) {
         guard client.tracking?.isBroadcast == false else { return }
         client.tracking?.caching = nil
@@ -208,7 +208,7 @@ extension StateServer {
         }
     }
 
-    /// Keys beyond `tracking-table-max-keys` leave as if they had changed.
+    /// Evicts tracked keys beyond `tracking-table-max-keys`, and invalidates them as if they had changed.
     mutating func trimTracking() {
         let most = setting("tracking-table-max-keys")
         while let key = tracking.overflow(keys: most) {
@@ -229,7 +229,9 @@ extension StateServer {
         return KeySpec.all(command.specs).flatMap { $0.positions(in: arguments) ?? [] }.map { arguments[$0] }
     }
 
-    /// - Parameter client: the client whose command changed the keys; nil if no local client did.
+    /// Queues invalidations for the keys changed since the last call.
+    ///
+    /// - Parameter client: the client whose command changed the keys, or nil if no local client did.
     private mutating func settleTouched(by client: StateClient?) {
         if keyspace.isEmptied {
             keyspace.isEmptied = false
@@ -251,7 +253,8 @@ extension StateServer {
         }
     }
 
-    /// Clients in broadcasting mode get all keys of a command in one message for each prefix, as in Redis.
+    /// Queues an invalidation of `key` for a client. In broadcasting mode, a command's keys are merged into one message per
+    /// prefix, as in Redis.
     private mutating func tell(_ id: ClientID, of key: ByteString) {
         if let options = clients[id]?.tracking, options.isBroadcast {
             let prefix = options.prefixes.first { key.starts(with: $0.bytes) } ?? .empty
@@ -267,7 +270,7 @@ extension StateServer {
     /// Sends the invalidations that had to wait for a request's reply.
     mutating func finishTracking(_ client: StateClient) {
         tellTrackers()
-        // CLIENT CACHING is for the next request, which a strong state may only have postponed.
+        // Reset CLIENT CACHING only after the next request has run. Under strong consistency it may still be postponed.
         guard client.tracking?.caching != nil, !client.isInTransaction, isDeciding || client.postponed.isEmpty
         else { return }
         if client.tracking?.isCachingNew == false { client.tracking?.caching = nil }
@@ -315,7 +318,7 @@ extension StateServer {
 }
 
 extension StateClient {
-    /// As CLIENT GETREDIR has it: -1 without tracking, 0 without redirection.
+    /// The value that CLIENT GETREDIR returns: the target's client ID, 0 without redirection, or -1 without tracking.
     var redirectionNumber: Int {
         guard let tracking else { return -1 }
         return Int(tracking.redirection?.number ?? 0)
@@ -323,14 +326,14 @@ extension StateClient {
 }
 
 extension Limits {
-    /// Keys that clients are told of when they change; beyond them the oldest leave, as if they had changed.
+    /// The default maximum number of keys tracked for client-side caching. Excess keys are invalidated as if they had changed.
     static let trackedKeysMaximum = 1_000_000
-    /// The same limit as a fraction of `memory`, and a key's overhead.
+    /// Tracked keys may use 1/`trackedKeysPart` of the `memory` limit. Each key has an overhead of `trackedKeyBytes`.
     static let trackedKeysPart = 8
     static let trackedKeyBytes = 96
-    /// The limit if `memory` isn't set.
+    /// The memory limit of the tracking table if `memory` isn't set.
     static let trackedBytesMaximum = 256 << 20
     static let trackedPrefixesMaximum = 4_096
-    /// Changed keys of one command that are told by name.
+    /// The maximum number of keys per command that are invalidated by name. Beyond it, all keys are invalidated.
     static let touchedKeysMaximum = 1 << 18
 }

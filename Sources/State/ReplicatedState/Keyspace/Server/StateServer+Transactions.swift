@@ -20,7 +20,7 @@ extension StateServer {
         unwatch(client)
     }
 
-    /// A command within MULTI waits for EXEC.
+    /// Queues a command inside MULTI until EXEC.
     mutating func queue(_ command: RedisCommand) {
         let bytes = keyspace.arguments.reduce(64) { $0 + $1.count + 48 }
         let total = (current.transaction?.bytes ?? 0) + bytes

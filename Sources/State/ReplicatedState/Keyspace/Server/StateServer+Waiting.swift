@@ -1,4 +1,4 @@
-// Commands that wait for a key (blocked.c).
+// Blocking commands, which wait until a key has data (Redis's blocked.c).
 
 import Primitives
 
@@ -29,7 +29,7 @@ extension StateServer {
         guard let blocked = client.blocked else { return }
         leaveLines(client)
         if case .ask = blocked.wait.purpose {
-            // The blocked request was answered in another way.
+            // Drop the forwarded request, because it was answered without the leader, for example by a timeout.
             if !client.postponed.isEmpty { client.postponed.removeFirst() }
             client.waitDeadline = nil
         }
@@ -67,7 +67,7 @@ extension StateServer {
             let ready = keyspace.ready
             keyspace.ready = []
             for (database, key) in ready {
-                // By the consumer group that they read as.
+                // The number of clients woken so far, by the consumer group that they read with.
                 var asked: [ByteString?: Int] = [:]
                 let line = keyspace.databases[database].waiting[key] ?? []
                 for id in line {

@@ -1,10 +1,10 @@
-// Under `consistency: strong`: clients that have waited for a key, and ask the leader again.
+// Under `consistency: strong`, wakes blocked clients by sending their requests to the leader again.
 //
 // Theory of operation
 //
-//   Redis serves a waiting client before the next command runs. Here that takes a further request to the leader, so the
-//   client that brought the element is answered only when the waiting clients of its own replica have been. From its answer
-//   on nobody sees the element. A waiting client at another replica takes it a moment later.
+//   Redis serves a blocked client before the next command runs. Here, serving it takes another request to the leader. So the
+//   reply to the client that added the element is held until the blocked clients of the same replica have been answered. From
+//   that reply on, no client sees the element. A blocked client on another replica pops it a moment later.
 
 import Primitives
 
@@ -20,28 +20,28 @@ struct Wakeups {
         let client: ClientID
         let answer: GroupAnswer
         var waiters: [ClientID]
-        /// How many more moved elements it follows to their next waiting client.
+        /// The remaining number of BLMOVE hops for which the reply also waits for the next blocked client.
         var moves = 16
     }
 
-    /// The clients whose second request is on its way, and what they waited for. Never iterated in dictionary order.
+    /// The woken clients whose repeated request is in flight, and the keys that they waited for. Never iterated in dictionary order.
     var woken: [ClientID: Woken] = [:]
     var held: [Held] = []
 }
 
 extension StateServer {
-    /// How many of the clients that wait so for the key could be served now.
+    /// Returns how many clients blocked on `key` for this type or consumer group could be served now.
     func supply(
         of key: ByteString, in database: Int, _ kind: Value.Kind, _ group: ByteString?, atMost most: Int = 1
     ) -> Int {
         let value = keyspace.databases[database].items[key]?.value
         guard let group else { return value?.kind == kind ? value?.elements ?? 0 : 0 }
-        // All learn that the stream or the group is gone.
+        // If the stream or group was deleted, wake all blocked clients so that they get the error.
         guard case .stream(let stream)? = value, let found = stream.group(group) else { return .max }
         return stream.due(for: found, atMost: most).count
     }
 
-    /// Repeats a blocked client's request, since the awaited element exists, or did a moment ago.
+    /// Sends a blocked client's request to the leader again, because the awaited element exists or recently existed.
     mutating func askAgain(_ client: StateClient) {
         guard let blocked = client.blocked, case .ask(_, let group) = blocked.wait.purpose else { return }
         wakeups.woken[client.id] = Wakeups.Woken(
@@ -50,7 +50,8 @@ extension StateServer {
         list(client)
     }
 
-    /// The leader's answer is committed, and what it changed is in the keyspace here.
+    /// Delivers the leader's answer, which must be committed and applied locally. The answer is held while clients that it woke
+    /// are being served.
     package mutating func answer(_ id: ClientID, _ answer: GroupAnswer, now: Now) {
         setTime(now)
         if wakeups.woken.isEmpty {
@@ -84,12 +85,12 @@ extension StateServer {
         pass(woken, of: id, to: moves ? wokenClients(for: [words[2]]) : [])
     }
 
-    /// The client is gone, or its request didn't go to the leader.
+    /// Cancels a client's wakeup, because it has disconnected or its request didn't go to the leader.
     mutating func forgetWakeup(of id: ClientID) {
         if let woken = wakeups.woken.removeValue(forKey: id) { pass(woken, of: id, to: []) }
     }
 
-    /// Passes the elements that a woken client has left to the next in line, and releases the answers that waited for it.
+    /// Offers the elements that a woken client didn't consume to the next blocked clients, and releases the answers held for it.
     private mutating func pass(_ woken: Wakeups.Woken, of id: ClientID, to next: [ClientID]) {
         for key in woken.keys { keyspace.ready.append((woken.database, key)) }
         serveReady()
@@ -107,7 +108,7 @@ extension StateServer {
         for held in free { deliver(held.answer, to: held.client) }
     }
 
-    /// All words of the client's requests that are on their way.
+    /// Returns all arguments of the client's in-flight requests.
     private func sentWords(of id: ClientID) -> [ByteString] {
         guard let client = clients[id], case .sent(let count) = client.asking else { return [] }
         return client.postponed.prefix(count).flatMap(\.words)
@@ -119,7 +120,7 @@ extension StateServer {
         return wakeups.woken.filter { $0.value.keys.contains(where: named.contains) }.map(\.key).sorted()
     }
 
-    /// Whether a write may wake a client here; a read behind it in the pipeline then waits for its answer.
+    /// Returns whether a write may wake a local blocked client. If so, later reads in the pipeline wait for the write's answer.
     func mayWake(_ call: PostponedCall, in database: Int) -> Bool {
         guard call.way == .leader, !keyspace.databases[database].waiting.isEmpty else { return false }
         return call.words.dropFirst().contains { keyspace.databases[database].waiting.index(of: $0) != nil }

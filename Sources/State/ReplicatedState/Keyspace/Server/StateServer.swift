@@ -1,40 +1,37 @@
-// The workload's state as its clients see it: connections, and the one keyspace behind them.
+// The Redis-compatible server for a workload's state: the client connections and their shared keyspace.
 //
 // Theory of operation
 //
-//   A shell opens connections, hands over the bytes that arrive, and takes the bytes to send; it owns the
-//   sockets and the clock. Nothing happens but by a call of one of the methods below, and the same calls
-//   make the same bytes, so a simulator drives the server as the sidecar does.
+//   The I/O shell owns the sockets and the clock. It opens connections, passes in received bytes, and collects the bytes to send.
+//   The server acts only when one of its methods is called, and the same calls produce the same bytes, so a simulator can drive
+//   it as the sidecar does.
 //
-//   While a connection's requests run, its output is the keyspace's reply buffer: `enter` puts the one away
-//   and takes the other out. A reply goes to nobody else but by `enter` of that connection. Its parser is
-//   the server's own for as long.
+//   While a connection's requests run, its output buffer is swapped into the keyspace's reply buffer, and its parser into the
+//   server. `enter` switches the reply buffer between connections, and is the only way to reply to another connection.
 //
-//   Order within one call: the requests of the connection, each followed by whoever it wakes; then the
-//   requests that those woken had sent meanwhile. What is changed stands in `mutations` in that order. A
-//   shell that makes writes durable before they are answered takes the mutations first, and the output when
-//   they are on disk.
+//   Within one call, the connection's requests run in order, each followed by the blocked clients that it wakes. Then the
+//   requests that those clients had sent meanwhile run. `mutations` lists the changes in that order. A shell that makes writes
+//   durable before answering collects the mutations first, and the output once they are on disk.
 //
-//   Memory: a connection's output is bounded, since its requests aren't run while it has more than its limit, or
-//   while the shell can't get rid of what it was given. Meanwhile its input goes on to be read, up to a part of
-//   `memory` for all connections: clients send long pipelines before they read. The shell doesn't read while
-//   `wantsInput` is false.
+//   Memory: a connection's output is bounded, because its requests aren't run while the output exceeds its limit or the shell
+//   can't send it. Input is still read meanwhile, up to a fraction of `memory` for all connections, because clients send long
+//   pipelines before they read. The shell doesn't read while `wantsInput` is false.
 
 import Primitives
 
-/// Never to be copied, and yet not `~Copyable`: checking that for structures as large as this one and the replicas takes
-/// the compiler as long as all of its other work on the module.
+/// The Redis-compatible server of a state. This struct must not be copied. It isn't `~Copyable` only because checking that for it
+/// and the replica structs would double the module's compile time.
 package struct StateServer {
     package var keyspace: Keyspace
     package var configuration: StateConfiguration
-    /// The bytes that the workload's config grants; no client may set `maxmemory` higher. 0: no limit.
+    /// The memory limit in bytes from the workload's config, or 0 for no limit. Clients can't set `maxmemory` higher.
     let memoryGranted: Int
     package var scripts: ScriptCache
     let table = CommandTable.standard
-    /// The last command that was looked up, and the word that it was looked up by.
+    /// A cache of the last command lookup: the name as sent, and the command found.
     var called: (word: ByteString, command: RedisCommand)
 
-    /// Never iterated in dictionary order, which varies between runs.
+    /// The open connections. Never iterated in dictionary order, which varies between runs.
     var clients: [ClientID: StateClient] = [:]
     /// The client whose requests are running.
     var current: StateClient
@@ -45,53 +42,54 @@ package struct StateServer {
     let started: Now
     var lastID: UInt64 = 0
 
-    /// Subscribers of a channel, of a pattern, in the order of their subscribing.
+    /// The subscribers of each channel and of each pattern, in subscription order.
     var channels: HashTable<[ClientID]>
     var patterns: HashTable<[ClientID]>
 
     /// The clients that are notified of changed keys, and the pending notices.
     var tracking: TrackingTable
     var invalidations: [Invalidation] = []
-    /// The indices of broadcasting clients' pending notices, by prefix.
+    /// For each client in broadcasting mode and each prefix, the index of its pending entry in `invalidations`.
     var broadcasts: [ClientID: [ByteString: Int]] = [:]
 
     /// The timeouts of blocked clients.
     var timeouts = TimerQueue<ClientID, MonotonicTime>()
-    /// Connections with output, in the order in which they got it.
+    /// Connections with pending output, in the order in which it was produced.
     var listed: [ClientID] = []
-    /// Connections that may go on: they were woken, or their output was taken.
+    /// Connections that can continue running requests, because they were woken or their output was sent.
     var woken: [ClientID] = []
-    /// Bytes that arrived and aren't run yet, of all connections.
+    /// The total bytes that all connections have sent and that haven't been run yet.
     var unreadInput = 0
-    /// Connections whose requests wait for the end of the turn, or of `isHeld`.
+    /// Connections whose requests wait for the next event loop turn, or until `isHeld` is cleared.
     var waiting: [ClientID] = []
     var background = ServerBackground()
-    /// Memory of the replica, as of the last turn: what it knows of keys, and changes for the disk and other replicas.
+    /// The replica's memory use as of the last turn: metadata of keys, and changes queued for the disk and other replicas.
     var replicationBytes = 0
     var queuedBytes = 0
 
-    // Under `consistency: strong`; see StateServer+Group.swift.
+    // Whether the state uses `consistency: strong`, to which the following fields belong; see StateServer+Group.swift.
 
     let isShared: Bool
-    /// Requests are run, and aren't postponed.
+    /// Whether requests are being run directly, instead of being postponed for the Raft group.
     var isDeciding = false
-    /// Clients whose requests the owner is to take.
+    /// Clients whose postponed requests are ready for `takeAskings` to collect.
     var askers: [ClientID] = []
-    /// The stand-in client under which the leader runs other replicas' requests, and what it would wait for.
+    /// The pseudo-client under which the leader runs forwarded requests, and the condition that its last command blocked on.
     let guest: StateClient
     var guestWait: Wait?
     var wakeups = Wakeups()
-    /// The last entry of the group's log that the keyspace has, and the last that is committed.
+    /// The index of the last Raft entry applied to the keyspace, and of the last committed entry.
     package var position: UInt64 = 0
     package var committed: UInt64 = .max
 
     let administration = Administration()
-    /// There are users, monitors or a pause.
+    /// Whether commands need extra checks, because there are ACL users, monitors or a pause.
     var isGuarded = false
-    /// The clock at the end of the last command, and the nanoseconds from which a command is examined as well as counted.
+    /// The clock reading at the end of the last command, and the duration in nanoseconds from which a command is passed to
+    /// SLOWLOG, LATENCY and MONITOR.
     var tick: UInt64 = 0
     var observedDuration = UInt64.max
-    /// When a pause ends, or idle connections are looked for.
+    /// The time at which CLIENT PAUSE ends or idle connections are next checked, whichever is earlier.
     var alarm: MonotonicTime?
 
     var expiresActively = true
@@ -99,7 +97,7 @@ package struct StateServer {
     /// Conditional commands already reported under `conditional: warn`, and those still to report.
     var warned: Set<String> = []
     var warnings: [String] = []
-    /// For the log.
+    /// Messages waiting to be written to the sidecar's log.
     var notices: [String] = []
     var nextNotice = MonotonicTime(nanoseconds: 0)
     var hooks = StateHooks()
@@ -141,7 +139,7 @@ package struct StateServer {
 
     // MARK: Connections
 
-    /// A new connection. Returns nil at the limit of connections, and the shell closes it.
+    /// Registers a new connection. Returns nil if the connection limit is reached, in which case the caller closes it.
     package mutating func open(address: String, localAddress: String, now: Now) -> ClientID? {
         setTime(now)
         guard clients.count < configuration.clientsMaximum else {
@@ -157,7 +155,7 @@ package struct StateServer {
         return client.id
     }
 
-    /// Bytes that arrived on a connection.
+    /// Processes bytes received on a connection, and runs the complete requests.
     package mutating func receive(_ bytes: UnsafeRawBufferPointer, from id: ClientID, now: Now) {
         setTime(now)
         guard let client = clients[id], !client.isClosing else { return }
@@ -169,7 +167,7 @@ package struct StateServer {
         finish()
     }
 
-    /// Whether to read from this connection. `mutating` as what runs commands is: see `work`.
+    /// Returns whether to read from this connection. The method is `mutating` only to avoid copying the server; see `work`.
     package mutating func wantsInput(_ id: ClientID) -> Bool {
         guard let client = clients[id] else { return false }
         if client.isClosing { return false }
@@ -179,22 +177,22 @@ package struct StateServer {
         return client.parser.pendingBytes < (unreadInput < share ? max(share, least) : least)
     }
 
-    /// The connection is gone.
+    /// Handles a connection that has closed.
     package mutating func close(_ id: ClientID, now: Now) {
         setTime(now)
         if let client = clients[id] { forget(client) }
         finish()
     }
 
-    // MARK: Time
+    // MARK: Timers
 
-    /// When `advance` is due, if ever.
+    /// The time at which `advance` must be called next, or nil if nothing is pending.
     package var nextDeadline: MonotonicTime? {
         mutating get {
             if !woken.isEmpty || !askers.isEmpty || !waiting.isEmpty && !isHeld { return now.monotonic }
             var next = MonotonicTime?.earlier(timeouts.next, alarm)
             if expiresActively, let expiry = keyspace.nextExpiry {
-                // A key is gone in the millisecond after its last.
+                // A key expires one millisecond after its expiry time.
                 let wait = UInt64(clamping: expiry &+ 1 &- now.wall.milliseconds)
                 let limit = UInt64(Limits.stateExpiryCheckInterval.milliseconds)
                 let time = now.monotonic + .milliseconds(min(wait, limit))
@@ -234,7 +232,7 @@ package struct StateServer {
 
     // MARK: Output and mutations
 
-    /// Visits every connection that has output, which is then gone, or that is to be closed.
+    /// Passes each connection's pending output to `visit` and discards it. `closes` says that the connection must then be closed.
     package mutating func takeOutput(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void) {
         let taken = listed
         listed.removeAll(keepingCapacity: true)
@@ -264,41 +262,41 @@ package struct StateServer {
 
     package var hasOutput: Bool { !listed.isEmpty }
 
-    /// The connection can't take bytes, or can again: its requests wait meanwhile.
+    /// Sets whether the connection's socket can't accept more output. While it is paused, its requests aren't run.
     package mutating func setPaused(_ id: ClientID, _ isPaused: Bool) {
         guard let client = clients[id], client.isPaused != isPaused else { return }
         client.isPaused = isPaused
         if !isPaused { woken.append(id) }
     }
 
-    /// Takes the mutations since the last call, in order.
+    /// Removes and returns the mutations recorded since the last call, in order.
     package mutating func takeMutations() -> [Mutation] {
         var taken: [Mutation] = []
         keyspace.swapMutations(&taken)
         return taken
     }
 
-    /// Commands that were atomic on this replica only, each once, since the last call.
+    /// Returns the commands used since the last call that are atomic on this replica only. Each command is reported once.
     package mutating func takeWarnings() -> [String] {
         guard !warnings.isEmpty else { return [] }
         defer { warnings = [] }
         return warnings
     }
 
-    /// Lines for the log, since the last call.
+    /// Removes and returns the log messages produced since the last call.
     package mutating func takeNotices() -> [String] {
         guard !notices.isEmpty else { return [] }
         defer { notices = [] }
         return notices
     }
 
-    /// No more requests run until there is room for what they change; those that came wait.
+    /// Whether request processing is suspended for backpressure, until there is room for more changes.
     package var isHeld = false
 
-    /// A turn whose changes are to be taken before the next request runs.
+    /// Whether requests must wait, because the server is held or this turn's mutations have reached their size limit.
     var isTurnFull: Bool { isHeld || keyspace.mutationBytes > Limits.replicatedTurnBytesMaximum }
 
-    /// Applies changes that were made elsewhere. They wake blocked clients, and invalidate watches.
+    /// Applies changes from other replicas. They wake blocked clients and invalidate watches.
     package mutating func apply(_ mutations: [Mutation], now: Now) {
         setTime(now)
         keyspace.apply(mutations)
@@ -310,24 +308,24 @@ package struct StateServer {
     }
 }
 
-/// Facts that the sidecar adds to INFO, and what it does for commands that need it.
+/// Callbacks through which the sidecar adds data to INFO and implements the commands that need it.
 package struct StateHooks {
-    /// A section of INFO, by its name in small letters, without its heading.
+    /// Additional sections of INFO, each with its lower-case name, heading and fields.
     package var sections: [(name: String, heading: String, fields: () -> [(String, String)])] = []
-    /// How many replicas have all that was written: WAIT's answer.
+    /// Returns the number of replicas that have acknowledged all writes, which is the reply to WAIT.
     package var acknowledgedReplicas: () -> Int = { 0 }
-    /// The replicas of this state, sorted by name; nil: it has none.
+    /// Returns the replicas of this state, sorted by name. Nil if the state isn't replicated.
     package var replicas: (() -> [ReplicaDescription])?
-    /// Declares a replica permanently gone, by the hash of its name. Returns the reason for a refusal, or nil.
+    /// Permanently removes a replica, identified by the hash of its name. Returns an error message, or nil on success.
     package var forget: ((UInt64) -> String?)?
-    /// Begins a snapshot of the log; nil: nothing is kept on a disk.
+    /// Starts a snapshot of the log. Nil if the state isn't stored on disk.
     package var beginSnapshot: (() -> Void)?
-    /// When the last snapshot was complete; nil: none was, since the start.
+    /// Returns when the last snapshot completed, or nil if none has since startup.
     package var lastSnapshot: () -> WallTime? = { nil }
     package var scriptEngine: (any ScriptEngine)?
-    /// DEBUG SLEEP, where a test wants it.
+    /// Implements DEBUG SLEEP for tests. The default does nothing.
     package var sleep: (MonotonicTime.Duration) -> Void = { _ in }
-    /// A message was published here, and goes to the other replicas' subscribers too.
+    /// Called when a local client publishes a message, so that it is forwarded to the other replicas' subscribers.
     package var published: (_ channel: ByteString, _ message: ByteString) -> Void = { _, _ in }
 
     package init() {}
@@ -345,7 +343,7 @@ struct ServerStatistics: Sendable {
     var outputBytes = 0
     var errors = 0
     var errorCodes: [String: Int] = [:]
-    /// By the commands' numbers.
+    /// The statistics of each command, indexed by command number.
     var calls = [CallStatistics](repeating: CallStatistics(), count: CommandTable.standard.numbered.count)
     var conditionalCommands = 0
 }

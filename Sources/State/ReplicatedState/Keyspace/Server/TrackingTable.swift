@@ -1,39 +1,39 @@
-// Which clients are told when a key changes, since they may keep its value (tracking.c).
+// Tracks which clients may have cached a key, so that they are notified when it changes (Redis's tracking.c).
 //
 // Theory of operation
 //
-//   A client that tracks is remembered with each key that it reads, and told once when that key changes; from then
-//   on it has to read it again. The keys' names stand here without their database, as in Redis. In broadcasting mode
-//   nothing is remembered of what a client reads: it is told of every key that begins with one of its prefixes.
+//   A tracking client is recorded for each key that it reads, and is notified once when that key changes. It must then read the
+//   key again. As in Redis, keys are tracked without their database. In broadcasting mode, reads aren't recorded: the client is
+//   notified of every key that begins with one of its prefixes.
 //
-//   The table is bounded. Where it is full, a key leaves it as if it had changed.
+//   The table is bounded. When it is full, a key is evicted and invalidated as if it had changed.
 
 import Primitives
 
 /// A client's CLIENT TRACKING options.
 struct TrackingOptions {
     enum Choice {
-        /// All that is read is remembered.
+        /// Every key that the client reads is tracked.
         case everything
-        /// Only after CLIENT CACHING YES.
+        /// Reads are tracked only after CLIENT CACHING YES.
         case optIn
-        /// All but after CLIENT CACHING NO.
+        /// Reads are tracked except after CLIENT CACHING NO.
         case optOut
     }
 
     var choice = Choice.everything
     var isBroadcast = false
-    /// The client isn't told of what it changes itself.
+    /// Whether the client isn't notified of its own changes (NOLOOP).
     var skipsOwn = false
-    /// The client that receives the invalidations instead.
+    /// The client that receives this client's invalidations (REDIRECT).
     var redirection: ClientID?
-    /// The target of the redirection is gone.
+    /// Whether the REDIRECT target has disconnected.
     var isBroken = false
-    /// In broadcasting mode; an empty one stands for all keys.
+    /// The key prefixes that are tracked in broadcasting mode. An empty prefix matches all keys.
     var prefixes: [ByteString] = []
-    /// CLIENT CACHING, of the next command or transaction.
+    /// The CLIENT CACHING choice for the next command or transaction, or nil if none was made.
     var caching: Bool?
-    /// The current command has set `caching`.
+    /// Whether the current command has just set `caching`.
     var isCachingNew = false
 
     var remembersReads: Bool {
@@ -46,12 +46,12 @@ struct TrackingOptions {
 }
 
 struct TrackingTable {
-    /// Sorted, so that they are told in the same order each time.
+    /// The clients that have read each key, sorted so that they are notified in a deterministic order.
     private var readers: HashTable<[ClientID]>
     private var prefixes: HashTable<[ClientID]>
     /// The number of prefixes of each length.
     private var lengths: [Int] = []
-    /// The clients that track, in the order in which they began.
+    /// The clients that have tracking enabled, in the order in which they enabled it.
     private(set) var clients: [ClientID] = []
     /// The total length of the lists in `readers`.
     private(set) var itemCount = 0
@@ -67,7 +67,7 @@ struct TrackingTable {
     var keyCount: Int { readers.count }
     var prefixCount: Int { prefixes.count }
 
-    // MARK: Who tracks
+    // MARK: Tracking clients
 
     mutating func add(_ client: ClientID, prefixes added: [ByteString]) {
         if !clients.contains(client) { clients.append(client) }
@@ -78,7 +78,7 @@ struct TrackingTable {
         }
     }
 
-    /// The keys that the client has read stay in the table until they change or no client tracks any more.
+    /// Removes a client and its prefixes. The keys that it has read stay in the table until they change or no tracking client is left.
     mutating func remove(_ client: ClientID, prefixes removed: [ByteString]) {
         clients.removeAll { $0 == client }
         for prefix in removed {
@@ -106,7 +106,7 @@ struct TrackingTable {
         itemCount += 1
     }
 
-    /// The key's readers, who are forgotten.
+    /// Removes the key from the table, and returns the clients that had read it.
     mutating func takeReaders(of key: ByteString) -> [ClientID] {
         guard let clients = readers.remove(key) else { return [] }
         itemCount -= clients.count
@@ -127,7 +127,7 @@ struct TrackingTable {
         return found
     }
 
-    /// A key to evict if there are too many, chosen round-robin.
+    /// Returns a key to evict, chosen round-robin, or nil if the table is within its limits.
     mutating func overflow(keys most: Int) -> ByteString? {
         let bytes = readers.keyBytes + readers.count * Limits.trackedKeyBytes + itemCount * 8
         guard most > 0 && readers.count > most || bytes > bytesMaximum, !readers.isEmpty else {
@@ -139,7 +139,7 @@ struct TrackingTable {
 }
 
 extension [ClientID] {
-    /// The first index at which `isBehind` holds.
+    /// Returns the first index whose element satisfies `isBehind`, by binary search.
     fileprivate func partitioningIndex(_ isBehind: (ClientID) -> Bool) -> Int {
         var low = 0
         var high = count
@@ -151,15 +151,15 @@ extension [ClientID] {
     }
 }
 
-/// A key that changed, while somebody tracks.
+/// A key that changed while client tracking was enabled.
 struct TouchedKey {
     let key: ByteString
-    /// The key expired, so no client caused the change.
+    /// Whether the key expired, in which case no client caused the change.
     var hasExpired = false
 }
 
 extension Keyspace {
-    /// Notes a changed key for tracking clients. Too many keys count as a change of all.
+    /// Records a changed key for tracking clients. If too many keys have changed, all keys are invalidated instead.
     mutating func touch(_ key: ByteString) {
         if isEmptied || touched.last?.key == key { return }
         guard touched.count < Limits.touchedKeysMaximum else {

@@ -1,15 +1,15 @@
-// The clients that wait while a script runs, and which of their requests may be refused without the server.
+// The clients that wait while a script runs. Determines which of their requests can be answered BUSY without involving the server.
 
 import Primitives
 
 package struct WaitingClients {
     fileprivate let clients: [ClientID: StateClient]
-    /// The client whose replies the keyspace has.
+    /// The client that is running the script, whose output is in the keyspace's reply buffer.
     fileprivate let current: ClientID
 
     package static let refusal = "BUSY a script is running and will finish within seconds: retry the request"
 
-    /// Whether the client's next request is the next that gets a reply, and stands outside a transaction.
+    /// Returns whether the client is idle: it has no outstanding requests or replies, and isn't in a transaction.
     package func isQuiet(_ id: ClientID) -> Bool {
         guard id != current, let client = clients[id] else { return false }
         return client.isHungry && client.parser.isBetweenRequests && client.postponed.isEmpty
@@ -18,9 +18,9 @@ package struct WaitingClients {
             && !client.isInTransaction && client.replies == .all
     }
 
-    /// The leading requests of a quiet client's input that can be refused, and their bytes.
+    /// Returns the number and total size of the leading requests in an idle client's input that can be answered BUSY.
     ///
-    /// A transaction is refused whole or not at all: after a refused MULTI its later commands would run outside of it.
+    /// A transaction is rejected entirely or not at all, because after a rejected MULTI its commands would run outside of it.
     package static func refusable(in input: UnsafeRawBufferPointer) -> (requests: Int, bytes: Int) {
         var parser = RequestParser()
         parser.append(input)
@@ -28,7 +28,7 @@ package struct WaitingClients {
         var (count, isInTransaction): (Int, Bool) = (0, false)
         while count < Limits.busyRepliesMaximum, parser.next() == .request {
             let words: ContiguousArray<ByteString> = parser.arguments
-            // `POST` and `Host:` have to end the connection, and CLIENT REPLY changes which replies are expected.
+            // Stop here, because `POST` and `Host:` must close the connection, and CLIENT REPLY changes which replies are expected.
             if words[0].isWord("post") || words[0].isWord("host:") { break }
             if words[0].isWord("client"), words.count > 1, words[1].isWord("reply") { break }
             if words[0].isWord("multi") { isInTransaction = true }
@@ -45,8 +45,8 @@ extension StateServer {
 }
 
 extension Limits {
-    /// Once scripts have kept a state this long, other clients are answered BUSY.
+    /// How long scripts may occupy the server before other clients are answered BUSY.
     package static let scriptBusyDuration = MonotonicTime.Duration.milliseconds(1_500)
-    /// The replies that a writable socket is sure to take at once.
+    /// The maximum number of BUSY replies per write, small enough that a writable socket accepts them all.
     static let busyRepliesMaximum = 128
 }

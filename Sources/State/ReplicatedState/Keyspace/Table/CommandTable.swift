@@ -1,10 +1,10 @@
-/// Every command that there is, found by its name.
+/// The table of all supported Redis commands, with lookup by name.
 struct CommandTable: Sendable {
-    /// In the order of the table.
+    /// The top-level commands, in the order of their definitions.
     let commands: [RedisCommand]
     /// Each command, followed by its subcommands.
     let numbered: [RedisCommand]
-    /// Open addressing: an index into `commands`, or -1.
+    /// An open-addressing hash table of names. Each slot is an index into `commands`, or -1 if empty.
     private let slots: [Int16]
 
     static let standard = CommandTable(
@@ -35,7 +35,7 @@ struct CommandTable: Sendable {
         return Int((hash ^ hash >> 15) & 1023)
     }
 
-    /// The index of the command of this name, in whatever case.
+    /// Returns the index of the command named `name`, ignoring case.
     func index(of name: ByteString) -> Int? {
         guard name.count <= 32 else { return nil }
         let name = name.bytes
@@ -50,7 +50,7 @@ struct CommandTable: Sendable {
 
     func command(_ name: ByteString) -> RedisCommand? { index(of: name).map { commands[$0] } }
 
-    /// `get`, or `config|get`.
+    /// Returns the command or subcommand with a full name such as `get` or `config|get`.
     func named(_ name: ByteString) -> RedisCommand? {
         let parts = name.bytes.split(separator: UInt8(ascii: "|"), omittingEmptySubsequences: false)
         guard let first = parts.first, let command = command(ByteString(Array(first))) else { return nil }
@@ -58,7 +58,7 @@ struct CommandTable: Sendable {
         return parts.count == 2 ? command.subcommand(ByteString(Array(parts[1]))) : nil
     }
 
-    /// The command or subcommand that a call names, whatever its other words are.
+    /// Returns the command or subcommand that a call names, without validating its other arguments.
     func command(calledBy words: ContiguousArray<ByteString>) -> RedisCommand? {
         guard let command = command(words[0]) else { return nil }
         return command.subcommands.isEmpty || words.count == 1 ? command : command.subcommand(words[1])

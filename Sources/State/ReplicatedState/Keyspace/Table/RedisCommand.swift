@@ -1,16 +1,16 @@
 /// A row of the command table: a command's description for COMMAND, and its implementation.
 final class RedisCommand: Sendable {
-    /// In small letters; a subcommand has its command's name before it: `config|get`.
+    /// The lower-case name. A subcommand's name is prefixed with its command's: `config|get`.
     let name: String
-    /// How many words a call has, the name among them; a negative number is the least there may be.
+    /// The number of arguments, including the command name. A negative value -n means at least n.
     let arity: Int
     let group: Group
-    /// The version of Redis that brought it.
+    /// The Redis version that introduced the command.
     let since: String
     let flags: Flags
-    /// First, last and step of the arguments that are keys; zeros: none, or `specs` alone says it.
+    /// The first index, last index and step of the key arguments. All are zero if there are no keys, or if only `specs` describes them.
     let keys: (first: Int, last: Int, step: Int)
-    /// `FLAGS… @begin find`, several divided by ` | `: see `KeySpec`.
+    /// The key specifications, each as `FLAGS… @begin find`, separated by ` | `; see `KeySpec`.
     let specs: String
     /// ACL categories, without their `@`.
     let categories: String
@@ -20,7 +20,7 @@ final class RedisCommand: Sendable {
     let modes: Modes
     let run: Body
     let subcommands: [RedisCommand]
-    /// The command's index in `CommandTable.numbered`. The table sets it, once, before anybody reads it.
+    /// The command's index in `CommandTable.numbered`. The table sets it once, before it is ever read.
     nonisolated(unsafe) var number = 0
 
     init(
@@ -55,9 +55,9 @@ final class RedisCommand: Sendable {
     }
 
     enum Body: Sendable {
-        /// A function of the keyspace alone.
+        /// An implementation that needs only the keyspace.
         case data(@Sendable (inout Keyspace) throws(RedisError) -> Void)
-        /// A function that needs the server's connections.
+        /// An implementation that needs the server, for example its connections.
         case server(@Sendable (inout StateServer) throws(RedisError) -> Void)
         /// The command has subcommands and does nothing itself.
         case container
@@ -67,9 +67,10 @@ final class RedisCommand: Sendable {
     /// is atomic on its own replica only.
     enum Condition: Sendable {
         case never, always
-        /// With one of these words among its options.
+        /// The command is conditional if one of these keywords is among its options.
         case withWords([StaticString])
-        /// The same for options that stand between the key and the members, which may be spelled like options.
+        /// The command is conditional if one of these keywords is among the options between the key and the members, which may be
+        /// spelled like options. `among` lists the other options.
         case withLeadingWords([StaticString], among: [StaticString])
     }
 
@@ -97,7 +98,7 @@ final class RedisCommand: Sendable {
         static let skipSlowlog = Flags(rawValue: 1 << 10)
         static let fast = Flags(rawValue: 1 << 11)
         static let noAuth = Flags(rawValue: 1 << 12)
-        /// A read-only script may not call this command either. COMMAND doesn't show the flag.
+        /// Marks a command that read-only scripts may not call, even without the write flag. COMMAND doesn't show this flag.
         static let mayReplicate = Flags(rawValue: 1 << 13)
         static let noMandatoryKeys = Flags(rawValue: 1 << 14)
         static let protected = Flags(rawValue: 1 << 15)
@@ -105,12 +106,13 @@ final class RedisCommand: Sendable {
         static let noMulti = Flags(rawValue: 1 << 17)
         static let movableKeys = Flags(rawValue: 1 << 18)
         static let allowBusy = Flags(rawValue: 1 << 19)
-        // Flags for a strong state, which COMMAND doesn't show. The command may write, though it lacks the write flag.
+        // Flags for strong consistency, which COMMAND doesn't show. `needsLeader` marks a command that may write although it
+        // lacks the write flag.
         static let needsLeader = Flags(rawValue: 1 << 28)
         static let writesCatalog = Flags(rawValue: 1 << 29)
         static let readsCatalog = Flags(rawValue: 1 << 30)
 
-        /// In the order in which Redis tells them.
+        /// The name of each flag, in the order in which Redis reports them.
         static let names: [(Flags, String)] = [
             (.write, "write"), (.readonly, "readonly"), (.denyoom, "denyoom"), (.admin, "admin"),
             (.pubsub, "pubsub"), (.noscript, "noscript"), (.blocking, "blocking"), (.loading, "loading"),
@@ -125,8 +127,8 @@ final class RedisCommand: Sendable {
     func allowsCount(_ count: Int) -> Bool { arity >= 0 ? count == arity : count >= -arity }
 }
 
-/// Where a command's keys are. `@2` or `@WORD:1`: where they begin; then `a:b:c`, the last key counted from
-/// the first, the step and the limit, or `#a:b:c`, where their number stands, the first key and the step.
+/// A specification of where a command's keys are. `begin` is an index (`@2`) or a keyword with a start index (`@WORD:1`). `find`
+/// is `lastkey:step:limit`, with the last key relative to the first, or `#keynumindex:firstkey:step`.
 struct KeySpec {
     var flags: [Substring] = []
     var begin: Substring = ""
@@ -148,7 +150,7 @@ struct KeySpec {
         }
     }
 
-    /// Indices of the keys in a call; nil: its arguments can't be read so.
+    /// Returns the indices of the keys in a call, or nil if the arguments don't fit this specification.
     func positions(in arguments: ContiguousArray<ByteString>) -> [Int]? {
         guard let begin = beginning(arguments) else { return [] }
         let isCounted = find.first == "#"
@@ -182,7 +184,7 @@ struct KeySpec {
         guard parts.count == 2, let start = Int(parts[1]) else { return nil }
         let word = ByteString(parts[0]).lowercased
         let positions = arguments.indices.filter { $0 >= max(start, 1) && arguments[$0].lowercased == word }
-        // SORT and GEORADIUS take the last of several.
+        // If STORE is repeated, SORT and GEORADIUS use the last one.
         return (word.text.hasPrefix("store") ? positions.last : positions.first).map { $0 + 1 }
     }
 }

@@ -1,7 +1,7 @@
-// Rows of the command table: users, functions, and what watches the server.
+// Command table entries for ACL users, functions and monitoring.
 
 extension RedisCommand {
-    /// A row of a command that only administrators call.
+    /// Creates the table entry of an administrative command.
     fileprivate static func admin(
         _ name: String, _ arity: Int, _ since: String, _ flags: Flags = [.noscript], _ summary: String,
         _ body: @escaping @Sendable (inout StateServer) throws(RedisError) -> Void
@@ -11,7 +11,7 @@ extension RedisCommand {
             summary, .server(body))
     }
 
-    /// A command with these subcommands, and with HELP.
+    /// Creates a container command with these subcommands, plus HELP.
     fileprivate static func container(
         _ name: String, _ group: Group, _ since: String, _ summary: String, _ subcommands: [RedisCommand]
     ) -> RedisCommand {

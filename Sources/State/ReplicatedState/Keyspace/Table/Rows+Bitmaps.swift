@@ -1,4 +1,4 @@
-// Rows of the command table.
+// Command table entries for bitmaps.
 
 extension CommandTable {
     static let bitmaps: [RedisCommand] = [

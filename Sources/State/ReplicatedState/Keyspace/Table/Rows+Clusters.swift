@@ -1,4 +1,4 @@
-// Rows of the command table: there is no cluster, and clients hear so.
+// Command table entries for cluster commands, which all report that cluster mode is unsupported.
 
 extension CommandTable {
     static let clusters: [RedisCommand] = [

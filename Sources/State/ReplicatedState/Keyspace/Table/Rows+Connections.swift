@@ -1,4 +1,4 @@
-// Rows of the command table.
+// Command table entries for connection management.
 
 extension CommandTable {
     static let connection: [RedisCommand] = [

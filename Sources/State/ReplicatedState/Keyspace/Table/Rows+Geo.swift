@@ -1,4 +1,4 @@
-// Rows of the command table.
+// Command table entries for geospatial indexes.
 
 extension CommandTable {
     static let geo: [RedisCommand] = [

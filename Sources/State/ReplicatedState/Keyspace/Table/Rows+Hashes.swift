@@ -1,4 +1,4 @@
-// Rows of the command table.
+// Command table entries for hashes.
 
 extension CommandTable {
     static let hashes: [RedisCommand] = [

@@ -1,4 +1,4 @@
-// Rows of the command table.
+// Command table entries for HyperLogLogs.
 
 extension CommandTable {
     static let hyperLogLogs: [RedisCommand] = [

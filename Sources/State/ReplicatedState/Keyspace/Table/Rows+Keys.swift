@@ -1,4 +1,4 @@
-// Rows of the command table.
+// Command table entries for commands that apply to keys of any type.
 
 extension CommandTable {
     static let generic: [RedisCommand] = [

@@ -1,4 +1,4 @@
-// Rows of the command table.
+// Command table entries for lists.
 
 extension CommandTable {
     static let lists: [RedisCommand] = [

@@ -1,4 +1,4 @@
-// Rows of the command table: mesh's own, so that operators can manage a state with redis-cli.
+// Command table entries for mesh's own commands, with which operators manage a state from redis-cli.
 
 extension CommandTable {
     static let mesh: [RedisCommand] = [

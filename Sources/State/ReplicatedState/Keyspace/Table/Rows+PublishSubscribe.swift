@@ -1,4 +1,4 @@
-// Rows of the command table.
+// Command table entries for publish and subscribe.
 
 extension CommandTable {
     static let pubsub: [RedisCommand] = [

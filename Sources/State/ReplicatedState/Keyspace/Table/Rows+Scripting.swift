@@ -1,4 +1,4 @@
-// Rows of the command table.
+// Command table entries for Lua scripts.
 
 extension CommandTable {
     static let scripting: [RedisCommand] = [

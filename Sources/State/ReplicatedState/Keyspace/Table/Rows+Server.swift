@@ -1,4 +1,4 @@
-// Rows of the command table.
+// Command table entries for server management.
 
 extension CommandTable {
     static let server: [RedisCommand] = [

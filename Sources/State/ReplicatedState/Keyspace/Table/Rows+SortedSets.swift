@@ -1,4 +1,4 @@
-// Rows of the command table.
+// Command table entries for sorted sets.
 
 extension CommandTable {
     static let sortedSets: [RedisCommand] = [

@@ -1,4 +1,4 @@
-// Rows of the command table.
+// Command table entries for streams.
 
 extension CommandTable {
     static let streams: [RedisCommand] = [

@@ -1,4 +1,4 @@
-// Rows of the command table.
+// Command table entries for strings.
 
 extension CommandTable {
     static let strings: [RedisCommand] = [

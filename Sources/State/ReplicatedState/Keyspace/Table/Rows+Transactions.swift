@@ -1,4 +1,4 @@
-// Rows of the command table.
+// Command table entries for transactions.
 
 extension CommandTable {
     static let transactions: [RedisCommand] = [

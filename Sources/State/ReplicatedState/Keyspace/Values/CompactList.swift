@@ -8,7 +8,7 @@ enum CompactList {
         return (0..<width).reversed().reduce(0) { $0 << 8 | UInt64(bytes[index + $1]) }
     }
 
-    /// A little-endian integer with a sign.
+    /// Reads a signed little-endian integer of `width` bytes, and returns it as decimal text.
     private static func integer(_ bytes: [UInt8], _ index: Int, _ width: Int) throws(BadData) -> ByteString {
         let shift = UInt64(64 - width * 8)
         let number = Int64(bitPattern: try number(bytes, index, width) << shift) >> Int64(shift)
@@ -22,7 +22,7 @@ enum CompactList {
 
     // MARK: Listpack
 
-    /// The size in 4 bytes, the number of elements in 2 (65,535: many), the elements, 0xFF.
+    /// Decodes a listpack: the total size (4 bytes), the element count (2 bytes; 65,535 means unknown), the elements, and 0xFF.
     static func listpack(_ bytes: [UInt8]) throws(BadData) -> [ByteString] {
         guard bytes.count >= 7, try number(bytes, 0, 4) == UInt64(bytes.count), bytes.last == 0xFF else {
             throw BadData()
@@ -32,7 +32,7 @@ enum CompactList {
         while position < bytes.count - 1 {
             let (element, width) = try listpackElement(bytes, position)
             elements.append(element)
-            // The element's length once more, so that it can be read backwards: 7 bits a byte.
+            // Also skip the length that follows each element for backward traversal, which has 7 bits per byte.
             position += width + lengthWidth(width)
         }
         let count = try number(bytes, 4, 2)
@@ -49,7 +49,7 @@ enum CompactList {
         return count < 268_435_455 ? 4 : 5
     }
 
-    /// An element, and how many bytes spell it.
+    /// Decodes the listpack element at `index`, and returns it with its encoded size.
     private static func listpackElement(
         _ bytes: [UInt8], _ index: Int
     ) throws(BadData) -> (ByteString, Int) {
@@ -79,7 +79,7 @@ enum CompactList {
 
     // MARK: Ziplist
 
-    /// The size in 4 bytes, the place of the last element in 4, the number in 2, the elements, 0xFF.
+    /// Decodes a ziplist: the total size (4 bytes), the last element's offset (4 bytes), the count (2 bytes), the elements, and 0xFF.
     static func ziplist(_ bytes: [UInt8]) throws(BadData) -> [ByteString] {
         guard bytes.count >= 11, try number(bytes, 0, 4) == UInt64(bytes.count), bytes.last == 0xFF else {
             throw BadData()
@@ -87,7 +87,7 @@ enum CompactList {
         var elements: [ByteString] = []
         var position = 10
         while position < bytes.count - 1 {
-            // The length of the one before.
+            // Skip the length of the previous element.
             position += bytes[position] == 0xFE ? 5 : 1
             guard position < bytes.count - 1 else { throw BadData() }
             let (element, width) = try ziplistElement(bytes, position)
@@ -125,7 +125,7 @@ enum CompactList {
 
     // MARK: Intset
 
-    /// The width of a number in 4 bytes, how many there are in 4, the numbers in order.
+    /// Decodes an intset: the width of each integer (4 bytes), their count (4 bytes), and the sorted integers.
     static func intset(_ bytes: [UInt8]) throws(BadData) -> [ByteString] {
         let width = try number(bytes, 0, 4)
         let count = try number(bytes, 4, 4)
@@ -139,7 +139,7 @@ enum CompactList {
 
     // MARK: LZF
 
-    /// Literals, and references to what stands up to 8 KiB before.
+    /// Decompresses LZF data to `count` bytes. The data consists of literals and back-references of up to 8 KiB.
     static func unpacked(_ bytes: [UInt8], count: Int) throws(BadData) -> [UInt8] {
         var out: [UInt8] = []
         var position = 0

@@ -1,11 +1,11 @@
-// A stream in a dump.
+// The encoding of a stream in a DUMP payload.
 //
 // Theory of operation
 //
-//   Entries stand in nodes: the first id, and a listpack. That begins with the numbers of live and of deleted entries, the
-//   common fields behind their number, and 0. Each entry has flags (1: deleted, 2: the common fields), its id less the
-//   node's, its words, and how many elements these were. Then come the length, the last id, since Redis 7.0 the counters,
-//   and the groups, each with its pending entries and its consumers.
+//   Entries are grouped in nodes, each consisting of its first ID and a listpack. The listpack begins with the counts of live and
+//   deleted entries, the number of common fields, those fields, and 0. Each entry has flags (1: deleted, 2: uses the common
+//   fields), its ID relative to the node's, its fields and values, and its element count. The nodes are followed by the length,
+//   the last ID, the counters (since Redis 7.0), and the groups, each with its pending entries and its consumers.
 
 extension DumpWriter {
     mutating func stream(_ stream: StreamObject) {
@@ -33,7 +33,8 @@ extension DumpWriter {
 
     private mutating func group(_ group: StreamGroup, of stream: StreamObject) {
         var position = group.position
-        // The format has one id: it stands before an entry that came late, so that none is left out.
+        // The format has only one last-delivered ID, so move it before any undelivered entry that arrived late, so that none is
+        // skipped.
         if let due = stream.due(for: group, atMost: 1).first, stream[due].id <= position.id {
             position = StreamGroup.Position(id: stream[due].id.previous ?? .least, read: -1)
         }
@@ -56,7 +57,7 @@ extension DumpWriter {
         }
     }
 
-    /// A listpack without common fields.
+    /// Encodes entries as a listpack node without common fields.
     private static func node(_ entries: [StreamObject.Entry]) -> ByteString {
         var (body, count) = (DumpWriter(), 0)
         func end(_ width: Int) {
@@ -100,7 +101,7 @@ extension DumpReader {
         for _ in 0..<(try count()) {
             guard let first = EntryID(try string()) else { throw BadData() }
             try DumpReader.add(try CompactList.listpack(try string().bytes), from: first, to: stream)
-            // Common fields stand once in the dump, and in each entry here.
+            // Limit the decoded size, because common fields are stored once in the dump but repeated in each entry in memory.
             guard stream.footprint / 16 <= stringMaximum else { throw BadData() }
         }
         guard try number() == UInt64(stream.count) else { throw BadData() }
