@@ -1,7 +1,7 @@
-// From files and directories to the workloads that they want.
+// Reads the files and directories given to `mesh apply`, and collects the workloads that they define.
 //
-// A file is known by its content: `mesh: 1`, or a [Service]; a Procfile by its name alone. In a directory only those are looked
-// at whose names promise one of these.
+// A file's type is recognized by its content, such as `mesh: 1` or a [Service] section; a Procfile by its name alone. In a
+// directory, only files whose names suggest a supported type are read.
 
 import Applications
 import ConfigFiles
@@ -16,31 +16,32 @@ import Workloads
 
 struct AppliedFiles {
     private(set) var workloads: [AppliedWorkload] = []
-    /// Files of a directory that hold no workload, and look as if they might.
+    /// The files found in a directory that have a supported name but define no workload.
     private(set) var skipped: [String] = []
-    /// The compose project among them, where there is one.
+    /// The compose project among the files, if any.
     @Boxed private(set) var compose: AppliedCompose?
-    /// Kubernetes' manifests among them, where there are any.
+    /// The Kubernetes manifests among the files, if any.
     private(set) var manifests: AppliedManifests?
 
     private(set) var alerts: AppliedAlerts?
-    /// Copies, backups and takeovers that miss some data, and lines of `egress` without effect; see `noteIgnoredSettings`.
+    /// Warnings about copies, backups and takeovers that don't cover all data, and about `egress` entries that have no effect.
+    /// See `noteIgnoredSettings`.
     private(set) var gaps: [FileNote] = []
 
     private(set) var mounts = AppliedMounts()
-    /// The line numbers of `egress` in each of mesh's own config files.
+    /// The line numbers of the `egress` entries in each mesh config file, by path.
     private var egressLines: [String: [Int]] = [:]
     private var dataWarnings: [String] = []
     private let trustDomain: String?
-    /// Nil where the programs are another host's.
+    /// The `PATH` in which the workloads' programs must exist, or nil if they will run on another host.
     private let searchPath: String?
 
     /// Reads all files. If any is invalid, nothing is applied.
     ///
     /// - Parameters:
-    ///   - paths: without any, the compose project that the current directory is in.
-    ///   - directories: where kept specs lie.
-    ///   - runsCommands: whether the commands of secrets run.
+    ///   - paths: the files and directories to read. If empty, the compose project that contains the current directory.
+    ///   - directories: where the specs of managed workloads are stored.
+    ///   - runsCommands: whether to run the commands that produce secrets.
     init(
         _ paths: [String], trustDomain: String?, selection: ComposeSelection = ComposeSelection(),
         directories: MeshPaths = .current(), runsCommands: Bool = false, isForOtherHost: Bool = false
@@ -54,7 +55,7 @@ struct AppliedFiles {
                 try add(template, as: unit)
                 continue
             }
-            // A compose project is named after its path as it was typed.
+            // Keep the path with its symbolic links unresolved, because a compose project is named after the path as typed.
             let typed: String = TypedPath.whole(path)
             let real = try AppliedFiles.realPath(FileStatus(typed) == nil ? path : typed)
             guard FileStatus(real)?.isDirectory == true else {
@@ -72,7 +73,7 @@ struct AppliedFiles {
                 continue
             }
             let before = workloads.count + composed.count + grouped.count + (alerts == nil ? 0 : 1)
-            // A Procfile is for hosts without containers, and says the same.
+            // Ignore the compose file if there is a Procfile, which describes the same application for hosts without containers.
             let project = FileStatus(real + "/Procfile") == nil ? ComposeDirectory.project(in: typed) : nil
             if let project { composed.append(project) }
             for name in FileBytes.names(in: real) where AppliedFiles.isPromising(name) {
@@ -119,9 +120,9 @@ struct AppliedFiles {
         }
     }
 
-    /// The workloads of some compose services; all without any.
+    /// Returns the workloads of the given compose services, or all workloads if `services` is empty.
     ///
-    /// - Parameter withNeeds: whether those count that they depend on.
+    /// - Parameter withNeeds: whether to include their dependencies.
     func workloads(of services: [String], withNeeds: Bool) throws(CommandError) -> [AppliedWorkload] {
         guard !services.isEmpty else { return workloads }
         var rest: [WorkloadName] = []
@@ -142,7 +143,7 @@ struct AppliedFiles {
         return withNeeds ? self.withNeeds(rest) : workloads.filter { rest.contains($0.spec.workload) }
     }
 
-    /// These workloads, and all that they depend on.
+    /// Returns the named workloads and their transitive dependencies.
     func withNeeds(_ names: [WorkloadName]) -> [AppliedWorkload] {
         var (rest, chosen): ([WorkloadName], Set<WorkloadName>) = (names, [])
         while let name = rest.popLast() {
@@ -156,7 +157,8 @@ struct AppliedFiles {
         name == "Procfile" || [".yaml", ".yml", ".service"].contains { name.hasSuffix($0) }
     }
 
-    /// `postgresql@15-main.service` is read from `postgresql@.service`, where it has no file of its own.
+    /// Returns the systemd template for a unit that has no file of its own. For example, `postgresql@15-main.service` is read
+    /// from `postgresql@.service`.
     private static func template(of path: String) -> (template: String, unit: String)? {
         guard path.hasSuffix(".service"), FileStatus(path) == nil, let at = path.lastIndex(of: "@") else {
             return nil
@@ -168,17 +170,20 @@ struct AppliedFiles {
         }
     }
 
-    // MARK: One file
+    // MARK: Reading a single file
 
+    /// Reads a file, and adds the workloads or alerts that it defines.
+    ///
     /// - Parameters:
-    ///   - source: what the file is called, where its content has another name.
-    ///   - name: what its user has called it.
-    ///   - isFound: whether it was found in a directory, and may be anything.
+    ///   - source: the path to record as the source, which differs from `path` for an instance of a systemd template.
+    ///   - name: the path as the user typed it.
+    ///   - isFound: whether the file was found by scanning a directory, and so may be unrelated to mesh.
     private mutating func add(
         _ path: String, as source: String, called name: String? = nil, isFound: Bool = false
     ) throws {
         var bytes = try ConfigurationCompiler.content(path)
-        // SOPS leaves YAML keys readable. Other encrypted files of a directory need no decryption.
+        // Decrypt only files that contain the key `mesh`, which SOPS leaves readable. Other encrypted files in a directory aren't
+        // needed.
         if bytes.contains("mesh: ".utf8) { bytes = try SOPSFile.plain(bytes, at: path) }
         let directory = String(source[..<(source.lastIndex(of: "/") ?? source.startIndex)])
         if bytes.contains("alerts".utf8), ConfigurationKind(bytes) == .alerts,
@@ -218,7 +223,8 @@ struct AppliedFiles {
         alerts = AppliedAlerts(source: source, receivers: try AlertsFile.compile(bytes, file: source))
     }
 
-    /// Whether a key `mesh` stands before all others, and the file isn't a node's.
+    /// Returns whether the file is a mesh workload config: its first key is `mesh`, and it isn't another kind of config, such as
+    /// a node's.
     private static func isOurs(_ bytes: [UInt8]) -> Bool {
         guard let text = try? SavedText.utf8(bytes) else { return false }
         let first = String(decoding: text, as: UTF8.self).lines.first {
@@ -270,7 +276,7 @@ struct AppliedFiles {
     private func refuseMissing(
         _ words: [String], in directory: String, of workload: AppliedWorkload
     ) throws(CommandError) {
-        // Behind the holder of a program that goes into the background stands the program itself.
+        // If the command is wrapped in `hold --`, which supervises a program that daemonizes, check the wrapped program.
         let program = words.count > 3 && words[1...2] == ["hold", "--"] ? words[3] : words[0]
         guard let searchPath, ProgramSearch.find(program, directory: directory, searchPath: searchPath) == nil
         else { return }
@@ -280,7 +286,7 @@ struct AppliedFiles {
             fix: "install it, or correct its name", exitCode: 2)
     }
 
-    /// The variables for a program's search path, locale and time zone.
+    /// Returns the variables that workloads inherit from this process: the search path, locale and time zone.
     private static func inheritedEnvironment() -> [String] {
         ["PATH", "LANG", "LC_ALL", "TZ"].compactMap { (name: String) -> String? in
             getenv(name).map { "\(name)=\(String(cString: $0))" }
@@ -299,9 +305,9 @@ struct AppliedFiles {
         }
     }
 
-    /// Gives the specs the digests of their images.
+    /// Adds the digests of their images to the specs.
     ///
-    /// - Parameter pulled: the workloads whose missing images are fetched.
+    /// - Parameter pulled: the workloads whose missing images are pulled.
     mutating func takeImages(in paths: MeshPaths, pulling pulled: Set<WorkloadName>, isFresh: Bool = false)
         throws(CommandError)
     {
@@ -316,12 +322,12 @@ struct AppliedFiles {
         SharedVolumes.complete(&workloads, in: paths)
     }
 
-    /// Call it before anything is built or run from the files.
+    /// Throws if a symbolic link points out of a writable bind mount. Call this before building or running anything from the files.
     func refuseEscapes(_ paths: MeshPaths) throws(CommandError) {
         try AppliedMounts.refuseEscapes(of: workloads, compose, paths)
     }
 
-    /// Gives the mounts their roles. Those that images declare are known once the images are here.
+    /// Assigns each mount its role. Volumes declared by an image are included only once the image is stored on this host.
     mutating func assignRoles(_ paths: MeshPaths) throws(CommandError) {
         mounts = try AppliedMounts(&workloads, paths)
     }
@@ -330,7 +336,7 @@ struct AppliedFiles {
         Dictionary(workloads.map { ($0.spec.workload, $0.spec.placement.data) }) { first, _ in first }
     }
 
-    /// Gives each spec the settings that have no effect. Those of a compose file stand in all its services.
+    /// Records in each spec the settings that have no effect. Those of a compose file as a whole are recorded in all its services.
     mutating func noteIgnoredSettings(isInDomain: Bool, _ paths: MeshPaths) {
         let found = IgnoredSettings.gaps(in: workloads, isInDomain: isInDomain, paths)
         let data = DataWarnings(workloads, paths)
@@ -355,7 +361,7 @@ struct AppliedFiles {
         }
     }
 
-    /// A line for each ignored setting.
+    /// The warnings about ignored settings, mounts and data, one per line.
     var warnings: [String] {
         ((compose?.ignoredSettings ?? []) + gaps).map { "\($0.file ?? ""):\($0.line): warning: \($0.error)" }
             + workloads.compactMap(\.compose).flatMap(\.services).flatMap { service in

@@ -1,4 +1,5 @@
-// `mesh apply` and `mesh up`: checks the files, brings their images, and has the executor run the planner's operations.
+// Implements `mesh apply` and `mesh up`: validates the files, pulls or builds their images, and runs the planner's operations
+// with the executor.
 
 import Applications
 import Deployments
@@ -15,12 +16,12 @@ import Workloads
 
 final class ProjectApplication: ProjectSource {
     private let project: RequestedProject
-    /// The files with the roles of their mounts, as the last plan had them.
+    /// The applied files with their mount roles assigned, as used for the most recent plan.
     private var applied: AppliedFiles
     /// The selected workloads of the last plan.
     private var workloads: [AppliedWorkload] = []
     private var archives: [AppliedSources.Archive] = []
-    /// Lines for standard error, from reading the project and from the operations.
+    /// Messages for standard error: `readingNotes` from reading the project, and `operationNotes` from running the operations.
     private var readingNotes: [String] = []
     private var operationNotes: [String] = []
     /// The services that `--renew-anon-volumes` has removed.
@@ -28,7 +29,7 @@ final class ProjectApplication: ProjectSource {
     private var move: MoveIn?
     private var invitation: CommandOutput?
 
-    /// The needs of the service for which `run` starts the others; nil for `up`.
+    /// The dependencies to start for a one-off `run`, or nil for `up`.
     private let needs: [Need]?
 
     private var request: ProjectRequest { project.request }
@@ -78,7 +79,8 @@ final class ProjectApplication: ProjectSource {
             throw CommandError(
                 "none of the files is a compose file", fix: "specify a compose file", exitCode: 2)
         }
-        // A terminal that hangs up must not leave the project stopped on both sides. Children get the usual action.
+        // Survive SIGHUP and SIGPIPE, so that a closed terminal can't leave the project stopped in both docker and mesh. An empty
+        // handler is used so that child processes keep the default action.
         for number in [SIGHUP, SIGPIPE] { signal(number) { _ in } }
         move = try MoveIn(compose, request)
         try move?.takeImages(of: project.files.workloads)
@@ -116,7 +118,7 @@ final class ProjectApplication: ProjectSource {
         if request.has(.renewAnonVolumes) { try removeReplaced(by: try executor.preview(try intent())) }
         try executor.run(try intent())
         operationNotes += executor.remarks.filter { _ in !request.isJSON }
-        // Images of versions before the last are of no more use.
+        // Delete images older than the previous version, which are no longer needed.
         if request.pulls || request.builds { try? ImageStore(paths: paths).clean() }
         return try answer(executor.outcomes, of: executor.plan)
     }
@@ -166,7 +168,7 @@ final class ProjectApplication: ProjectSource {
         return options
     }
 
-    // MARK: For the executor
+    // MARK: ProjectSource conformance
 
     func intent() throws -> Intent {
         applied = project.files
@@ -226,7 +228,7 @@ final class ProjectApplication: ProjectSource {
 
     func location(of path: String) -> String { project.location(of: path) }
 
-    // MARK: The answer
+    // MARK: Command output
 
     private static func text(_ lines: [String]) -> String { lines.map { Table.visible($0) + "\n" }.joined() }
 
@@ -270,7 +272,8 @@ final class ProjectApplication: ProjectSource {
         return ClosedPorts.findings(of: names, paths).map { "warning: \($0.subject): \($0.text); \($0.fix)" }
     }
 
-    /// Scripts read the lines about workloads, so they get only a note, and only about data at risk.
+    /// Adds a summary of what losing a host would mean. If standard output isn't a terminal, only data at risk is reported, on
+    /// standard error, because scripts parse the output.
     private func addForecast(to answer: inout CommandOutput) {
         let isShown: Bool = isatty(STDOUT_FILENO) == 1
         let names = Set(workloads.map(\.spec).filter { isShown || !$0.volumes.isEmpty }.map(\.workload))
@@ -284,7 +287,7 @@ final class ProjectApplication: ProjectSource {
 }
 
 extension ChangePlan {
-    /// Whether something is to come back after a reboot that wasn't before.
+    /// Whether the plan starts a new workload or applies one in a domain, so that mesh should be set up to start at boot.
     fileprivate var needsStartAtBoot: Bool {
         flattened.contains { operation in
             guard case .awaitState(let state) = operation, case .applied(let change, _) = state.reason else {

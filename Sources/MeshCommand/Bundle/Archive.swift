@@ -6,10 +6,12 @@ struct Archive {
     private var bytes: [UInt8] = []
     private let modified: Int
 
-    /// - Parameter modified: seconds since 1970, of every file in it.
+    /// - Parameter modified: the modification time of all files in the archive, in seconds since 1970.
     init(modified: Int) { self.modified = modified }
 
-    /// - Parameter name: relative, of at most 100 bytes.
+    /// Appends a file to the archive.
+    ///
+    /// - Parameter name: a relative path of at most 100 bytes.
     mutating func add(_ name: String, _ content: [UInt8]) {
         var header = [UInt8](repeating: 0, count: 512)
         func put(_ text: String, at offset: Int, atMost count: Int) {
@@ -35,11 +37,11 @@ struct Archive {
         bytes += [UInt8](repeating: 0, count: (512 - content.count % 512) % 512)
     }
 
-    /// Two blocks of zeros end it.
+    /// The archive as a gzip file, including the two zero blocks that terminate a tar archive.
     var gzip: [UInt8] { Gzip.stored(bytes + [UInt8](repeating: 0, count: 1024)) }
 }
 
-/// Gzip without compression (RFC 1951, stored blocks): every reader takes it, and nothing needs linking.
+/// Writes gzip files without compression (RFC 1951 stored blocks), which every reader accepts and which need no library.
 enum Gzip {
     static func stored(_ bytes: [UInt8]) -> [UInt8] {
         var out: [UInt8] = [0x1F, 0x8B, 8, 0, 0, 0, 0, 0, 0, 3]

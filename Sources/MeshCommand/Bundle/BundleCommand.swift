@@ -49,7 +49,7 @@ struct BundleCommand: Command {
                 + "\(content.redacted) values redacted. Review it before you share it.\n")
     }
 
-    /// Never overwrites a file, nor writes through a link.
+    /// Writes a new file. Fails if `path` already exists, even as a symbolic link.
     private static func write(_ bytes: [UInt8], to path: String) throws(CommandError) {
         do { try FileBytes.create(path, with: bytes, isDurable: false) } catch {
             let reason: String = errorText(error.code)

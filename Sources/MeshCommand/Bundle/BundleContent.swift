@@ -1,4 +1,4 @@
-// The contents of a support bundle: each file is named here, and nothing else is read.
+// Collects the contents of a support bundle. Only the files that are listed explicitly here are read.
 
 import ArgumentParser
 import Glibc
@@ -13,9 +13,9 @@ struct BundleContent {
     private(set) var files: [(name: String, text: String)] = []
     private(set) var redacted = 0
 
-    /// The end of a log.
+    /// The number of bytes to include from the end of each log.
     private static let logBytes = 256 << 10
-    /// Records of ended flows.
+    /// The number of records of closed flows to include.
     private static let endedFlows = 500
 
     init(_ directories: DirectoryOptions) { self.directories = directories }
@@ -44,7 +44,7 @@ struct BundleContent {
             + "that look like secrets were redacted; no key was read.\n\n" + table.text
     }
 
-    // MARK: Parts
+    // MARK: Adding files
 
     private mutating func add(_ instance: Instance) {
         let directory = "instances/" + instance.shortID + "/"
@@ -93,7 +93,8 @@ struct BundleContent {
         files.append((name, clean))
     }
 
-    /// From the first whole line on. Nil where there is no plain file, or a link: it may lead anywhere.
+    /// Returns up to the last `bytes` bytes of a file, starting at a line boundary. Returns nil unless `path` is a regular file;
+    /// a symbolic link is rejected because it could point anywhere.
     private static func tail(of path: String, bytes: Int) -> String? {
         let descriptor = open(path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC | O_NONBLOCK)
         guard descriptor >= 0 else { return nil }

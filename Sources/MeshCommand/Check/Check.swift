@@ -77,7 +77,7 @@ struct Check: Command {
         guard !all, isatty(STDOUT_FILENO) == 1 else {
             return CommandOutput(text: Check.text(findings), exitCode: exitCode)
         }
-        // A service that merely starts elsewhere needs no line.
+        // Show the impact of losing a host only for services with volumes, because other services simply restart elsewhere.
         let costs: [Finding] = forecast.filter { $0.state == .ok && $0.line.group != nil }.map(\.finding)
         let shown: [Finding] =
             findings.filter { $0.state == .bad } + findings.filter { $0.state == .note } + costs
@@ -91,7 +91,7 @@ struct Check: Command {
             let fix = finding.fix.isEmpty ? "" : "; \(finding.fix)"
             table.add([finding.state.rawValue, finding.subject, finding.text + fix])
         }
-        // The table has no titles, so its header is just a newline.
+        // Drop the header, which is only a newline because the columns have no titles.
         return String(table.text.dropFirst())
     }
 }

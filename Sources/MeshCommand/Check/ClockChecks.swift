@@ -1,4 +1,4 @@
-// Clocks that differ between hosts, for `mesh check` and `mesh hosts`. The nodes tell each other their time.
+// Detects clock skew between hosts, for `mesh check` and `mesh hosts`. The nodes report their time to each other.
 
 import HostClient
 import HostSupport
@@ -20,7 +20,8 @@ enum ClockChecks {
         return findings(hosts, certifiedAt: issuer?.notBefore, at: KeyFiles.now())
     }
 
-    /// - Parameter certifiedAt: the beginning of this host's certificate. Before it, the node can't talk to any other.
+    /// - Parameter certifiedAt: the start of the validity of this host's certificate. Before that time, the node can't talk to
+    ///   other nodes.
     static func findings(_ hosts: [KnownHost], certifiedAt: WallTime?, at now: WallTime) -> [Finding] {
         if let certifiedAt, now < certifiedAt {
             let duration = Amount.duration(seconds: Int(certifiedAt.seconds - now.seconds))

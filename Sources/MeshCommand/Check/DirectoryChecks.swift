@@ -1,4 +1,4 @@
-// mesh's own directories, its node, and its trust domain.
+// Checks mesh's own directories, its node, and its trust domain.
 
 import ConfigFiles
 import Glibc
@@ -18,7 +18,7 @@ enum DirectoryChecks {
         ]
     }
 
-    /// Whether a directory is the user's own, closed to others and writable, or can be made so.
+    /// Checks that a directory is owned by this user, writable by this user and not by others, or that it can be created.
     static func directory(_ subject: String, _ path: String) -> Finding {
         let owner = geteuid()
         guard let status = FileStatus(path) else {
@@ -59,7 +59,7 @@ enum DirectoryChecks {
         return "/"
     }
 
-    /// Records, tombstones and keys are small, but a full disk stops a launch.
+    /// Checks the free disk space. Records, tombstones and keys are small, but a full disk prevents workloads from starting.
     private static func space(_ path: String) -> Finding {
         var file = statvfs()
         let directory = FileStatus(path) == nil ? nearest(above: path) : path
@@ -91,7 +91,7 @@ enum DirectoryChecks {
         }
     }
 
-    /// The other hosts that the node's config file makes it contact.
+    /// Reports the listen addresses and seed hosts in the node's config file.
     private static func otherHosts(_ paths: MeshPaths) -> Finding {
         let file = paths.nodeConfigurationFile
         guard FileStatus(file) != nil else {
@@ -114,7 +114,8 @@ enum DirectoryChecks {
         }
     }
 
-    /// A local domain's issuer renews itself at half of its life; another's has to be asked for.
+    /// Checks the expiry of the trust domain's certificates. A local domain's issuer renews itself at half its lifetime; in other
+    /// domains the renewal has to be requested.
     private static func trust(_ paths: MeshPaths) -> Finding {
         do throws(CommandError) {
             guard let files = try TrustFiles(paths) else {

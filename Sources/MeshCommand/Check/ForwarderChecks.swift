@@ -5,7 +5,8 @@ import Orders
 import SidecarProtocol
 import Workloads
 
-/// The rules for `outside/clients` hold behind a forwarding `publish` only if both sidecars know the origin of a flow.
+/// Checks that the rules for `outside/clients` are enforced behind a forwarding `publish`. That requires both sidecars to be
+/// recent enough to know a flow's origin.
 enum ForwarderChecks {
     static func findings(_ instances: [Instance], _ paths: MeshPaths) throws(CommandError) -> [Finding] {
         let running: [Instance] = instances.filter { (try? $0.status.get()) != nil }
@@ -18,7 +19,8 @@ enum ForwarderChecks {
                 let involved: [Instance] = running.filter {
                     [forwarder.workload, name].contains($0.configuration?.workload)
                 }
-                // An instance of either workload may start on an older host at any time.
+                // Check all hosts as well as the running sidecars, because either workload may start on a host with an older
+                // release at any time.
                 let hosts: [String] = try RequestRuleFeature.origins.hostsWithout(paths)
                 let older: [String] = Set(hosts + RequestRuleFeature.origins.sidecarsWithout(involved))
                     .sorted()

@@ -1,4 +1,4 @@
-// The rest of the host: kernel, clock, limits, programs.
+// General host checks: kernel, clock, resource limits and installed programs.
 
 import CLinuxShims
 import Glibc
@@ -32,7 +32,7 @@ enum HostChecks {
         }
     }
 
-    /// Without seccomp every process but the user-space stack still runs, with weaker confinement.
+    /// Checks for seccomp support. Without it, every process except the user-space stack still runs, with weaker confinement.
     private static func seccomp() -> Finding {
         guard mesh_seccomp_is_supported() == 1 else {
             return .note(
@@ -44,10 +44,10 @@ enum HostChecks {
         return .ok("seccomp", "system calls can be filtered")
     }
 
-    /// A sidecar locks two pages, and one more for each 63 sessions; node and issuer lock two each.
+    /// Checks the limit on locked memory. A sidecar locks two pages, plus one per 63 sessions; the node and the issuer lock two each.
     private static func lockedMemory() -> Finding {
         var limit = rlimit()
-        // RLIMIT_MEMLOCK, which Swift doesn't see.
+        // 8 is RLIMIT_MEMLOCK, which isn't imported into Swift.
         getrlimit(__rlimit_resource_t(8), &limit)
         let most = limit.rlim_cur
         guard most >= 65_536 else {
@@ -72,7 +72,7 @@ enum HostChecks {
         return withUnsafeBytes(of: names.release) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
     }
 
-    /// Linux 5.9 brought close_range(2), and 5.12 brought mount_setattr(2), which images need.
+    /// Checks the kernel version. mesh needs close_range(2) from Linux 5.9, and images also need mount_setattr(2) from 5.12.
     static func kernel(_ release: String) -> Finding {
         let numbers = release.split { $0 == "." || $0 == "-" }.prefix(2).compactMap { Int($0) }
         guard numbers.count == 2, (numbers[0], numbers[1]) >= (5, 9) else {
@@ -86,10 +86,10 @@ enum HostChecks {
         return .ok("kernel", "Linux \(release)")
     }
 
-    /// Certificates last an hour, so that a clock that is wrong by more than that ends every flow.
+    /// Checks the system clock. Certificates are valid for an hour, so a larger clock error closes every flow.
     static func clock(_ now: Int) -> Finding {
         let text = WallTime.rfc3339(seconds: now)
-        // 2025-01-01 and 2100-01-01.
+        // The plausible range is 2025-01-01 to 2100-01-01.
         guard (1_735_689_600..<4_102_444_800).contains(now) else {
             return .bad("clock", "the system time \(text) is implausible", fix: "set the clock")
         }
@@ -101,7 +101,7 @@ enum HostChecks {
         return .ok("clock", "\(text), synchronized")
     }
 
-    /// A flow takes up to three descriptors of its sidecar, and 10,000 flows are the limit.
+    /// Checks the file descriptor limit. A flow uses up to three descriptors in its sidecar, which handles at most 10,000 flows.
     private static func descriptors() -> Finding {
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
@@ -115,7 +115,7 @@ enum HostChecks {
         return .ok("descriptors", "the limit is \(most) per process")
     }
 
-    /// The programs lie beside this one, or on the PATH.
+    /// Checks that mesh's other executables are in the same directory as this one.
     private static func programs() -> Finding {
         let path = realpath("/proc/self/exe", nil)
         defer { free(path) }

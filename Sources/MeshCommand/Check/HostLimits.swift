@@ -5,9 +5,9 @@ import Identity
 import Workloads
 
 struct HostLimits {
-    /// Why something can't be limited here.
+    /// A resource that can't be limited on this host, with the reason and the fix.
     struct Lack: Equatable {
-        /// `memory`, `processors` or `processes`.
+        /// The resource: `memory`, `processors` or `processes`.
         let what: String
         let why: String
         let fix: String
@@ -15,7 +15,7 @@ struct HostLimits {
 
     let lacks: [Lack]
 
-    /// - Parameter text: of `mesh-launch --limits`.
+    /// - Parameter text: the output of `mesh-launch --limits`.
     init(parsing text: String) {
         lacks = text.split(separator: "\n").compactMap { line in
             let parts = line.split(separator: "\t", omittingEmptySubsequences: false).map(String.init)
@@ -23,7 +23,7 @@ struct HostLimits {
         }
     }
 
-    /// Nil if mesh-launch is missing or fails.
+    /// Runs `mesh-launch --limits` and parses its output. Returns nil if the program is missing or fails.
     static func survey() -> HostLimits? {
         guard let launcher = ProgramSearch.own("mesh-launch"),
             let run = try? ToolRun.run([launcher, "--limits"]), run.status == 0
@@ -31,7 +31,7 @@ struct HostLimits {
         return HostLimits(parsing: String(decoding: run.output, as: UTF8.self))
     }
 
-    /// For `mesh check`.
+    /// The finding about resource limits that `mesh check` shows.
     var finding: Finding {
         guard let first = lacks.first else {
             return .ok("limits", "memory, processors and processes can be limited")
@@ -51,7 +51,7 @@ struct HostLimits {
         }
     }
 
-    /// Asks only where something is to be limited.
+    /// Returns notes on requested limits that this host can't enforce. The host is probed only if a workload sets a limit.
     static func notes(on wanted: [WorkloadConfiguration]) -> [String] {
         guard wanted.contains(where: \.limits.isSet) else { return [] }
         return survey()?.notes(on: wanted) ?? []

@@ -25,7 +25,8 @@ enum InstanceChecks {
         }
     }
 
-    /// A leaf is renewed at half of its life, so one that isn't renewed at 66 % points to a problem.
+    /// Checks the instance's certificate. A leaf certificate is renewed at half its lifetime, so one that isn't renewed by 66 %
+    /// indicates a problem.
     private static func certificate(_ instance: Instance) -> Finding {
         let subject = "\(instance.workload) (\(instance.label))"
         if case .failure(let failure) = instance.status {
@@ -60,7 +61,7 @@ enum InstanceChecks {
         return .ok(subject, "ready, certificate until \(end)")
     }
 
-    /// Nothing where there is nothing to do.
+    /// Returns a finding if the instance's replicated state has a problem, or an empty array otherwise.
     private static func state(_ instance: Instance) -> [Finding] {
         guard let trouble = instance.stateTrouble else { return [] }
         let subject = "\(instance.workload) (\(instance.label)) state"
@@ -71,7 +72,7 @@ enum InstanceChecks {
         ]
     }
 
-    /// An instance whose address is taken can't be called by itself.
+    /// Reports instances whose address collides with another, because they can't be called individually.
     static func addressClashes(_ paths: MeshPaths) -> [Finding] {
         guard StoredOrders.specs(in: paths).values.contains(where: { $0.addressing?.salt != nil }) else {
             return []
@@ -83,7 +84,8 @@ enum InstanceChecks {
         }
     }
 
-    /// On `slirp` a program sees its callers at addresses that don't lead back to them.
+    /// Warns that with the `slirp` datapath, the programs that this instance calls can't connect back to the source address that
+    /// they see.
     private static func callersAddresses(_ instance: Instance) -> [Finding] {
         guard instance.report["datapath"].text == "slirp",
             FileStatus(instance.directory + "/" + InstanceStatement.fileName) != nil
@@ -109,7 +111,7 @@ enum InstanceChecks {
         }
     }
 
-    /// A program that is process 1 inherits all orphans, and most programs never reap them.
+    /// Warns about many zombie processes. A program that runs as PID 1 inherits all orphans, and most programs never reap them.
     private static func zombies(_ instance: Instance) -> [Finding] {
         guard let process = instance.report["workload_pid"].integer.flatMap({ Int32(exactly: $0) }),
             instance.configuration?.images.isEmpty == false,

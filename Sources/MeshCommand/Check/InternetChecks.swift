@@ -18,7 +18,7 @@ extension InternetSearchStatus {
             + "while a host was missing: \(found), of which hosts of this domain: \(met)"
     }
 
-    /// Below a table.
+    /// The status as a sentence, for printing below a table.
     var line: String { "On the internet: \(words).\n" }
 
     var finding: Finding {

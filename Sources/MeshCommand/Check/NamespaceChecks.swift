@@ -10,7 +10,7 @@ enum NamespaceChecks {
         [namespaces(probe), proc(probe), veth(probe), tap(probe)]
     }
 
-    /// A number in /proc/sys; nil where the kernel doesn't have it.
+    /// Reads an integer from /proc/sys. Returns nil if the kernel doesn't have the setting.
     static func sysctl(_ name: String) -> Int? {
         let path = "/proc/sys/" + name.split(separator: ".").joined(separator: "/")
         guard let bytes = try? FileContent.read(path, atMost: 64) else { return nil }
@@ -51,7 +51,7 @@ enum NamespaceChecks {
 
     private static let appArmor = "kernel.apparmor_restrict_unprivileged_userns"
 
-    /// As Ubuntu has it from 24.04 on: such a namespace can be made, and nothing can be done in it.
+    /// The finding for AppArmor's restriction in Ubuntu 24.04 and later, under which a user namespace can be created but not used.
     static var restricted: Finding {
         .bad(
             "user namespaces", "AppArmor restricts them, as on Ubuntu 24.04 (\(appArmor) is 1)",

@@ -1,17 +1,18 @@
 import CLinuxShims
 import Glibc
 
-/// The kernel's result for each step of the launcher: 0, an errno, or nil where an earlier failure left it untried.
+/// The result of trying each namespace setup step that the launcher needs: 0, an errno, or nil if an earlier failure prevented
+/// the attempt.
 struct NamespaceProbe: Equatable {
-    /// User, mount, network and process-id namespaces, made together.
+    /// The result of creating user, mount, network and PID namespaces together.
     var namespaces: Int32?
-    /// The user's own id, mapped into them.
+    /// The result of mapping the user's own id into the new user namespace.
     var maps: Int32?
-    /// A veth pair in the new network namespace.
+    /// The result of creating a veth pair in the new network namespace.
     var veth: Int32?
-    /// A TAP device there.
+    /// The result of creating a TAP device in the new network namespace.
     var tap: Int32?
-    /// /proc of the new process-id namespace.
+    /// The result of mounting /proc for the new PID namespace.
     var proc: Int32?
 
     /// Tries all steps in a child process, whose exit undoes them.

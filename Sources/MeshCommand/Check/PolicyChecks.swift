@@ -1,4 +1,4 @@
-// Checks that this host's sidecars all enforce the same signed policy, and can go on doing so.
+// Checks that this host's sidecars all enforce the same signed policy, and can continue to do so.
 
 import HostClient
 import HostSupport
@@ -38,7 +38,8 @@ enum PolicyChecks {
                 + " \(document.unmatched.name), \(document.locks.count) locks")
     }
 
-    /// Hosts that hadn't heard of each other have signed them, or somebody has a key who shouldn't.
+    /// Reports that several independently signed policies are in force. Either the signing hosts were out of contact with each
+    /// other, or someone has a key who shouldn't.
     private static func apart(_ held: [SignedPolicy]) -> Finding {
         let signers = held.map { "\($0.head.epoch) with key \($0.certificate.signingKey.keyID.hex)" }
         return .note(
@@ -49,7 +50,7 @@ enum PolicyChecks {
         )
     }
 
-    /// The key, where this host has one.
+    /// Checks the certificate of the policy signing key, if this host has that key.
     private static func key(_ paths: MeshPaths) -> [Finding] {
         guard FileStatus(paths.policyKeyFile) != nil else { return [] }
         do throws(CommandError) {
@@ -67,7 +68,7 @@ enum PolicyChecks {
         }
     }
 
-    /// Nil where nothing is wrong with the sidecar's policy.
+    /// Returns a problem with the policy that an instance's sidecar enforces, or nil if there is none.
     private static func sidecar(_ instance: Instance, _ held: [SignedPolicy]) -> Finding? {
         let subject = "\(instance.workload) (\(instance.label)) policy"
         let report = instance.report["policy"]

@@ -8,7 +8,7 @@ import SidecarProtocol
 import Workloads
 
 enum ReachChecks {
-    /// Nothing where no other host is met.
+    /// Returns the reachability findings, or none if the node isn't running or isn't configured to contact other hosts.
     static func findings(_ paths: MeshPaths) -> [Finding] {
         guard let status = status(paths) else { return [] }
         return [finding(status)] + (status.internet.map { [$0.finding] } ?? [])
@@ -24,7 +24,7 @@ enum ReachChecks {
         return status
     }
 
-    /// A third host reports both hosts as up, but no path connects them.
+    /// Reports hosts that a third host sees as up, but that have no direct connection with this host.
     private static func partition(_ status: NodeStatus, _ subject: String) -> Finding {
         let names = status.unlinked.joined(separator: ", ")
         let ways = status.relays.map(\.description).joined(separator: " and ")

@@ -1,4 +1,4 @@
-// Checks what `user: root` needs of an ordinary user: a range of ids, and the programs that map it.
+// Checks what an unprivileged user needs for `user: root`: a subordinate id range, and the `newuidmap` and `newgidmap` programs.
 
 import Glibc
 import HostSupport

@@ -1,20 +1,20 @@
-// Parses a command line by docker compose's grammar. Pure.
+// Parses a command line with docker compose's grammar. Performs no I/O.
 
 import HostSupport
 
 struct ComposeArguments {
-    /// Nil if there is none.
+    /// The compose subcommand, or nil if none was given.
     private(set) var verb: ComposeVerb?
-    /// A flag has no values.
+    /// The values of each option that was given. A flag has an empty array.
     private(set) var options: [RequestOption: [String]] = [:]
     private(set) var operands: [String] = []
-    /// The variables that the options of docker's client stand for.
+    /// The environment variables that are equivalent to the given docker client options.
     private(set) var variables: [String: String] = [:]
     private(set) var wantsHelp: Bool = false
 
     init(_ words: [String]) throws(CommandError) {
         var rest: ArraySlice<String> = words[...]
-        // docker passes its own options and the word `compose` on to a plugin.
+        // Parse leading options twice, because docker passes its own options and the word `compose` on to a plugin.
         for _ in 0..<2 {
             if ["-v", "--version"].contains(rest.first) { rest = ["version"] }
             try takeOptions(&rest, of: ComposeVerb.leadingOptions + ComposeVerb.clientOptions)
@@ -33,11 +33,11 @@ struct ComposeArguments {
                 fix: near.map { "did you mean \($0)?" } ?? "see mesh compose --help")
         }
         self.verb = verb
-        // The words after the service belong to its program.
+        // For `run` and `exec`, the arguments after the service name belong to the program, and aren't parsed as options.
         try takeAll(rest, of: verb.options, endingAtOperand: verb == .run || verb == .exec)
     }
 
-    /// Parses the words after a command of docker's client, or those before it.
+    /// Parses the arguments that follow or precede a docker client subcommand.
     init(_ words: [String], options known: [ComposeOption], endingAtOperand: Bool) throws(CommandError) {
         try takeAll(words[...], of: known, endingAtOperand: endingAtOperand)
     }
@@ -56,14 +56,14 @@ struct ComposeArguments {
         }
     }
 
-    /// Splits off the options that stand before a plain verb, as in `mesh -f prod.yaml up`.
+    /// Parses the options that precede a top-level mesh subcommand, as in `mesh -f prod.yaml up`, and removes them from `words`.
     init(leading words: inout [String]) throws(CommandError) {
         var rest: ArraySlice<String> = words[...]
         try takeOptions(&rest, of: ComposeVerb.leadingOptions)
         words = Array(rest)
     }
 
-    /// Takes the options up to the next operand.
+    /// Parses and consumes the options up to the next operand.
     ///
     /// - Returns: whether `--` has ended the options.
     @discardableResult
@@ -95,7 +95,7 @@ struct ComposeArguments {
         return false
     }
 
-    /// - Returns: nil for `--help`.
+    /// Looks up an option by name. Returns nil for `--help`, and throws for an unknown or unsupported option.
     private mutating func find(_ name: String, as typed: String, in known: [ComposeOption])
         throws(CommandError) -> ComposeOption?
     {
@@ -148,7 +148,8 @@ extension ComposeOption {
 }
 
 extension ComposeVerb {
-    /// Explains an option that a plain verb has just rejected, if it is one of docker compose's that mesh lacks.
+    /// Returns an explanatory error if `words` contains a docker compose option that mesh doesn't support. Called after a
+    /// top-level mesh subcommand has rejected an option.
     func refusal(among words: [String]) -> CommandError? {
         let known: [ComposeOption] = options
         return words.lazy.filter { $0.hasPrefix("-") && $0 != "-p" }.compactMap { word in

@@ -1,4 +1,4 @@
-// `mesh compose`, and `mesh` under the name `docker-compose`: translates docker compose's words into mesh's requests.
+// Implements `mesh compose`, and `mesh` invoked as `docker-compose`, by translating docker compose's arguments into mesh requests.
 
 import ArgumentParser
 import Deployments
@@ -29,10 +29,10 @@ struct ComposeCommand: ParsableCommand {
 
     func run() throws { try ComposeCommand.run(words) }
 
-    /// - Parameter isLinked: whether the user has typed one of docker's names.
+    /// - Parameter isLinked: whether mesh was invoked through a symbolic link with one of docker's names.
     static func run(_ words: [String], isLinked: Bool = false) throws {
         ExitCodes.followCompose = true
-        // docker asks this of a link in its directory of plugins, and then runs it for `docker compose`.
+        // docker requests this metadata from a link in its plugin directory before it runs that link for `docker compose`.
         guard words != ["docker-cli-plugin-metadata"] else {
             let answer: JSON = .object([
                 "SchemaVersion": .text("0.1.0"), "Vendor": .text("mesh"),
@@ -84,10 +84,11 @@ struct ComposeTranslation {
         self.request = request
     }
 
-    /// Follows or refuses the settings of docker's client, before anything is read or changed.
+    /// Selects the target machine from the docker client's settings, and rejects unsupported settings before anything is read or
+    /// changed.
     mutating func chooseMachine(_ arguments: ComposeArguments, isLinked: Bool) throws {
         guard ![.version, .config].contains(verb) else {
-            // These verbs need no machine.
+            // `version` and `config` don't need the target machine, so don't query it for its projects.
             if try SSHHost.named() != nil { KnownProjects.ofOtherMachine = { [] } }
             return
         }
@@ -121,7 +122,8 @@ struct ComposeTranslation {
         }
     }
 
-    /// The verbs without a request of their own only need the names of the project's services.
+    /// Maps a compose subcommand to a request type. Subcommands without a type of their own map to `ps`, because they need only
+    /// the names of the project's services.
     private static func requestVerb(of verb: ComposeVerb) -> ProjectRequest.Verb {
         [.up, .create, .scale].contains(verb) ? .apply : ProjectRequest.Verb(rawValue: verb.rawValue) ?? .ps
     }
@@ -155,7 +157,7 @@ struct ComposeTranslation {
                 : "Docker Compose version v\(number) (mesh \(Release.version))\n")
     }
 
-    /// As with docker compose, an input without an answer means no.
+    /// Asks the user to confirm the removal. As with docker compose, no answer means no.
     private static func confirmsRemoval(_ selection: ServiceRequest) throws -> Bool {
         let names: [String] = try selection.outline.selected(selection.request.services).map(\.name)
         let which: String = selection.request.has(.stop) ? "containers" : "stopped containers"
@@ -168,15 +170,15 @@ struct ComposeTranslation {
         return isConfirmed
     }
 
-    // MARK: Verbs that mesh's own commands serve
+    // MARK: Subcommands delegated to mesh's own commands
 
-    /// `NAMESPACE/NAME`, with the number of `--index`.
+    /// Returns the service's `NAMESPACE/NAME`, followed by the instance number if `--index` was given.
     private func instance(of service: ProjectOutline.Service) -> String {
         service.workload.description + (request.value(.index).flatMap { $0 == "0" ? nil : ".\($0)" } ?? "")
     }
 
     private func execWords() throws -> [String] {
-        // docker compose also enters a service that the file no longer names.
+        // Accept any service name, because docker compose also allows `exec` in a service that is no longer in the file.
         var outline: ProjectOutline = try ServiceRequest(request).outline
         outline.chooseByName()
         let service: ProjectOutline.Service = try outline.selected(request.services)[0]
@@ -219,7 +221,7 @@ struct ComposeTranslation {
 }
 
 extension ProjectRequest {
-    /// These options, as the plain verbs spell them.
+    /// Returns the given options as command-line arguments for mesh's top-level commands.
     func words(for options: RequestOption...) -> [String] {
         options.filter(has).flatMap { option in
             values(option).isEmpty
@@ -233,7 +235,7 @@ extension ProjectRequest {
 }
 
 extension FileCopy {
-    /// Takes docker's options and defaults.
+    /// Applies the options and defaults of docker's `cp`.
     mutating func followDocker(_ request: ProjectRequest, program: String?) {
         (followsLink, keepsOwners, hasBareNames) = (request.has(.followLink), !request.has(.archive), true)
         execOptions = program.map { ["--program", $0] } ?? []

@@ -28,7 +28,7 @@ struct ComposeConfig {
         if let names = names(in: model) {
             return CommandOutput(text: names.map { $0 + "\n" }.joined(), warning: warning)
         }
-        // Scripts use this verb to check a file, so a key that mesh can't run is an error.
+        // Treat a key that mesh can't run as an error, because scripts use `config` to validate a file.
         try compose.refuse(isForOtherHost: true)
         let format: String = request.value(.format) ?? "yaml"
         guard ["yaml", "json"].contains(format) else {
@@ -42,7 +42,7 @@ struct ComposeConfig {
         return CommandOutput(text: "", warning: warning)
     }
 
-    /// Nil if the whole project is asked for.
+    /// Returns the names that an option such as `--services` requests, or nil if the whole project should be printed.
     private func names(in model: ComposeModel) -> [String]? {
         if request.has(.profiles) { return compose.plan.profiles }
         if request.has(.services) { return ComposeConfig.inStartOrder(model["services"]?.members ?? []) }

@@ -1,4 +1,4 @@
-// The verbs and options of docker compose 5.5, and what mesh does with each. A test compares this table with compose's help.
+// The subcommands and options of docker compose 5.5, and how mesh handles each. A test compares this table with compose's help.
 
 import Deployments
 
@@ -8,16 +8,16 @@ struct ComposeOption {
         case value(RequestOption)
         /// The option is on by default, and `--NAME=false` sets this flag.
         case negation(RequestOption)
-        /// An option of docker's client, which has the effect of this variable.
+        /// A docker client option that is equivalent to setting this environment variable.
         case variable(String)
         case ignored(takesValue: Bool)
         case refused(fix: String)
     }
 
-    /// Long names, and at most one letter.
+    /// The option's long names, and at most one single-letter name.
     let names: [String]
     let effect: Effect
-    /// Replaces the option's usual help.
+    /// The help text, if it differs from the option's default one.
     var help: String?
 
     var takesValue: Bool {
@@ -31,7 +31,7 @@ struct ComposeOption {
         names.sorted { $0.count < $1.count }.map { ($0.count == 1 ? "-" : "--") + $0 }.joined(separator: ", ")
     }
 
-    /// - Parameter names: separated by blanks; the option's own name is added unless they have a long one.
+    /// - Parameter names: the option's names, separated by spaces. The raw value of `option` is added unless they include a long name.
     fileprivate init(_ names: String, _ option: RequestOption?, _ effect: Effect, help: String? = nil) {
         let given: [String] = names.split(separator: " ").map(String.init)
         self.names = given.contains { $0.count > 1 } ? given : given + [option?.rawValue].compactMap { $0 }
@@ -63,7 +63,9 @@ extension [ComposeOption] {
         [ComposeOption(names, nil, .variable(name), help: help)]
     }
 
-    /// - Parameter options: a name that ends with `=` takes a value.
+    /// Returns options that are accepted but have no effect.
+    ///
+    /// - Parameter options: the option names. A name that ends with `=` takes a value.
     static func ignored(_ options: String...) -> [ComposeOption] {
         options.map { ComposeOption($0.filter { $0 != "=" }, nil, .ignored(takesValue: $0.hasSuffix("="))) }
     }
@@ -80,7 +82,7 @@ enum ComposeVerb: String, CaseIterable {
 
     private static let useDocker: String = "use \(RealDocker.compose) for this"
 
-    /// The verbs that mesh lacks, with an alternative.
+    /// The compose subcommands that mesh doesn't support, each with a suggested alternative.
     static let refused: [String: String] = [
         "attach": "use mesh compose logs -f, or mesh compose exec",
         "events": "use mesh history, or mesh compose wait", "stats": "use mesh top",
@@ -92,7 +94,7 @@ enum ComposeVerb: String, CaseIterable {
         "bridge": ComposeVerb.useDocker, "alpha": ComposeVerb.useDocker,
     ]
 
-    /// The options of docker's client. They stand before `compose`, and `docker-compose` takes them before the verb.
+    /// The docker client's options. They precede `compose`, or the subcommand if mesh is invoked as `docker-compose`.
     static var clientOptions: [ComposeOption] {
         ([
             .variable(
@@ -103,7 +105,7 @@ enum ComposeVerb: String, CaseIterable {
         ] as [[ComposeOption]]).flatMap { $0 }
     }
 
-    /// The options that stand before the verb.
+    /// The global compose options, which precede the subcommand.
     static var leadingOptions: [ComposeOption] {
         ([
             .value(.file, "f"), .value(.projectName, "p"), .value(.profile), .value(.envFile),
@@ -117,7 +119,7 @@ enum ComposeVerb: String, CaseIterable {
 
     var options: [ComposeOption] { (rows + [.flag(.diff, "dry-run")]).flatMap { $0 } }
 
-    /// The words after the options, and a summary.
+    /// The syntax of the subcommand's operands and a one-line summary, for the help text.
     var usage: (operands: String, summary: String) {
         let services: String = "[SERVICE...]"
         return switch self {

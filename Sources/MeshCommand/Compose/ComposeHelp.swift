@@ -1,9 +1,9 @@
-// The help of `mesh compose`, which is made from its grammar.
+// Generates the help text of `mesh compose` from its table of subcommands and options.
 
 import ArgumentParser
 
 enum ComposeHelp {
-    /// - Parameter verb: nil for the overview.
+    /// Returns the help text for a subcommand, or the overview if `verb` is nil.
     static func text(of verb: ComposeVerb?) -> String {
         guard let verb else {
             let verbs: [String] = ComposeVerb.allCases.map { CommandList.row($0.rawValue, $0.usage.summary) }

@@ -8,17 +8,17 @@ struct RecordFormat {
         case field(String, isJSON: Bool)
     }
 
-    /// docker's column titles, if they aren't the field's name in capitals.
+    /// docker's column titles for the fields whose title isn't simply the field name in capitals.
     private static let titles: [String: String] = [
         "ID": "CONTAINER ID", "CreatedAt": "CREATED AT",
     ]
 
     private let isJSON: Bool
     private var isTable: Bool = false
-    /// The template's parts between its tabs; nil for the usual table.
+    /// The template's parts, grouped into tab-separated cells. Nil for the default table.
     private var cells: [[Part]]?
 
-    /// - Parameter fields: the names that a template may use.
+    /// - Parameter fields: the field names that a template may use.
     init(_ text: String?, fields: [String]) throws(CommandError) {
         isJSON = text == "json" || text?.filter { $0 != " " } == "{{json.}}"
         guard let text, !isJSON, !["", "table", "pretty"].contains(text) else { return }
@@ -36,7 +36,7 @@ struct RecordFormat {
         cells = found.compactMap { $0 }
     }
 
-    /// - Returns: nil if an action is neither `.FIELD` nor `json .FIELD`.
+    /// Parses a template into text and fields. Returns nil if a `{{ }}` action is neither `.FIELD` nor `json .FIELD`.
     private static func parts(of template: Substring, fields: [String]) -> [Part]? {
         let pieces: [Substring] = template.split(separator: "{{", omittingEmptySubsequences: false)
         var parts: [Part] = [.text(String(pieces.first ?? ""))]
@@ -51,9 +51,11 @@ struct RecordFormat {
         return parts
     }
 
+    /// Formats the records.
+    ///
     /// - Parameters:
-    ///   - columns: the title and the field of each column of the usual table.
-    ///   - isArray: whether JSON is one array, instead of an object on each line.
+    ///   - columns: the title and the field of each column of the default table.
+    ///   - isArray: whether JSON output is one array, instead of one object per line.
     func text(of records: [JSON], columns: KeyValuePairs<String, String>, isArray: Bool = false) -> String {
         if isJSON { return (isArray ? [.list(records)] : records).map { "\($0)\n" }.joined() }
         let shown: [[Part]] = cells ?? columns.map { [.field($0.value, isJSON: false)] }

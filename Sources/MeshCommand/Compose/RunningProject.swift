@@ -15,22 +15,22 @@ struct ServiceContainer {
 
     let service: ProjectOutline.Service
     @Boxed private(set) var spec: WorkloadSpec
-    /// From 0 on.
+    /// The replica number, starting at 0.
     let number: UInt32
     let state: State
-    /// Nil if no host has an instance.
+    /// The instance's status, or nil if no host has this instance.
     let instance: ManagedWorkload?
 
     var slot: Slot { Slot(spec.workload, number) }
     var isAlive: Bool { state == .running || state == .restarting }
-    /// Changes when the service is replaced, as a container's id does.
+    /// A synthetic container id, which changes when the service is replaced, as a docker container's id does.
     var id: String { ServiceContainer.id(of: slot, service: service.name, launchVersion: spec.launchVersion) }
 
     static func id(of slot: Slot, service: String, launchVersion: UInt64) -> String {
         SHA256.hash(Array("\(slot) \(service) \(launchVersion)".utf8)).hex
     }
 
-    /// The image that was applied, which the file may no longer name.
+    /// The deployed image, which may differ from the one now in the compose file.
     var image: String {
         let configuration: WorkloadConfiguration? = spec.typedWithoutPeers
         let program: WorkloadProgram? = configuration?.programs.first {
@@ -47,9 +47,9 @@ struct ServiceContainer {
 struct RunningProject {
     private(set) var outline: ProjectOutline
     let directories: MeshDirectories
-    /// Nil if no workload is managed here.
+    /// The connection to this host's runner, or nil if no workload is managed here.
     let runner: RunnerClient?
-    /// Those of all projects.
+    /// The deployed specs of all projects.
     let specs: [WorkloadName: WorkloadSpec]
 
     init(_ given: ProjectOutline, _ directories: MeshDirectories) throws {
@@ -61,7 +61,7 @@ struct RunningProject {
         outline.addExisting(specs)
     }
 
-    /// The same host with another project's services.
+    /// Returns a view of another project, reusing this host's connection and specs.
     func other(_ identity: ProjectIdentity) -> RunningProject {
         var project: RunningProject = self
         project.outline = ProjectOutline(identity)
@@ -71,7 +71,7 @@ struct RunningProject {
 
     var orphans: [ProjectOutline.Service] { outline.services.filter(\.isOrphan) }
 
-    /// The project's one-off runs on the hosts that answer.
+    /// Returns the project's one-off runs on the hosts that respond.
     func runs() throws -> [OneOffRun] {
         let runs = try OneOffRuns(
             in: outline.namespace, try runner.flatMap { try DomainHosts($0) }, directories.paths)
@@ -107,7 +107,7 @@ struct RunningProject {
         }
     }
 
-    /// A replica that has moved may have a row on each host, of which the running one counts.
+    /// Returns the status row of each replica. A replica that has moved may have a row on several hosts; the running one is preferred.
     private static func slots(of spec: WorkloadSpec, _ rows: [PsRow]) -> [(number: UInt32, row: PsRow?)] {
         guard case .number(let count) = spec.placement.count, spec.placement.range == nil else {
             return rows.enumerated().map { (UInt32($0.offset), $0.element) }
@@ -131,7 +131,7 @@ struct RunningProject {
         }
     }
 
-    /// Asks the hosts that may run these workloads, and fails if one of them doesn't answer.
+    /// Sends a query to the hosts that run these workloads. Throws if one of them doesn't respond.
     func ask(_ query: HostQuery, about names: [WorkloadName]) throws -> [JSON] {
         let hosts: Set<String?> = Set(
             try rows().filter { names.contains($0.key) }.values.joined().filter { $0.kept.state == .running }

@@ -1,4 +1,5 @@
-// `stop`, `start`, `restart`, `kill`, `rm` and `down` with docker compose's defaults: chooses the services, and fills an intent.
+// Implements `stop`, `start`, `restart`, `kill`, `rm` and `down` with docker compose's defaults, by selecting the services and
+// building an `Intent` for the planner.
 
 import Deployments
 import Glibc
@@ -17,7 +18,7 @@ struct ServiceControl {
     private var lifecycle: LifecycleOptions
     private var outline: ProjectOutline { project.outline }
 
-    /// - Parameter checkout: see `LifecycleOptions`.
+    /// - Parameter checkout: the directory of the compose file that the command has read.
     init(_ request: ProjectRequest, _ project: RunningProject, checkout: String? = nil) {
         self.request = request
         self.project = project
@@ -90,7 +91,7 @@ struct ServiceControl {
             \.service)
         guard !living.isEmpty else { return CommandOutput(text: "No container to kill\n") }
         guard signal != SIGKILL else {
-            // docker doesn't restart a killed container either.
+            // Implement SIGKILL as a stop with a zero timeout, because docker doesn't restart a killed container either.
             var options: LifecycleOptions = lifecycle
             options.stopTimeout = .milliseconds(0)
             return try change(.stop, living, options)
@@ -142,12 +143,13 @@ struct ServiceControl {
         return answer
     }
 
-    /// For a project that is chosen by name, docker compose also removes the volumes that the file doesn't list.
+    /// Throws if a service that isn't in the file has volumes, because mesh can't tell whether they are external. For a project
+    /// selected by name, docker compose would remove them too.
     private func refuseUnknownVolumes(of services: [ProjectOutline.Service]) throws(CommandError) {
         let known = Set(services.flatMap { $0.volumes + $0.anonymousVolumes })
         for service in services where service.isOrphan {
             guard let spec = project.specs[service.workload] else { continue }
-            // In a domain, mesh carries read-only files in volumes of its own, which hold no data.
+            // Ignore generated volumes, which mesh uses in a domain to deliver read-only files and which hold no data.
             let generated = Set(spec.generatedVolumes.map(spec.title(ofVolume:)))
             let volumes: [String] = spec.typedWithoutPeers?.namedVolumes() ?? []
             guard let title = volumes.first(where: { !known.contains($0) && !generated.contains($0) }) else {
@@ -159,9 +161,9 @@ struct ServiceControl {
         }
     }
 
-    /// Removes the images that `--rmi` asks for from this host, unless another workload has them.
+    /// Removes the images selected by `--rmi` from this host, unless another workload uses them.
     ///
-    /// - Returns: a line for each.
+    /// - Returns: one line of output per removed image.
     static func removeImages(of services: [ProjectOutline.Service], _ request: ProjectRequest) throws
         -> String
     {

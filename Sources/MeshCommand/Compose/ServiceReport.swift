@@ -1,4 +1,4 @@
-// `ps`, `port`, `images`, `volumes`, `top` and `ls`, in the forms that scripts for docker compose read.
+// Implements compose's `ps`, `port`, `images`, `volumes`, `top` and `ls`, in the output formats that scripts for docker compose expect.
 
 import AgentLogic
 import Deployments
@@ -72,7 +72,7 @@ struct ServiceReport {
         }
         if request.has(.all), states.isEmpty || states.contains("running") { records += try runRecords() }
         if request.has(.quiet) { return lines(records.compactMap { $0["ID"].text }) }
-        // docker compose prints an empty line for no service.
+        // Always end with a newline, because docker compose prints an empty line if there are no services.
         if request.has(.services) {
             var seen: Set<String> = []
             return records.compactMap { $0["Service"].text }.filter { seen.insert($0).inserted }.joined(
@@ -97,7 +97,7 @@ struct ServiceReport {
         }
     }
 
-    // MARK: The other verbs
+    // MARK: port, images, volumes, top and ls
 
     private func port(of all: [ServiceContainer]) throws -> String {
         let index: UInt32 = request.value(.index).flatMap { UInt32($0) } ?? 0

@@ -1,4 +1,5 @@
-// A command about a project's existing services. The machine on which it is typed reads the files, and only their outline travels.
+// A command on a project's existing services. The local machine reads the compose files, and only a `ProjectOutline` is sent to a
+// remote host.
 
 import Applications
 import Deployments
@@ -11,12 +12,12 @@ import SystemIO
 import Workloads
 
 struct ServiceRequest {
-    /// The hidden subcommand that reads such a request from standard input.
+    /// The hidden subcommand that reads a `ServiceRequest` from standard input.
     static let subcommand: String = "receive-request"
 
     var request: ProjectRequest
     let outline: ProjectOutline
-    /// The directory of the file that this machine has read; nil for a request from another machine.
+    /// The directory of the compose file that this machine has read, or nil for a request from another machine.
     private var checkout: String?
 
     init(_ request: ProjectRequest, _ outline: ProjectOutline) {
@@ -24,7 +25,8 @@ struct ServiceRequest {
         self.outline = outline
     }
 
-    /// As with docker compose, a project's name is enough if no file is named and none is found, or if `-p` gives it.
+    /// Determines the project. As with docker compose, a name is sufficient if it is given with `-p`, or if no file is specified
+    /// or found.
     init(_ given: ProjectRequest) throws {
         request = try given.withLocalValues()
         let name: String? =
@@ -55,7 +57,8 @@ struct ServiceRequest {
             ).identity)
     }
 
-    /// docker compose reads no file for `-p` without `-f`. A readable file still tells mesh which volumes aren't external.
+    /// Returns the outline of a project selected with `-p` and without `-f`. docker compose reads no file in that case, but mesh
+    /// uses a readable one to learn which volumes aren't external.
     private static func wholeProject(called name: String, _ request: ProjectRequest) throws -> ProjectOutline
     {
         var whole: ProjectRequest = request
@@ -99,7 +102,7 @@ struct ServiceRequest {
         }
     }
 
-    /// The names of a service's instances, as `mesh exec` takes them.
+    /// Returns the names of a service's instances, in the form that `mesh exec` accepts.
     func instances(of service: ProjectOutline.Service) throws -> [String] {
         var list = ProjectRequest(verb: .ps, directories: request.directories, services: [service.name])
         list.set([.all: true])

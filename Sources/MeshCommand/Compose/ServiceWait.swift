@@ -1,4 +1,4 @@
-// `mesh compose wait`, and the wait of `up --abort-on-container-exit`.
+// Implements `mesh compose wait`, and the waiting for `up --abort-on-container-exit`.
 
 import Deployments
 import HostClient
@@ -44,7 +44,7 @@ struct ServiceWait {
     private func abortAtFirstExit(of services: [ProjectOutline.Service]) throws -> CommandOutput {
         let watched: [ServiceContainer] = try project.containers(of: services)
         let decisive: String? = request.value(.exitCodeFrom)
-        // A job that others wait for is meant to end.
+        // Collect the jobs whose completion other services wait for, because their successful exit is expected.
         let jobs = Set(watched.flatMap(\.spec.needs).filter { $0.condition == .completed }.map(\.workload))
         var (cause, remaining): ((name: String, code: Int32)?, Int) = (nil, watched.count)
         try watch(watched) { container, code in
@@ -96,7 +96,7 @@ struct ServiceWait {
         return code
     }
 
-    /// - Returns: the lines for standard error.
+    /// Runs a lifecycle command such as `stop` on the services, and returns its output for printing to standard error.
     private func control(_ verb: ProjectRequest.Verb, _ services: [String], _ flags: RequestOption...) throws
         -> String
     {

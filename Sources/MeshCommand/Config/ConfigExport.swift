@@ -19,7 +19,7 @@ struct ConfigExport: Command {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
-        // A manager that has just started hears of the latest orders first.
+        // Wait for the latest deployment orders, which a manager that has just started may not have received yet.
         if let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) {
             try DomainHosts(runner)?.waitUntilHeard()
         }

@@ -15,7 +15,7 @@ struct DomainOption: ParsableArguments {
     var trustDomain: String? { given ?? TrustFiles.ownDomain(.current()) }
 }
 
-/// The config file that a command is given.
+/// The command-line arguments that specify a config file.
 struct ConfigurationSource: ParsableArguments {
     @Argument(help: "Config file, or - for standard input.")
     var file: String

@@ -10,8 +10,8 @@ import SystemIO
 import Workloads
 
 enum EgressNotes {
-    /// Refuses lines that can't have an effect. A launch goes on without them, since it did so always.
-    /// - Returns: what is missing.
+    /// Throws if an `egress` entry can't have any effect. A launch ignores such entries instead, for backward compatibility.
+    /// - Returns: a note for each missing `egress` entry.
     static func check(
         _ compiled: CompiledConfiguration, file: String
     ) throws(ConfigurationFailure) -> [ConfigurationProblem] {
@@ -25,8 +25,8 @@ enum EgressNotes {
         }
     }
 
-    /// The entries that `egress` lacks for its names to be reachable from here. A name that doesn't resolve within seconds is
-    /// skipped.
+    /// Returns the entries that `egress` needs for its host names to be reachable from this host. A name that doesn't resolve
+    /// within a few seconds is skipped.
     static func missing(
         _ configuration: WorkloadConfiguration, only host: String? = nil
     ) -> [(host: String, error: ConfigurationError)] {
@@ -41,9 +41,9 @@ enum EgressNotes {
     }
 }
 
-/// Resolves a name on a thread of its own, since getaddrinfo(3) blocks for as long as it likes.
+/// Resolves a name on a separate thread, because getaddrinfo(3) has no timeout.
 ///
-/// The thread writes the addresses into a pipe, and nothing else is shared.
+/// The thread writes the addresses to a pipe, and shares no other state.
 private struct Lookup {
     private let reader: Int32
 
@@ -80,7 +80,7 @@ private struct Lookup {
         return Lookup(reader: ends[0])
     }
 
-    /// Nil where the answer takes longer.
+    /// Returns the resolved addresses, or nil if the lookup doesn't finish by the deadline.
     func wait(until deadline: Int) -> [IPAddress]? {
         defer { close(reader) }
         let left = max(0, deadline - MonotonicTime.awakeMilliseconds())

@@ -1,4 +1,4 @@
-// The shells' completion of mesh-launch, from the tables of its options.
+// Generates the shell completion scripts for mesh-launch from its option tables.
 
 import ArgumentParser
 import Workloads
@@ -7,7 +7,7 @@ enum LaunchCompletion {
     private struct Option {
         let name: String
         let help: String
-        /// Nil for an option without a value.
+        /// The placeholder for the option's value, or nil if the option takes no value.
         var value: String?
         var isFile = false
         var words: [String] = []
@@ -29,7 +29,7 @@ enum LaunchCompletion {
         }
     }
 
-    /// The command behind `--` is completed as if it stood alone, where bash-completion is loaded.
+    /// The bash script. If bash-completion is loaded, the command after `--` is completed as a standalone command.
     private static var bash: String {
         let cases = options.filter { $0.value != nil }.map { option in
             let words = option.words.joined(separator: " ")
@@ -95,7 +95,7 @@ enum LaunchCompletion {
             """
     }
 
-    /// `text` inside single quotes, with a backslash before each of `special`.
+    /// Escapes `text` for use inside single quotes, putting a backslash before each character in `special`.
     private static func quoted(_ text: String, _ special: String) -> String {
         text.map { character in
             character == "'" ? "'\\''" : special.contains(character) ? "\\\(character)" : String(character)

@@ -1,4 +1,4 @@
-// The machine that docker's client would act on, for the commands that have docker's syntax.
+// The machine that the docker client's settings select, for commands that use docker's syntax.
 
 import Deployments
 import Glibc
@@ -8,19 +8,19 @@ struct DockerTarget {
     let settings: DockerSettings
     let endpoint: DockerSettings.Endpoint
 
-    /// Puts the options of docker's client into the environment, from which mesh's own calls of docker take them too.
+    /// Exports the docker client's options as environment variables, so that they also apply when mesh runs docker itself.
     init(_ options: [String: String]) throws(CommandError) {
         guard options["DOCKER_HOST"] == nil || options["DOCKER_CONTEXT"] == nil else {
             throw CommandError("--host can't be combined with --context", fix: "omit one of them")
         }
-        // The default context is the one that DOCKER_HOST describes.
+        // A non-default `--context` overrides DOCKER_HOST, which describes only the default context.
         if options["DOCKER_CONTEXT"] ?? "default" != "default" { unsetenv("DOCKER_HOST") }
         for (name, value) in options { setenv(name, value, 1) }
         settings = DockerSettings()
         endpoint = try settings.endpoint()
     }
 
-    /// Sets `MESH_HOST` for a machine that docker reaches by ssh, and refuses any other remote engine.
+    /// Sets `MESH_HOST` if docker's engine is reached over ssh. Throws for any other kind of remote engine.
     func follow() throws(CommandError) {
         guard endpoint.socket == nil else { return }
         let isSSH: Bool = endpoint.address.hasPrefix("ssh://")

@@ -1,10 +1,10 @@
-// The way out: a compose project goes from mesh to docker.
+// Implements `mesh eject`, which moves a compose project from mesh to docker.
 //
 // Theory of operation
 //
-//   Every obstacle that can be known is found before anything changes. Images go first, while the services still run. Then the
-//   services stop, and their volumes come to this host and are copied. If that fails, the copies of this run are removed, and the
-//   services go on in mesh. mesh's own volumes, images and orders stay in any case.
+//   Every detectable obstacle is checked before anything changes. Images are loaded first, while the services still run. Then
+//   the services stop, and their volumes are moved to this host and copied. If that fails, this run's copies are removed, and
+//   the services resume in mesh. mesh's own volumes, images and deployment orders are kept in any case.
 
 import AgentLogic
 import Applications
@@ -95,7 +95,7 @@ struct Eject: Command {
         return CommandOutput(text: lines.map { Table.visible($0) + "\n" }.joined())
     }
 
-    /// The same project in the words of docker compose.
+    /// Returns the `docker compose up` command line that starts the same project in docker.
     private func next(_ file: AppliedCompose) -> String {
         let named = files + compose.file
         let isFound =
@@ -112,7 +112,7 @@ struct Eject: Command {
         if compose.projectName != nil || file.isExport { words += ["-p", file.plan.project.dockerName] }
         words +=
             compose.envFile.flatMap { ["--env-file", $0] } + compose.profile.flatMap { ["--profile", $0] }
-        // The variable stands directly before docker, so that it also gets past sudo.
+        // Put the bypass variable directly before `docker`, so that it also takes effect under sudo.
         let command: String =
             RealDocker.isComposeLinked && docker.hasSuffix("docker")
                 && docker.dropLast("docker".count).last ?? " " == " "
@@ -130,7 +130,7 @@ private struct Ejection {
     private var paths: MeshPaths { directories.paths }
     private let replaces: Bool
     private let isDry: Bool
-    /// Docker's volumes that this run has made.
+    /// The docker volumes that this run has created.
     private var made: [String] = []
     private var pauses: [ServicePause] = []
 
@@ -156,7 +156,7 @@ private struct Ejection {
         var open: [(volume: EjectedVolume, isReplaced: Bool)] = []
         for volume in project.volumes {
             var state = try engine.state(of: volume)
-            // Programs write when they stop.
+            // Treat the copy as outdated while the project is running, because programs write to their volumes when they stop.
             if state == .current, project.isRunning { state = .other }
             guard state != .current else {
                 steps.append(("volume", volume.title, "is in docker's volume \(volume.name) already"))
@@ -171,7 +171,7 @@ private struct Ejection {
             open.append((volume, state == .other))
         }
         if !isDry { try engine.clean() }
-        // Once the project has gone over, docker's images may be newer than mesh's.
+        // If the project was already ejected, load only the missing images, because docker's images may now be newer than mesh's.
         try loadImages(scratch, all: replaces || !open.isEmpty || project.isRunning)
         do {
             try stop()
@@ -185,7 +185,7 @@ private struct Ejection {
         } catch {
             throw goBack(after: CommandError(error))
         }
-        // A lasting stop also closes the published ports, which docker needs.
+        // Turn the pause into a permanent stop, which also closes the published ports that docker needs.
         for (hosts, names) in project.services where !isDry {
             var executor = PlanExecutor(directories)
             try executor.run(.change(.stop, WorkloadSelection(names, in: hosts.scope)))
@@ -242,7 +242,8 @@ private struct Ejection {
             + project.binds.map({ ($0.volume.title, $0.move) })
         {
             guard let former = move else { continue }
-            // The group's orders have changed since, and it may have moved here with another volume.
+            // Look the volume's group up again, because its deployment orders have changed, and it may already have moved here
+            // with another volume.
             let group = try domain.group(withVolume: title)
             if !isDry, group.home != own { _ = try GroupMove(group, to: own, domain).carryOut() }
             tell("move", title, "moved here from \(former.home)")
@@ -263,7 +264,8 @@ private struct Ejection {
         tell("volume", volume.title, "copied to docker's volume \(volume.name)")
     }
 
-    /// The copies would grow old once the services run again, and docker compose would start on a part of the data.
+    /// Removes this run's copies and resumes the services in mesh. Otherwise the copies would become outdated, and docker compose
+    /// would start with only part of the data.
     private func goBack(after failure: CommandError) -> CommandError {
         var facts = steps.filter { $0.kind == "aside" }.map { "\($0.name) \($0.outcome)" }
         do {

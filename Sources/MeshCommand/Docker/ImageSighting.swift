@@ -1,6 +1,7 @@
-// Remembers the image that one of docker's names had when mesh last compared that name with its own image.
+// Records which image a docker tag referred to when mesh last compared that tag with its own image.
 //
-// docker's times aren't enough: docker records no time for `docker load`, and a new tag renews the time of all the image's names.
+// docker's timestamps aren't sufficient: docker records none for `docker load`, and adding a tag updates the time for all of the
+// image's tags.
 
 import HostClient
 import HostSupport
@@ -18,7 +19,9 @@ struct ImageSighting {
         file = "\(paths.composeDirectory)/.image-\(SHA256.hash(Array(tag.utf8)).prefix(16).hex)"
     }
 
-    /// - Parameter json: from `docker image inspect`.
+    /// Decides whether docker's image should replace mesh's.
+    ///
+    /// - Parameter json: the output of `docker image inspect`.
     func verdict(on json: JSON, against own: ImageFacts?) -> ImageFacts.Verdict {
         let words: [String] = (FileBytes.text(file) ?? "").split(separator: " ").map(String.init)
         let isSame: Bool = words.first == json["Id"].text
@@ -27,7 +30,8 @@ struct ImageSighting {
         return verdict == .take && own != nil && isSame && json["RepoTags"].list.count > 1 ? .warn : verdict
     }
 
-    /// Without this record docker's times decide, so a failure to write it is ignored.
+    /// Records the image id that docker's tag now refers to. Write errors are ignored, because docker's timestamps are used if
+    /// the record is missing.
     func note(_ id: String, beside own: ImageFacts?) {
         let text: String = "\(id) \(own?.named ?? 0)"
         guard FileBytes.text(file) != text else { return }

@@ -1,4 +1,5 @@
-// Refuses the commands that would succeed in mesh while the containers or the data that they mean are elsewhere.
+// Rejects commands that would succeed in mesh even though the containers or data that they refer to are elsewhere, usually in the
+// local docker engine.
 
 import Applications
 import Deployments
@@ -15,7 +16,7 @@ struct LocalEngine {
 
     init(_ request: ProjectRequest) { self.request = request }
 
-    /// Nil unless docker's client leads to an engine on this machine that this user may call.
+    /// A client for the docker engine, or nil unless docker's settings select a local engine that this user can access.
     var client: DockerClient? {
         guard !request.has(.ignoreDocker),
             let socket = try? DockerSettings().endpoint().socket,
@@ -24,7 +25,8 @@ struct LocalEngine {
         return try? DockerClient(unchecked: request.dockerCommand)
     }
 
-    /// While docker runs the project, `stop` must not succeed, and `start` must not add a second writer to its binds.
+    /// Throws if the project's containers are in docker rather than in mesh. In that case `stop` must not report success, and
+    /// `start` must not add a second writer to the bind mounts.
     func refuseUnmoved(_ outline: ProjectOutline) throws(CommandError) {
         let name: String = ProjectIdentity.normalized(outline.name)
         guard request.verb != .ls, !name.isEmpty, let client else { return }
@@ -33,7 +35,8 @@ struct LocalEngine {
         }
         guard existing.allSatisfy(isStopped) else { return }
         let filter: String = "label=com.docker.compose.project=\(name)"
-        // `restart` also starts stopped containers. Those of a project that has been in mesh are leftovers.
+        // For `restart`, count stopped containers too, because it starts them. Ignore them if the project has been in mesh,
+        // because they are then leftovers.
         let countsStopped: Bool =
             request.verb == .restart && existing.isEmpty
             && KnownProjects(request.paths).notes(on: outline.namespace).typedDirectory == nil
@@ -52,7 +55,7 @@ struct LocalEngine {
         }
     }
 
-    /// Compose 1 has named a project after the target of a link, so docker may have this project under another name.
+    /// Throws if docker has this project under another name. Compose 1 named a project after the target of a symbolic link.
     func refuseFormerName(of compose: AppliedCompose) throws(CommandError) {
         let real: String = FilePath.resolved(compose.plan.project.directory)
         guard !compose.hasExplicitName, real != compose.plan.project.directory, let client,
@@ -73,7 +76,8 @@ struct LocalEngine {
         )
     }
 
-    /// An external volume, or one of `run -v`, is the project's own in mesh. It must not start empty in place of an existing one.
+    /// Throws if an external volume, or one given to `run -v`, exists in docker or in another project. mesh scopes such volumes
+    /// to the project, so the volume would start empty.
     func refuseForeignVolumes(of workloads: [AppliedWorkload], in compose: AppliedCompose?)
         throws(CommandError)
     {

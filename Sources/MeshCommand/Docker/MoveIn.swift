@@ -1,12 +1,13 @@
-// The way in: a compose project goes from docker to mesh. It is the mirror of `Eject`.
+// Imports a compose project from docker into mesh. This is the reverse of `Eject`.
 //
 // Theory of operation
 //
-//   Images come first, and every refusal, while docker's services still run. Then those stop, their volumes are copied, and the
-//   project is applied. If that fails, mesh's services stop and docker's start again. docker's data stays in any case.
+//   Images are imported and all checks are made while docker's services still run. Then those services stop, their volumes
+//   are copied, and the project is applied. If that fails, mesh's services stop and docker's are restarted. docker's data is
+//   kept in any case.
 //
-//   A record on the disk lets the same command finish a move that broke off. Once the copies are whole, mesh may have written to
-//   them, so they are never made a second time unless docker's containers have run since.
+//   An on-disk record lets the same command finish an interrupted import. Once the copies are complete, mesh may have written
+//   to them, so they aren't made again unless docker's containers have run since.
 
 import AgentLogic
 import Applications
@@ -55,7 +56,7 @@ struct MoveIn {
     private let namespace: String
     private let engine: DockerVolumes
     private let directories: MeshDirectories
-    /// The services' containers. Those of `docker compose run` are neither moved nor stopped.
+    /// The containers of the project's services. One-off containers of `docker compose run` are neither imported nor stopped.
     private let containers: [ComposeContainer]
     private let oneOffs: [ComposeContainer]
     private let dockerVolumes: Set<String>
@@ -65,7 +66,7 @@ struct MoveIn {
     private var hasStopped = false
 
     private var paths: MeshPaths { directories.paths }
-    /// Whether mesh has docker's data as it is.
+    /// Whether mesh's copies are up to date: the import completed, and no docker container has been started since.
     private var isCopied: Bool { record.runs.map { Set(containers.map(\.run)).isSubset(of: $0) } == true }
 
     init(_ compose: AppliedCompose, _ request: ProjectRequest) throws {
@@ -80,9 +81,9 @@ struct MoveIn {
         isRunningInMesh = try DomainHosts.runsAny(of: names, request.directories)
     }
 
-    // MARK: Noticing
+    // MARK: Detecting an existing docker project
 
-    /// Refuses to start a project beside docker's, or without its data.
+    /// Throws if starting the project in mesh would run it alongside docker's instance, or without docker's data.
     static func refuseBeside(
         _ compose: AppliedCompose, _ request: ProjectRequest
     ) throws {
@@ -125,10 +126,10 @@ struct MoveIn {
         return (named ?? unnamed).map { "has the volume \($0), which would start empty here" }
     }
 
-    /// The titles of mesh's volumes, on any host.
+    /// Returns the `NAMESPACE/NAME` of mesh's volumes on all hosts.
     private func storedVolumes() throws -> Set<String> { try KnownProjects(paths).volumes() }
 
-    /// The file's volumes that docker has, by their titles in mesh.
+    /// Maps `NAMESPACE/NAME` to the docker name, for each volume in the compose file that exists in docker.
     private var namedVolumes: [String: String] {
         let pairs: [(String, String)] = project.namedVolumes.filter { dockerVolumes.contains($0.dockerName) }
             .map {
@@ -143,7 +144,7 @@ struct MoveIn {
 
     // MARK: Images
 
-    /// Takes the very images that the containers have, since a newer one of the same name may not read their data.
+    /// Imports the exact images that the containers use, because a newer image with the same name may be unable to read their data.
     mutating func takeImages(of workloads: [AppliedWorkload]) throws {
         guard
             !containers.isEmpty || record.runs != nil || !namedVolumes.isEmpty
@@ -201,7 +202,7 @@ struct MoveIn {
 
     // MARK: Volumes
 
-    /// Docker's project for the planner; nil once its data is here.
+    /// Returns docker's project as input for the planner, or nil if its data has already been imported.
     func pendingProject(of applied: AppliedFiles) throws -> MovingProject? {
         guard !hasStopped, !isCopied || replaces && !isRunningInMesh else { return nil }
         var found = MovingProject(namespace: namespace)
@@ -233,7 +234,8 @@ struct MoveIn {
         lines += plan.notes + (try warnings(about: Array(volumes.values)))
         try record.begin(containers, volumes: Array(volumes.keys))
         hasStopped = true
-        // A container with `restart: always` would come back with its engine, as a second writer.
+        // Disable the restart policies first, because a container with `restart: always` would start again with the engine and
+        // become a second writer.
         if !containers.isEmpty {
             try engine.docker.run(["update", "--restart", "no"] + containers.map(\.id))
             for container in containers.reversed() where container.isRunning {
@@ -243,7 +245,7 @@ struct MoveIn {
         }
     }
 
-    /// docker's volume is outdated once another project has moved in with it.
+    /// Throws if another project has already imported one of these docker volumes, because docker's copy is then outdated.
     private func refuseImported(_ volumes: [String]) throws {
         guard !replaces else { return }
         for other in try DockerNames(paths).volumes where !other.title.hasPrefix(namespace + "/") {
@@ -292,15 +294,15 @@ struct MoveIn {
         return imports
     }
 
-    /// A home is chosen by the hosts' statuses, which have to show the new volumes first.
+    /// Waits until the host status lists the new volumes, because home hosts are chosen from the statuses.
     private func awaitStatus(with volumes: Set<String>) throws {
         guard DomainHosts.couldTakePart(paths) else { return }
         try VolumeRecovery.awaitStatus(of: volumes.sorted(), try DomainHosts.needed(directories))
     }
 
-    // MARK: Going back
+    // MARK: Rollback
 
-    /// Starts docker's services again, but only once mesh's have ended: both would write to the same binds.
+    /// Stops mesh's services and then restarts docker's, in that order, because both would write to the same bind mounts.
     mutating func goBack(_ workloads: [WorkloadName]) -> String? {
         guard hasStopped || record.isUnfinished else { return nil }
         do {
@@ -308,7 +310,7 @@ struct MoveIn {
             try executor.run(.change(.stop, WorkloadSelection(workloads)))
             try? engine.clean()
             try record.undo(by: engine.docker, among: containers)
-            // The links must not serve mesh's stopped services and their outdated copies.
+            // Mark the project as ejected, so that mesh's `docker` links don't serve its stopped services and outdated copies.
             let projects = KnownProjects(paths)
             var notes: KnownProjects.LocalNotes = projects.notes(on: namespace)
             notes.isEjected = true

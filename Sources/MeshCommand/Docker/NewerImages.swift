@@ -1,6 +1,7 @@
-// Notices the images that were built, pulled or tagged in this machine's docker engine after mesh got its own.
+// Detects images that were built, pulled or tagged in the local docker engine after mesh stored its own image of that name.
 //
-// docker compose would run such an image, so `mesh compose` imports it. The plain verbs keep their image, and say so.
+// docker compose would run the newer image, so `mesh compose` imports it. mesh's top-level commands keep their image, and print a
+// warning.
 
 import Applications
 import Deployments
@@ -13,23 +14,26 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// An image's content and times, in seconds since 1970.
+/// An image's content and timestamps, used to compare docker's image with mesh's. Times are in seconds since 1970.
 struct ImageFacts {
     /// The layers and the settings that a program sees.
     var content: [JSON]
     var created: Int
-    /// The time at which the image got its name. docker doesn't record it for a pull.
+    /// The time at which the image was tagged, or nil for an image that docker pulled, because docker doesn't record that time.
     var named: Int?
 
     enum Verdict { case keep, warn, take }
 
+    /// Decides whether to keep mesh's image, warn, or import this image from docker.
+    ///
     /// - Parameters:
-    ///   - own: mesh's image; nil if mesh has none of that name.
-    ///   - isChanged: whether docker is known to have had another image of that name since mesh got its own.
+    ///   - own: mesh's image, or nil if mesh has none with that name.
+    ///   - isChanged: whether docker's tag is known to have changed to another image since mesh stored its own.
     func verdict(against own: ImageFacts?, isChanged: Bool = false) -> Verdict {
         guard let own else { return named == nil ? .keep : .take }
         guard content != own.content else { return .keep }
-        // An image that docker had before mesh got its own may be one that the user has decided against.
+        // Don't import an image that docker had before mesh stored its own, because the user may have deliberately chosen the
+        // other one.
         return isChanged || max(created, named ?? 0) > own.named ?? 0
             ? .take : created > own.created ? .warn : .keep
     }
@@ -46,7 +50,7 @@ struct ImageFacts {
             created: created.text.flatMap(LogTime.seconds) ?? 0, named: named)
     }
 
-    /// - Parameter json: from `docker image inspect`.
+    /// - Parameter json: the output of `docker image inspect`.
     init(docker json: JSON) {
         let tagged: Int? = json["Metadata"]["LastTagTime"].text.flatMap(LogTime.seconds).flatMap {
             $0 > 0 ? $0 : nil
@@ -79,7 +83,7 @@ struct NewerImages {
         request.pulls || request.has(.fromDocker) ? nil : LocalEngine(request).client
     }
 
-    /// Takes docker's newer images, and then pulls or builds the images that the workloads need.
+    /// Imports docker's newer images, and then pulls or builds the images that the workloads need.
     func bring(for workloads: [AppliedWorkload], among all: [AppliedWorkload], received: ReceivedProject?)
         throws
     {
@@ -106,7 +110,7 @@ struct NewerImages {
                 guard let id = json["Id"].text else { continue }
                 let sighting = ImageSighting(of: tag, request.paths)
                 let own: ImageFacts? = ownImage(name, of: workload.spec.workload)
-                // An image that docker has built from an older checkout is no reason to skip the first build.
+                // Ignore docker's image if mesh is about to build the service, because docker may have built it from an older checkout.
                 let isBuilt: Bool =
                     service.build != nil && (own == nil || request.builds || service.pulling == .builds)
                 let verdict: ImageFacts.Verdict = isBuilt ? .keep : sighting.verdict(on: json, against: own)
@@ -121,7 +125,7 @@ struct NewerImages {
         }
     }
 
-    /// Takes docker's newer image of a name that a Dockerfile starts from.
+    /// Imports a Dockerfile's base image from docker, if docker has a newer one. Outside `mesh compose`, only prints a warning.
     func takeBase(_ name: ImageName) throws(CommandError) {
         guard name.digest == nil, let docker = NewerImages.engine(request),
             let json = try? docker.image(name.familiar), let id = json["Id"].text
@@ -156,14 +160,15 @@ struct NewerImages {
         if let image = store.takenImage(name, for: workload) ?? store.image(name) {
             return ImageFacts(image, request.paths)
         }
-        // Another host of the domain has the image.
+        // The image isn't stored here, but another host in the domain has it if the deployment order names it.
         guard let order = StoredOrders.order(PlacementOrder.key(of: workload), .domain, in: request.paths),
             order.spec?.images[name] != nil
         else { return nil }
         return ImageFacts(content: [], created: 0, named: Int(clamping: order.issuedAt.milliseconds / 1_000))
     }
 
-    /// With `MESH_HOST`, an image that was built in this machine's engine doesn't reach the other machine.
+    /// Prints a note for each image that was built or tagged in the local docker engine, because with `MESH_HOST` it isn't sent
+    /// to the remote machine.
     static func noteUnsent(_ workloads: [AppliedWorkload], _ request: ProjectRequest) {
         guard let docker = engine(request) else { return }
         let services: [ComposeWorkload] = workloads.compactMap(\.compose).flatMap(\.services)

@@ -63,19 +63,22 @@ struct PruneDocker: Command {
         return answer(choice, hasDigests: record.project != nil)
     }
 
-    /// Without `--force` docker itself refuses a container that has just been started, and a volume that has just got a user.
+    /// Removes the selected containers and volumes. `--force` isn't used, so that docker rejects a container that has just
+    /// started, or a volume that has just come into use.
     private func remove(_ choice: LeftoverChoice, from engine: DockerVolumes) throws(CommandError) {
         for container in choice.removedContainers { try engine.docker.run(["rm", container.id]) }
         for name in choice.removedVolumes { try engine.docker.run(["volume", "rm", name]) }
         guard choice.keptContainers.isEmpty else { return }
         let filter: String = "label=com.docker.compose.project=\(engine.project)"
-        // A network that other containers use stays.
+        // Ignore errors, because docker keeps a network that other containers still use.
         for id in try engine.docker.run(["network", "ls", "--quiet", "--filter", filter]) {
             _ = try? engine.docker.run(["network", "rm", id])
         }
     }
 
-    /// - Parameter hasDigests: false after an import by an earlier release.
+    /// Formats the command's output.
+    ///
+    /// - Parameter hasDigests: false if an earlier release made the import, and so recorded no content digests.
     private func answer(_ choice: LeftoverChoice, hasDigests: Bool) -> CommandOutput {
         func text(_ reason: LeftoverChoice.Reason) -> String {
             switch reason {

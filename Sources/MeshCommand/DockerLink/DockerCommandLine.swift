@@ -1,4 +1,4 @@
-// Finds the containers and volumes that a command line of docker's client names. Pure.
+// Finds the containers and volumes that a `docker` command line refers to. Performs no I/O.
 
 import HostSupport
 
@@ -7,18 +7,18 @@ struct DockerCommandLine {
         /// A container's name or id.
         case container(String)
         case volume(String)
-        /// The filters of a list: a part of a name, and a compose project or service.
+        /// A `name=` filter of a list command. This case and the next three represent `--filter` values.
         case containerPattern(String)
         case volumePattern(String)
         case project(String)
         case service(String)
     }
 
-    /// The variables that the options before the command stand for.
+    /// The environment variables that are equivalent to the options before the subcommand.
     let variables: [String: String]
-    /// As `exec` for both `docker exec` and `docker container exec`, or as `volume rm`.
+    /// The normalized subcommand: for example `volume rm`, or `exec` for both `docker exec` and `docker container exec`.
     let verb: String
-    /// The words after the verb.
+    /// The arguments after the subcommand.
     let arguments: [String]
 
     private static let containerVerbs: Set<String> = [
@@ -38,7 +38,7 @@ struct DockerCommandLine {
         "use-api-socket",
     ]
 
-    /// Nil if the words have no command, or an option before it that only docker knows.
+    /// Returns nil if `words` has no subcommand, or if the subcommand is preceded by an option that mesh doesn't know.
     init?(_ words: [String]) {
         guard
             let leading = try? ComposeArguments(
@@ -54,10 +54,10 @@ struct DockerCommandLine {
         arguments = Array(leading.operands.dropFirst(count))
     }
 
-    /// The arguments that aren't options. The separate values of options are among them.
+    /// The arguments that don't start with `-`. Option values given as separate arguments are included.
     private var operands: [String] { arguments.filter { !$0.hasPrefix("-") } }
 
-    /// The verb, without a leading `image`.
+    /// The subcommand without a leading `image`, such as `rm` for `docker image rm`.
     var imageAction: String? { verb == "image" ? operands.first : verb }
 
     private var imageOperands: [String] { Array(operands.dropFirst(verb == "image" ? 1 : 0)) }
@@ -66,7 +66,7 @@ struct DockerCommandLine {
         verb == "rmi" || verb == "image" && ["rm", "remove"].contains(imageAction) ? imageOperands : []
     }
 
-    /// The words that may name an image which the command reads.
+    /// The arguments that may name an image that the command reads.
     var images: [String] {
         switch imageAction {
         case "run", "create": return [runLine.image].compactMap { $0 }
@@ -80,7 +80,7 @@ struct DockerCommandLine {
         switch verb {
         case "run", "create", "service create": return runLine.options.flatMap(DockerCommandLine.references)
         case "exec", "logs", "cp":
-            // If mesh doesn't know an option, any word may be the container.
+            // If the arguments can't be parsed because of an unknown option, treat every operand as a possible container name.
             let named: [String] = (try? parsed())?.operands ?? operands
             let names: [String] =
                 verb == "cp"
@@ -96,7 +96,7 @@ struct DockerCommandLine {
         }
     }
 
-    /// Parses the arguments of the commands that mesh serves.
+    /// Parses the arguments of `exec`, `logs` or `cp`, the subcommands that mesh implements.
     func parsed() throws(CommandError) -> ComposeArguments {
         let rows: [[ComposeOption]] =
             switch verb {
@@ -122,7 +122,7 @@ struct DockerCommandLine {
         let text: String = ["--filter=", "-f=", "-f"].lazy.compactMap(word.value).first ?? word
         if let project = text.value(after: "label=com.docker.compose.project=") { return .project(project) }
         if let service = text.value(after: "label=com.docker.compose.service=") {
-            // A project's filter decides by itself.
+            // Ignore a service filter if there is also a project filter, which alone determines the match.
             return arguments.contains { $0.contains("label=com.docker.compose.project=") }
                 ? nil : .service(service)
         }
@@ -135,7 +135,7 @@ struct DockerCommandLine {
         }
     }
 
-    /// The options with values before the image.
+    /// The image of a `docker run` command line, and the options with values that precede it.
     private var runLine: (options: [(name: String, value: String)], image: String?) {
         var (rest, found): (ArraySlice<String>, [(name: String, value: String)]) = (arguments[...], [])
         while let word = rest.popFirst() {
@@ -172,7 +172,7 @@ struct DockerCommandLine {
         }
     }
 
-    /// Scripts also mount a volume by its directory in docker's data.
+    /// Returns the volume that a mount source refers to. Scripts may also mount a volume by its path in docker's data directory.
     private static func volume(at source: String) -> Reference {
         let parts: [Substring] = source.split(separator: "/")
         guard let index = parts.firstIndex(of: "volumes"), index > 0, parts[index - 1] == "docker",

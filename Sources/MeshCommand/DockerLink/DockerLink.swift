@@ -1,7 +1,7 @@
-// `mesh` under the name `docker`: serves `compose`, and `exec`, `cp` and `logs` for mesh's containers.
+// Handles `mesh` invoked as `docker`: implements `compose`, and `exec`, `cp` and `logs` for mesh's containers.
 //
-// Any other command that names a container or a volume of mesh is refused, since docker may have an outdated one of that name.
-// All remaining commands go to docker's own client.
+// Any other command that names one of mesh's containers or volumes is rejected, because docker may have an outdated one with that
+// name. All remaining commands are passed to the real docker client.
 
 import ArgumentParser
 import Deployments
@@ -39,14 +39,15 @@ struct DockerLink {
         {
             try OlderImages.prepare(for: command, .current())
         }
-        // docker gets its options as they were typed, so it must not also find them in the environment.
+        // Restore the original environment, because docker receives its options as typed and must not also find them in variables.
         for name in ["DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", SSHHost.variable] {
             if let value = environment[name] { setenv(name, value, 1) } else { unsetenv(name) }
         }
         try MeshLink.docker.runHiddenProgram()
     }
 
-    /// Nil if the command is for a machine that has no mesh, or that mesh has no way to.
+    /// Returns the docker-style names of mesh's containers and volumes on the target machine. Returns nil if that machine has no
+    /// suitable mesh, or mesh can't reach it.
     private func names(for command: DockerCommandLine) throws -> DockerNames? {
         guard let target = try? DockerTarget(command.variables), (try? target.follow()) != nil else {
             return nil

@@ -1,11 +1,11 @@
-// Refuses the commands of docker's client that name a container or a volume of mesh, and gives their equivalents. Pure.
+// Rejects `docker` commands that name one of mesh's containers or volumes, and suggests the equivalent mesh command. Performs no I/O.
 
 import Deployments
 import HostSupport
 import Inspection
 
 extension DockerNames {
-    /// Nil if the command names nothing of mesh's.
+    /// Returns the error for a command that refers to one of mesh's containers or volumes, or nil if it refers to none.
     func refusal(of command: DockerCommandLine) -> CommandError? {
         guard
             let (subject, equivalent) = command.references.lazy.compactMap({ match($0, verb: command.verb) })
@@ -65,7 +65,7 @@ extension DockerNames {
         }
     }
 
-    /// docker takes the pattern as a regular expression, and matches a container's name with and without a leading slash.
+    /// Matches a name as docker does: the pattern is a regular expression, and the name is tried with and without a leading slash.
     private static func matches(_ name: String, _ pattern: String) -> Bool {
         guard let filter = try? LogFilter(pattern, ignoresCase: false) else { return name.contains(pattern) }
         return [name, "/" + name].contains { filter.matches(Array($0.utf8)[...]) }

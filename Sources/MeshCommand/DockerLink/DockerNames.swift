@@ -13,12 +13,13 @@ struct DockerNames {
     struct Container: Equatable {
         let project: String
         let service: String
-        /// As `mesh exec` takes it.
+        /// The instance's name, in the form that `mesh exec` accepts.
         let instance: String
         let program: String?
         let id: String
         let names: [String]
-        /// An order of an earlier release doesn't tell `container_name` from the service's other names.
+        /// Names that may be the container's. A deployment order of an earlier release doesn't distinguish `container_name` from
+        /// the service's other aliases.
         let doubtfulNames: [String]
 
         func isCalled(_ text: String) -> Bool { DockerNames.isAny(of: names + [id], text) }
@@ -26,12 +27,12 @@ struct DockerNames {
 
     struct Volume: Equatable {
         let project: String
-        /// As `NAMESPACE/NAME`.
+        /// The volume's name in mesh, as `NAMESPACE/NAME`.
         let title: String
         let names: [String]
     }
 
-    /// The number of containers that count for a service on every host.
+    /// The number of containers assumed for a service that runs on every host.
     private static let hostsMaximum: UInt32 = 64
 
     var containers: [Container] = []
@@ -41,7 +42,7 @@ struct DockerNames {
 
     init() {}
 
-    /// Leaves out the projects that were handed to docker.
+    /// Collects the names for all known projects, except those that were ejected to docker.
     init(_ paths: MeshPaths) throws(CommandError) {
         let known = KnownProjects(paths)
         let (specs, titles): ([WorkloadName: WorkloadSpec], Set<String>) = (
@@ -80,10 +81,10 @@ struct DockerNames {
         let aliases: [String] =
             spec.composeOrigin == nil ? Array((spec.networks.first?.aliases ?? []).dropFirst().prefix(1)) : []
         for number in 0..<count {
-            // Compose 1 has joined the parts of a name with underscores.
+            // Also accept the name that Compose 1 used, which joined the parts with underscores.
             let earlier: [String] =
                 service.containerName == nil ? ["\(outline.name)_\(service.name)_\(number + 1)"] : []
-            // An earlier release has named the project after the target of a link.
+            // Also accept the name from an earlier release, which named the project after a symbolic link's target.
             let former: String =
                 "\(ProjectIdentity.name(of: identity.writtenName))-\(service.name)-\(number + 1)"
             containers.append(
@@ -99,7 +100,7 @@ struct DockerNames {
         }
     }
 
-    /// Fails if containers of several projects have that name.
+    /// Returns the container with this name or id, if any. Throws if several containers match.
     func container(called text: String) throws(CommandError) -> Container? {
         let found: [Container] = containers.filter { $0.isCalled(text) }
         guard Set(found.map(\.instance)).count > 1 else { return found.first }
@@ -108,7 +109,8 @@ struct DockerNames {
             fix: "use the id that docker compose ps -q prints in the project's directory")
     }
 
-    /// An id counts from the twelve digits that docker prints.
+    /// Returns whether `text` matches one of `names`. An id also matches by a prefix of at least twelve digits, the length that
+    /// docker prints.
     static func isAny(of names: [String], _ text: String) -> Bool {
         let name: Substring = text.dropFirst(text.hasPrefix("/") ? 1 : 0)
         return names.contains {

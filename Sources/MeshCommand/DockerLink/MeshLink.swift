@@ -1,4 +1,4 @@
-// `mesh` under one of docker's names.
+// The docker program names under which `mesh` can be invoked through a symbolic link.
 
 import Deployments
 import Glibc
@@ -20,9 +20,9 @@ enum MeshLink: String {
         }
     }
 
-    /// Replaces this process by the program that the link hides, with the same arguments byte for byte.
+    /// Replaces this process with the real docker program that the link shadows, passing the arguments unchanged.
     func runHiddenProgram() throws(CommandError) -> Never {
-        // docker's client sets this variable for a plugin, except when it asks for the plugin's description.
+        // The docker client sets this variable when it runs a plugin, except when it requests the plugin's metadata.
         let isPlugin: Bool =
             getenv("DOCKER_CLI_PLUGIN_ORIGINAL_CLI_COMMAND") != nil
             || CommandLine.arguments.dropFirst().first == "docker-cli-plugin-metadata"

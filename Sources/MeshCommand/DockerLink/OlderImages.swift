@@ -1,4 +1,4 @@
-// Gives docker's engine the images that mesh has built or pulled since, before a command of docker's client reads them.
+// Loads images that mesh has built or pulled more recently into the docker engine, before a `docker` command reads them.
 
 import Deployments
 import Glibc
@@ -22,7 +22,8 @@ enum OlderImages {
         guard command.imageAction == "tag", let docker = try? DockerClient(unchecked: "docker") else {
             return
         }
-        // The new tag renews the time of the image's other names, so an outdated name would seem newer than mesh's image.
+        // Update the image's other tags too. Adding a tag refreshes their timestamp, so an outdated one would appear newer than
+        // mesh's image.
         let names: [JSON] = try command.images.flatMap { try docker.image($0)?["RepoTags"].list ?? [] }
         try replace(names.compactMap(\.text), paths)
     }
@@ -36,7 +37,7 @@ enum OlderImages {
             let (own, theirs): (ImageFacts, ImageFacts) = (
                 ImageFacts(stored, paths), ImageFacts(docker: json)
             )
-            // docker pulls a missing image of a registry by itself.
+            // If docker lacks the image, load it only if it didn't come from a registry, because docker pulls those itself.
             guard
                 json == .null
                     ? stored.index.isEmpty && docker.lists(["version"]) != nil

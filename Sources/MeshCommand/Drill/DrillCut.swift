@@ -61,7 +61,8 @@ struct DrillCut: Command {
             exitCode: drill.isClean ? 0 : 1)
     }
 
-    /// A step of a drill has five seconds; a round has five steps, and there are few rounds.
+    /// The timeout for a drill, in milliseconds. Each step may take five seconds, a round has five steps, and there are only a
+    /// few rounds.
     private static let timeout = 120_000
 
     private func failure(_ instance: Instance, _ what: String) -> CommandError {
@@ -71,10 +72,10 @@ struct DrillCut: Command {
     }
 }
 
-/// The drills of a workload's instances, as one.
+/// The combined drill results of all instances of a workload.
 struct DrillReport {
     let workload: String
-    /// Nanoseconds.
+    /// The measured times from withdrawing a flow's permission until the flow was closed, in nanoseconds.
     private(set) var samples: [UInt64] = []
     private var lastByte = 0
     private var bytesAfterCut = 0
@@ -109,7 +110,7 @@ struct DrillReport {
                 + "\(flows) real flows were open beside") + "\n"
     }
 
-    /// Flat.
+    /// Returns the results as a flat JSON object.
     func json(_ figures: DrillFigures) -> JSON {
         .object([
             "samples": .number(figures.samples),

@@ -68,7 +68,8 @@ struct Exec: ParsableCommand {
 
     var tty: Bool { terminal && !noTerminal && !detach }
 
-    /// An agent passes the input of another host by `-i`.
+    /// Returns an offer of standard input for the program to read on demand, or nil if none is needed. Input from another host
+    /// needs none, because the agent passes it with `-i`.
     func inputOffer() -> InputOffer? {
         interactive || tty || detach || getenv(OrderedRun.orderVariable) != nil ? nil : InputOffer()
     }
@@ -149,7 +150,8 @@ struct Exec: ParsableCommand {
         Notices.send("note: only one instance of \(whole) gets these files; --all copies them into each\n")
     }
 
-    /// In a project's directory, a bare name that the project doesn't define may lead into another project.
+    /// Prints a note if an unqualified name isn't defined by the current directory's project, and resolved to another project's
+    /// workload.
     private func noteOtherProject(of found: String) {
         guard found.hasSuffix("/" + workload), !found.hasPrefix("default/"), !RemoteCommand.isReceived,
             let project = try? ProjectNames(directories.paths), !found.hasPrefix(project.namespace + "/")
@@ -157,7 +159,7 @@ struct Exec: ParsableCommand {
         Notices.send("note: \(project.namespace) has no service \(workload); using \(found)\n")
     }
 
-    /// The order that this host's agent has received from another host.
+    /// Returns the exec request that this host's agent has received from another host and passed to this process, if any.
     private static func passedOrder() -> ProgramOrder? {
         guard let file = getenv(OrderedRun.orderVariable).flatMap({ Int32(String(cString: $0)) }),
             lseek(file, 0, SEEK_SET) == 0
@@ -166,7 +168,7 @@ struct Exec: ParsableCommand {
         return FileBytes.read(file, upTo: 8 << 20).flatMap { try? ProgramOrder(canonical: $0) }
     }
 
-    /// Byte for byte, as they stand at the end of the command line.
+    /// The program and its arguments as raw bytes, taken from the end of the command line.
     private var words: [[UInt8]] {
         var words: [[UInt8]] = []
         var next = mesh_arguments()!
@@ -175,7 +177,7 @@ struct Exec: ParsableCommand {
             next += 1
         }
         let own = words.suffix(command.count)
-        // As after NAME in kubectl exec.
+        // Allow `--` after the workload's name, as kubectl exec does.
         return Array(command.first == "--" ? own.dropFirst() : own)
     }
 }

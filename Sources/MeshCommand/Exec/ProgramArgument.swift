@@ -1,12 +1,13 @@
-// A program in place of a workload, as `mesh ps` lists it below that: a service in another one's network, or a Pod's container.
+// Resolves an argument that names one of a workload's programs, as `mesh ps` lists them below the workload: a service that shares
+// another service's network, or a container of a Pod.
 
 import HostClient
 import Identity
 import Workloads
 
 enum ProgramArgument {
-    /// The workload and the program that `NAME` or `NAMESPACE/NAME` means; nil where a workload has the name, or no single
-    /// program has.
+    /// Returns the workload and the program that `NAME` or `NAMESPACE/NAME` refers to. Returns nil if a workload has that name,
+    /// or unless exactly one program has it.
     static func find(_ text: String, in paths: MeshPaths) -> (workload: String, program: String)? {
         guard
             !Instance.directories(in: paths).contains(where: {

@@ -1,4 +1,4 @@
-// `mesh cp` with a stopped service: a launch without a program mounts the instance's files, and performs the transfer.
+// Implements `mesh cp` for a stopped service: a launch without a program mounts the instance's files, and performs the transfer.
 
 import AgentLogic
 import Glibc
@@ -27,7 +27,7 @@ struct StoppedFiles {
         self.spec = spec
     }
 
-    /// The other host that has the instance's files; nil for this one.
+    /// Returns the remote host that has the instance's files, or nil if they are on this host.
     func otherHost() throws -> ProgramTarget? {
         guard let runner = try RunnerClient(paths), let domain = try DomainHosts(runner),
             StoredOrders.order(PlacementOrder.key(of: slot.workload), .domain, in: paths)?.spec != nil
@@ -70,7 +70,7 @@ struct StoppedFiles {
         where mounts[index].files.map({ FileStatus(paths.projectTree($0.digest)) != nil }) == true {
             mounts[index].files?.path = ""
         }
-        // The launcher has to see the same image and mounts as at a start, or it would refuse the instance's changes.
+        // Pass the same image and mounts as for a normal start, or the launcher would reject the instance's saved filesystem changes.
         var ordered: WorkloadSpec = spec
         ordered.orderImages()
         let variables: [String] = [

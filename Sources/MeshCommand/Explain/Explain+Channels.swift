@@ -9,9 +9,11 @@ import Workloads
 extension Explain {
     typealias Ends = (known: [ExplainedEnd], silent: [String])
 
+    /// Explains whether messages on `channel` may pass from the publisher to its subscribers.
+    ///
     /// - Parameters:
-    ///   - subscriber: nil for everybody who runs here and subscribes to others' channels.
-    ///   - instances: all that run here.
+    ///   - subscriber: nil for every local workload that subscribes to other workloads' channels.
+    ///   - instances: all instances running on this host.
     func answer(
         _ channel: String, from publisher: WorkloadName, _ own: Ends, to subscriber: WorkloadName?,
         _ instances: [Instance], _ policy: CompiledPolicy?
@@ -39,7 +41,7 @@ extension Explain {
             }
             return explanation
         }
-        // The question is whether any subscriber may receive the message.
+        // Use the most permissive exit code, because the question is whether any subscriber may receive the message.
         let exitCode = all.map(\.exitCode).min { Explain.rank($0) < Explain.rank($1) } ?? 1
         let json = all.count == 1 ? all[0].json : .object(["explanations": .list(all.map(\.json))])
         return CommandOutput(text: options.json ? "\(json)\n" : all.map(\.text).joined(), exitCode: exitCode)

@@ -1,12 +1,13 @@
-// Turns a command's intent and the facts of its domain into operations, or into a refusal. Pure.
+// Turns a command's intent and the facts of its domain into operations, or into a refusal. Performs no I/O.
 //
 // Theory of operation
 //
-//   A fact that is costly to gather is a question. The planner notes each question that has no answer yet, and continues with a
-//   neutral value. If any question is open at the end, the result is discarded, and the caller plans again with the answers.
+//   Facts that are expensive to gather are requested through a `PlanQuestion`. The planner records each unanswered query,
+//   and continues with a neutral value. If any query is unanswered at the end, the result is discarded, and the caller
+//   plans again with the answers.
 //
-//   No plan is stored. Operations come in the order additions, orders, waits, deletions, and each prefix is a safe state. So the
-//   same command finishes an interrupted one.
+//   No plan is stored. Operations are ordered as additions, deployment orders, waits and deletions, and stopping after any
+//   of them leaves a safe state. Running the same command again therefore completes an interrupted one.
 
 package enum Planned {
     case operations(ChangePlan)
@@ -14,7 +15,7 @@ package enum Planned {
     case needs([PlanQuestion])
 }
 
-/// The fixes that the tests revert, to show that their invariants notice. A release build can't select one.
+/// Known bugs that tests reintroduce, to show that their invariant checks detect them. A release build can't select one.
 package enum PlannerDefect: CaseIterable, Sendable {
     case none
     case choosesHomesByMember

@@ -1,4 +1,5 @@
-// Gives a restarted workload the current content of the files that its order carries. Nothing else of the spec changes.
+// Updates the files embedded in a workload's deployment order to their current content when the workload is restarted. The rest
+// of the spec is unchanged.
 
 import Applications
 import Identity
@@ -44,7 +45,7 @@ struct EditedFiles {
         return scope == .domain ? draft.salted(changed) : changed
     }
 
-    /// The path in this command's checkout that stands for a path of the applying host.
+    /// Maps a path on the host that applied the spec to the corresponding path in this command's checkout.
     private func counterpart(of path: String, in spec: WorkloadSpec) -> String? {
         checkout.map { MountRoles.whole(MountRoles.relative(path, to: spec.sourceDirectory), in: $0) }
     }

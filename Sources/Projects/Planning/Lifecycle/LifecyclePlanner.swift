@@ -1,4 +1,4 @@
-// Plans the commands that change existing orders: stop, start, restart, rm, rollback and down.
+// Plans the commands that change existing deployment orders: stop, start, restart, rm, rollback and down.
 
 import AgentLogic
 import Identity
@@ -50,7 +50,7 @@ struct LifecyclePlanner {
                     || facts[scope]?.hasEndedInstance(of: spec, includesJobs: named.contains(name)) == true
             }
             if scope == .domain { try refuseForbidden(due) }
-            // If its order is repeated, this host's own runner starts only the instances that have ended.
+            // In host scope, repeating the deployment order starts only the exited instances, so a new run number isn't always needed.
             try restart(due, in: scope, awaiting: Set(existing)) { spec, isStopped in
                 isStopped || scope == .domain || options.followsCompose && spec.placement.count == .number(1)
             }
@@ -76,7 +76,7 @@ struct LifecyclePlanner {
         if draft.defect != .refusesLate { try refuseUsers(of: own, besides: Set(names)) }
         endRuns()
         try plan(.remove, WorkloadSelection(names.filter(exists)))
-        // An interrupted command may have left programs that are still ending.
+        // Also wait for workloads that an interrupted command has removed, because their programs may still be stopping.
         for scope in OrderScope.allCases {
             let ending: [WorkloadName] = names.filter { !exists($0) && facts[scope]?.assignments[$0] != nil }
             if !ending.isEmpty { draft.add(.awaitEnd(ending, scope)) }
@@ -96,7 +96,7 @@ struct LifecyclePlanner {
         facts[scope]?.view.hosts.contains { !$0.isAlive && $0.hostStatus.runs(name) } == true
     }
 
-    /// The one-off runs of a namespace that outlive the command.
+    /// Returns the namespace's one-off runs that this command won't stop.
     func remainingRuns(in namespace: String) -> [OneOffRun] {
         options.endsRunsIn == namespace ? [] : draft.runs(in: namespace).all
     }
@@ -119,7 +119,8 @@ struct LifecyclePlanner {
         facts.own.orders[name] != nil || facts.domain?.orders[name] != nil
     }
 
-    /// Only a restart can be for one instance. Naming an instance must not end its whole workload.
+    /// Handles arguments that name a single instance, and returns the workloads to change as a whole. Only a restart can target
+    /// one instance; stop and remove throw, so that naming an instance never stops its whole workload.
     private func wholeWorkloads(for change: LifecycleChange, _ selection: WorkloadSelection)
         throws(PlanRefusal) -> [[WorkloadName]]
     {
@@ -142,7 +143,7 @@ struct LifecyclePlanner {
         return groups
     }
 
-    /// Decides for each workload whose order changes: this host's own, or the domain's.
+    /// Groups the workloads by the scope of the deployment order to change: this host's or the domain's.
     private func divide(_ groups: [[WorkloadName]], for change: LifecycleChange) -> [OrderScope:
         [WorkloadName]]
     {
@@ -155,10 +156,11 @@ struct LifecyclePlanner {
         var seen: Set<WorkloadName> = []
         for group in groups {
             let names: [WorkloadName] = group.filter { seen.insert($0).inserted }
-            // This host's own duplicate of a domain's workload is ended first, and never started again.
+            // If this host has a local duplicate of a domain workload, stop and remove act on the duplicate first, and start
+            // never does.
             let here = Set(names.filter { facts.own.orders[$0] != nil && (isEnd || !isOfDomain($0)) })
             let others: [WorkloadName] = names.filter { !here.contains($0) && isOfDomain($0) }
-            // A file or a pattern ends the workloads that this host may end.
+            // If a file or pattern also matches local workloads, change the domain's only if this host may operate all of them.
             let changesOthers: Bool = here.isEmpty || others.allSatisfy(facts.mayOperate)
             scopes[.host, default: []] += names.filter(here.contains)
             if changesOthers { scopes[.domain, default: []] += others }
@@ -175,7 +177,8 @@ struct LifecyclePlanner {
         }
     }
 
-    /// A volume can't be removed while a service of another profile or file uses it.
+    /// Throws if one of the volumes is in use by a one-off run, or by a service that isn't being removed, such as one of another
+    /// profile or file.
     private func refuseUsers(of volumes: [String], besides names: Set<WorkloadName>) throws(PlanRefusal) {
         for scope in OrderScope.allCases.compactMap({ facts[$0] }) {
             for work in scope.view.list.works where work.isWanted && !names.contains(work.workload) {
@@ -196,7 +199,7 @@ struct LifecyclePlanner {
         }
     }
 
-    // MARK: Orders
+    // MARK: Deployment orders
 
     private func levels(of names: [WorkloadName]) -> [[WorkloadName]] {
         guard draft.defect != .stopsAtOnce, options.stopTimeout?.nanoseconds != 0 else { return [names] }
@@ -207,7 +210,7 @@ struct LifecyclePlanner {
         return Need.endLevels(of: names, among: specs)
     }
 
-    /// A start without the dependencies has left their needs out of the spec, but not out of its config.
+    /// Returns the spec with all dependencies restored from its config, because a start without dependencies omits them from the spec.
     private func withAllNeeds(_ given: WorkloadSpec) -> WorkloadSpec {
         guard options.followsCompose, let needs = given.typedWithoutPeers?.needs else { return given }
         var spec: WorkloadSpec = given
@@ -215,14 +218,15 @@ struct LifecyclePlanner {
         return spec
     }
 
-    /// A workload's port relay stops and starts with it.
+    /// Returns the names together with their port relays, because a port relay stops and starts with its workload.
     private func withRelays(_ names: [WorkloadName]) -> [WorkloadName] {
         names.flatMap { [$0.portRelay, $0] }
     }
 
     private func end(_ names: [WorkloadName], in scope: OrderScope, because cause: String) {
         let orders: [PlannedOrder] = withRelays(names).compactMap { name in
-            // A timeout also shortens an end that an earlier command has started. A pause becomes a lasting stop.
+            // Stop an already stopped workload again in two cases: to turn a pause into a permanent stop, or to apply a timeout
+            // to a shutdown that an earlier command started.
             guard case .run(let spec, let isStopped, let turn)? = draft.subject(of: name, in: scope),
                 !spec.isOutline || !isStopped,
                 !isStopped || facts[scope]?.orders[name]?.isPause == true
@@ -241,15 +245,15 @@ struct LifecyclePlanner {
         for name in names { draft.add(.confirmEnd(name, scope, report: "has ended")) }
     }
 
-    /// Dependents are only stopped at first, so that their names still exist if the command has to be repeated.
+    /// Removes workloads. Dependents are at first only stopped, so that their names still exist if the command has to be repeated.
     private func remove(_ names: [WorkloadName], in scope: OrderScope) {
         let specs: [WorkloadSpec] = names.compactMap { draft.spec(of: $0, in: scope) }
         for level in levels(of: names).dropLast(options.stopTimeout == nil ? 1 : 0) {
-            // The outline of a sealed order can be removed, but not changed.
+            // Skip encrypted deployment orders that this host can't read, because it can remove them but not change them.
             let readable: [WorkloadName] = level.filter { draft.spec(of: $0, in: scope)?.isOutline == false }
             end(readable, in: scope, because: "stop before its dependencies")
         }
-        // This host has no order about an orphan of other hosts.
+        // Issue a removal even without a known deployment order, because this host has no order for an orphan on other hosts.
         let orders: [PlannedOrder] = names.flatMap { name in
             (draft.subject(of: name.portRelay, in: scope) == nil ? [name] : [name.portRelay, name])
         }.map { PlannedOrder($0, .remove($0), because: "remove") }
@@ -259,9 +263,11 @@ struct LifecyclePlanner {
         for name in names { draft.add(.confirmEnd(name, scope, report: "is removed")) }
     }
 
+    /// Plans the restart of workloads in dependency order.
+    ///
     /// - Parameters:
-    ///   - awaited: further workloads whose needs hold, even if they aren't met yet.
-    ///   - startsNewTurn: by the spec and whether the workload is stopped, whether all its instances start again.
+    ///   - awaited: additional workloads to keep as dependencies, even if they aren't ready yet.
+    ///   - startsNewTurn: given the spec and whether the workload is stopped, returns whether all its instances restart.
     private func restart(
         _ names: [WorkloadName], in scope: OrderScope, awaiting awaited: Set<WorkloadName> = [],
         startsNewTurn: (WorkloadSpec, Bool) -> Bool
@@ -302,14 +308,16 @@ struct LifecyclePlanner {
         for spec in specs { draft.addWaits(for: spec, in: scope, .restarted, options, among: all) }
     }
 
-    /// The directory of a service's edited files. As with docker, a namesake can't replace the directory that was applied.
+    /// Returns the directory from which a service's edited files are read. As with docker, another checkout with the same project
+    /// name can't replace the directory that was applied.
     private func checkout(of spec: WorkloadSpec) -> String? {
         options.checkout.map {
             $0 != spec.sourceDirectory && draft.exists(spec.source) ? spec.sourceDirectory : $0
         }
     }
 
-    /// After a rename of the project's directory, a restart would stop the service, and then miss its binds.
+    /// Throws if the project's directory no longer exists, as after a rename, because a restart would stop the service and then
+    /// fail to find its bind mounts.
     private func refuseMovedProject(of spec: WorkloadSpec, in scope: OrderScope) throws(PlanRefusal) {
         let directory: String = spec.sourceDirectory
         let binds: [String] =
@@ -330,21 +338,21 @@ struct LifecyclePlanner {
 }
 
 extension PlanDraft {
-    /// The owner of a workload that was stopped or removed may have replaced its files on purpose.
+    /// Lets a stopped or removed workload start with replaced directories, because its owner may have replaced the files on purpose.
     func acceptReplacedDirectories(of spec: WorkloadSpec, for awaited: inout AwaitedState) {
         let order: PlacementOrder? = facts[awaited.scope]?.orders[spec.workload]
         awaited.acceptsOnlyInstance = order?.subject.isStopped ?? true
         awaited.isFirstStart = order?.isUnstarted ?? true
         guard awaited.isFirstStart else { return }
-        // A directory of the project that has to be created is no mount point, so no disk can be missing there.
-        // For a workload that was only created, the earlier command has made that directory.
+        // Treat a project directory that has to be created as new: it isn't a mount point, so its absence can't mean a missing
+        // disk. If the workload was created without being started, the earlier command has already created that directory.
         awaited.newDirectories = spec.mounts.compactMap(\.origin?.path).filter {
             $0.isWithin(path: spec.sourceDirectory)
                 && (makesDirectory($0) || order != nil && state(of: $0) == .emptyDirectory)
         }
     }
 
-    /// Waits for a workload, and for the port relay that opens its ports if no gateway does.
+    /// Adds a wait for a workload, and for its port relay if no gateway opens its ports.
     func addWaits(
         for spec: WorkloadSpec, in scope: OrderScope, _ reason: AwaitedState.Reason,
         _ options: LifecycleOptions = LifecycleOptions(), among others: [WorkloadSpec] = []

@@ -1,4 +1,4 @@
-// Plans `down` and `rm` with docker compose's rules for data: on every host, and for every kind but binds.
+// Plans `down` and `rm` with docker compose's rules for deleting data. The rules apply on every host, to all data except bind mounts.
 
 import AgentLogic
 import Identity
@@ -6,13 +6,13 @@ import Orders
 import Placement
 import Workloads
 
-/// The data of the services to remove, as their file has it. Volumes are given as `NAMESPACE/NAME`.
+/// The data of the services being removed, as their compose file defines it. Volumes are given as `NAMESPACE/NAME`.
 package struct ServiceData {
     /// Named volumes to delete.
     package var volumes: [String] = []
-    /// These are set aside, unless they are deleted.
+    /// The anonymous volumes, which are set aside (kept under another name) unless they are deleted.
     package var anonymousVolumes: [String] = []
-    /// Whether the anonymous volumes are deleted, and those that the images declare.
+    /// Whether to delete the anonymous volumes, including those that the images declare.
     package var removesAnonymous: Bool = false
     /// The services whose replicated state is deleted.
     package var states: [WorkloadName] = []
@@ -48,7 +48,7 @@ struct RemovalPlanner {
                     spec.mounts.filter { $0.source == .image }.map { spec.title(ofVolume: $0.volume) }
                 })
         }
-        // A volume with copies or backups counts as a named one, since the file asks to keep it.
+        // Treat an anonymous volume with copies or backups like a named one, because those settings show that it should be kept.
         let protected = Set(specs.filter(\.placement.data.isProtected).flatMap(\.volumes))
         last.removedVolumes =
             unused(data.volumes + (data.removesAnonymous ? data.anonymousVolumes : [])) + early.removedVolumes
@@ -60,7 +60,8 @@ struct RemovalPlanner {
             draft.plan.mayRepeat = false
         }
 
-        // A host sets the volumes of an image aside once their order is removed, so they are deleted before that.
+        // Delete the volumes declared by images before removing the deployment orders, because a host sets those volumes aside
+        // once their order is removed.
         if early.removesImageVolumes {
             let stop: [PlannedOperation] = try draft.collect { () throws(PlanRefusal) in
                 try lifecycle.plan(.stop, WorkloadSelection(specs.filter { !$0.isOutline }.map(\.workload)))
@@ -73,7 +74,8 @@ struct RemovalPlanner {
         if !last.volumes.isEmpty || !last.removedStates.isEmpty { add(last) }
     }
 
-    /// docker keeps a volume that another container has, even a stopped one.
+    /// Returns the volumes that no other workload or one-off run uses. docker likewise keeps a volume that another container
+    /// mounts, even a stopped one.
     private func unused(_ volumes: [String]) -> [String] {
         guard !volumes.isEmpty else { return [] }
         var users: [String: String] = [:]
@@ -103,10 +105,11 @@ struct RemovalPlanner {
             } == true
     }
 
-    /// Returns the reason why a host can't be asked, and the way out.
+    /// Returns why `host` can't be asked to delete data and how to fix that, or nil if it can.
     private func obstacle(at host: ViewedHost) -> (reason: String, fix: String)? {
         let name: String = host.hostStatus.host
-        // A host that was just cut off still counts as alive, but doesn't answer the question about its runs.
+        // Also check for a missing answer to the query about one-off runs, because a host that just became unreachable is still
+        // listed as alive.
         if !host.isAlive || draft.runs(in: namespace).silentHosts.contains(name) {
             return ("is unreachable", "bring it back, or remove it: mesh hosts remove \(name)")
         }
@@ -117,7 +120,8 @@ struct RemovalPlanner {
             ? nil : ("doesn't accept orders from this host", "run this command on a manager (mesh hosts)")
     }
 
-    /// Data that stayed on one host would come back with the next `up`. Any host may have had a replica of a state.
+    /// Throws if a host that may have the data can't delete it, because the data would reappear at the next `up`. Any host may
+    /// have a replica of a workload's state.
     private func refuseUnreachable(_ data: DataDiscard) throws(PlanRefusal) {
         let states: [WorkloadName] = data.removedStates.filter(facts.mayOperate)
         for host in otherHosts {
@@ -129,7 +133,7 @@ struct RemovalPlanner {
                 "\(subject) may be on \(host.hostStatus.host), which \(reason); nothing was changed", fix: fix
             )
         }
-        // A copy holds all volumes of a group, and may be all that is left of the others.
+        // Don't delete a copy that holds the only data of another volume. A copy contains all volumes of its group.
         let hosts: [HostStatus] = facts.domain?.view.hosts.map(\.hostStatus) ?? []
         for host in hosts {
             let others: [String] = host.details.copies(of: data.removedVolumes).flatMap(\.volumes).filter {

@@ -1,14 +1,14 @@
-// Decides whether a service starts with the directories that its user has emptied or replaced, although its volumes are blocked.
+// Decides whether a service may start with directories that its user has emptied or replaced, although mesh has blocked their volumes.
 
 import Identity
 import Placement
 
-/// A blocked volume in a workload's group.
+/// A volume in a workload's group that mesh has blocked from use, with the reason.
 package struct VolumeHold {
     let reason: LineageRecord.Hold.Reason
-    /// The user's directory of a bind; empty for other volumes.
+    /// The user's directory, if the volume backs a bind mount; otherwise empty.
     let location: String
-    /// Whether no host has anything that the directory could be compared with.
+    /// Whether no host has a copy that the directory could be compared with.
     let isOnlyInstance: Bool
     /// Whether the workload itself mounts the volume.
     let isMounted: Bool
@@ -24,7 +24,8 @@ package struct VolumeHold {
 }
 
 enum ResetPlanner {
-    /// Users reset a service by removing it with its files. All blocked volumes of its group must look like such a reset.
+    /// Unblocks a workload's volumes if the user appears to have reset the service by removing it and its files. Every blocked
+    /// volume in the group must look like such a reset.
     static func plan(_ state: AwaitedState, _ draft: PlanDraft) {
         guard state.acceptsOnlyInstance, case .holds(let holds)? = draft.ask(.holds(state.name, state.scope)),
             let own = holds.first(where: \.isMounted), holds.allSatisfy({ isReset($0, state) })

@@ -1,4 +1,5 @@
-// Plans `mesh rollback`. All orders go in one batch, because a second rollback would undo half of an interrupted one.
+// Plans `mesh rollback`. All deployment orders are submitted in one atomic batch, because repeating an interrupted rollback would
+// undo its completed half.
 
 import AgentLogic
 import Identity
@@ -7,7 +8,7 @@ import Primitives
 import Workloads
 
 struct RollbackPlanner {
-    /// Orders of one `mesh apply` lie no further apart.
+    /// The longest time between two deployment orders that are considered part of the same `mesh apply`.
     private static let togetherDuration: MonotonicTime.Duration = .seconds(5)
 
     private let draft: PlanDraft
@@ -18,7 +19,7 @@ struct RollbackPlanner {
         self.scope = scope
     }
 
-    /// - Parameter grouped: workloads that a file or a pattern has named, and that needn't have an earlier version.
+    /// - Parameter grouped: workloads selected by a file or a pattern, for which a missing earlier version is not an error.
     func plan(_ names: [WorkloadName], grouped: Set<WorkloadName>) throws(PlanRefusal) {
         let current: [WorkloadSpec] = Need.sorted(names.compactMap { draft.spec(of: $0, in: scope) }) { $0 }
         let versions: [(earlier: WorkloadSpec, later: WorkloadSpec)] = current.compactMap { later in
@@ -39,7 +40,8 @@ struct RollbackPlanner {
         for spec in earlier { draft.addWaits(for: spec, in: scope, .rolledBack) }
     }
 
-    /// The earlier versions as they can replace the later ones: with the roles of their mounts, and on the homes of their data.
+    /// Returns the earlier specs, adjusted to replace the later ones: they inherit the current mount roles and the current home
+    /// hosts of their data.
     func returning(_ versions: [(earlier: WorkloadSpec, later: WorkloadSpec)]) throws(PlanRefusal)
         -> [WorkloadSpec]
     {
@@ -64,7 +66,7 @@ struct RollbackPlanner {
             return []
         }
         let own = PlannedOrder(name, .run(spec, isStopped: false, turn: turn), because: "rollback")
-        // The port relay goes back too, if it was changed with the workload.
+        // Roll back the port relay too, if it was changed together with the workload.
         guard let relay = draft.facts[scope]?.orders[name.portRelay],
             relay.issuedAt + RollbackPlanner.togetherDuration > last.issuedAt
         else { return [own] }

@@ -8,14 +8,14 @@ import Workloads
 
 package struct ChangePlan {
     package internal(set) var operations: [PlannedOperation] = []
-    /// Lines for standard error.
+    /// Messages to print to standard error.
     package internal(set) var notes: [String] = []
-    /// Workloads of other projects that get links to this one.
+    /// The workloads of other projects that gain network links to this project.
     package internal(set) var linked: [WorkloadName] = []
     /// False if planning again after another command's change could delete data or undo that change.
     package internal(set) var mayRepeat: Bool = true
 
-    /// The operations, with the conditional ones in their places.
+    /// The operations, with each `unlessFailed` replaced by the operations that it contains.
     package var flattened: [PlannedOperation] {
         operations.flatMap { operation -> [PlannedOperation] in
             guard case .unlessFailed(_, _, let inner) = operation else { return [operation] }
@@ -25,58 +25,60 @@ package struct ChangePlan {
 }
 
 package indirect enum PlannedOperation {
-    /// The earlier operations have changed the facts. The operations after this one are a prediction, and aren't run.
+    /// Requests a new plan, because the preceding operations have changed the facts. The operations after this one are only a
+    /// prediction, and aren't run.
     case planAgain
     case joinDomain
     case project(ProjectOperation)
     case makeDirectory(String)
-    /// Keeps a backup key for the volumes, and tells the user the notice.
+    /// Stores a backup key for the volumes, and prints the notice.
     case storeKey(String, volumes: [String], notice: String?)
     case storeDirectory(String, digest: String)
     /// Sends archives, by their digests, to the hosts that may run their workloads, or to the managers.
     case offerFiles([String: [WorkloadName]], isForManagers: Bool)
-    /// Writes the user's edits of a bind's directory into its volume.
+    /// Writes the user's edits in a bind mount's directory to the volume that backs the mount.
     case deliverEdits(MovedBind)
-    /// The runner takes all of these orders, or none.
+    /// Submits deployment orders to the runner, which accepts all of them or none.
     case place([PlannedOrder], OrderScope)
-    /// Sets a host's duty and labels.
+    /// Sets a host's scheduling status (`duty`) and labels.
     case placeHost(String, duty: String, labels: [String: String], OrderScope)
     case restartInstance(Slot)
-    /// Accepts the blocked volumes of a workload's group as they are.
+    /// Unblocks the volumes of a workload's group, accepting their current content.
     case acceptVolumes(of: WorkloadName, OrderScope, notice: String)
     case awaitState(AwaitedState)
-    /// Waits until no living host runs the workloads, and their ports are closed.
+    /// Waits until no live host runs the workloads, and their ports are closed.
     case awaitEnd([WorkloadName], OrderScope)
-    /// Reports the end of a workload, or fails if a host that doesn't answer may still run it.
+    /// Reports that a workload has stopped, or fails if an unreachable host may still be running it.
     case confirmEnd(WorkloadName, OrderScope, report: String, isRemark: Bool = false)
     case endRuns([OneOffRun], timeout: MonotonicTime.Duration)
     case awaitNeed(Need, OrderScope)
-    /// The host is nil for this one.
+    /// Discards data on `host`, or on this host if `host` is nil.
     case discardData(DataDiscard, host: String?)
     /// Waits until no host's status lists these volumes.
     case awaitDiscard([String])
-    /// Removes the archives that only these replaced specs have named.
+    /// Removes the file archives that only these replaced specs referred to.
     case sweepArchives([WorkloadSpec])
     /// Removes the secrets, archives and logins of removed workloads.
     case removeFiles([WorkloadSpec])
     case report(WorkloadName, String)
     case fail(WorkloadName, String, fix: String)
-    /// A line for standard error.
+    /// Prints a message to standard error.
     case remark(String)
-    /// Runs the operations unless one of these workloads has failed, or any if the list is nil. The subject fails in that case.
+    /// Runs the operations unless one of the listed workloads has failed (any workload, if the list is nil). In that case
+    /// `subject` is reported as failed.
     case unlessFailed([WorkloadName]?, subject: WorkloadName?, [PlannedOperation])
 }
 
 /// An operation that needs the command's files or its terminal.
 package indirect enum ProjectOperation {
-    /// Moves the files that were sent by ssh into their place.
+    /// Moves the files received over ssh from the staging directory to their permanent location.
     case installFiles
     case invite(hosts: Int)
     case stopDocker(MoveInPlan)
     case copyFromDocker(MoveInPlan)
     /// Writes the secrets and configs of the workloads.
     case writeFiles([WorkloadName])
-    /// Keeps the applied files for `mesh config export`, and the logins for `update:`.
+    /// Stores the applied files for `mesh config export`, and the registry logins for `update:`.
     case keepSources
     case awaitSites([WorkloadName])
     case setAlerts
@@ -86,13 +88,13 @@ package indirect enum ProjectOperation {
 }
 
 package struct PlannedOrder {
-    /// The order that `mesh rollback` returns to afterwards.
+    /// Selects the deployment order that a later `mesh rollback` returns to.
     package enum Former {
-        /// The replaced order, if the spec changes.
+        /// Roll back to the deployment order that this one replaces, if the spec changes.
         case replaced
-        /// The hosts put this order in force by themselves if the new version fails.
+        /// The hosts restore the given deployment order automatically if the new version fails.
         case fallback(PlacementOrder.Subject)
-        /// The one that was the former order before.
+        /// Keep the existing rollback target.
         case unchanged
         case earlier(PlacementOrder.Subject, issuedAt: WallTime)
     }
@@ -100,10 +102,10 @@ package struct PlannedOrder {
     package let name: WorkloadName
     package internal(set) var subject: PlacementOrder.Subject
     package internal(set) var former: Former = .replaced
-    /// The order that the planner saw. The runner refuses the batch if another one holds.
+    /// The deployment order that the planner saw. The runner rejects the batch if a different order is current.
     package internal(set) var expected: PlacementOrder.Subject?
     package let cause: String
-    /// See `PlacementOrder`.
+    /// A stop timeout that overrides the workload's own. See `PlacementOrder`.
     package internal(set) var stopTimeout: MonotonicTime.Duration?
     package internal(set) var isUnstarted: Bool = false
     package internal(set) var restartsInPlace: Bool = false
@@ -115,21 +117,21 @@ package struct PlannedOrder {
     }
 }
 
-/// A wait until a workload runs by its order, and the report of the result.
+/// Describes a wait until a workload runs as its deployment order specifies, and how the result is reported.
 package struct AwaitedState {
     package enum Reason {
-        /// `isSame`: the order says the same as before, and its program should be running.
+        /// The workload was applied. `isSame` is true if its deployment order is unchanged and its program should already be running.
         case applied(SpecChange, isSame: Bool)
         case restarted
         case rolledBack
-        /// The workload belongs to another project, so nothing is reported.
+        /// The workload belongs to another project and only gained network links, so nothing is reported.
         case linked
     }
 
-    /// How an end of the program counts.
+    /// How an exit of the program affects the result of the wait.
     package enum ExitRule {
         case failsUnlessClean
-        /// The program only has to be executed.
+        /// An exit is ignored: the wait succeeds once the program has been executed.
         case ignored
         case fails
     }
@@ -137,23 +139,24 @@ package struct AwaitedState {
     package let name: WorkloadName
     package let scope: OrderScope
     package let reason: Reason
-    /// Nil for the version that holds when the wait starts.
+    /// The version to wait for, or nil for the version that is current when the wait starts.
     package internal(set) var version: UInt64?
-    /// Whether one instance has to show that the new version works.
+    /// Whether this is an update, so that one instance has to show that the new version works.
     package internal(set) var isChange: Bool = false
     package internal(set) var awaitsHealth: Bool = false
     package internal(set) var exitRule: ExitRule = .failsUnlessClean
-    /// Whether the order has a fallback, which a later order ends once the version works.
+    /// Whether the deployment order has a fallback, which is dropped by a further order once the new version works.
     package internal(set) var endsFallback: Bool = false
-    /// Whether a replaced directory is accepted if no host has anything to compare it with.
+    /// Whether to accept a replaced data directory if no host has a copy to compare it with.
     package internal(set) var acceptsOnlyInstance: Bool = false
     /// Whether the workload starts for the first time since it was created.
     package internal(set) var isFirstStart: Bool = false
-    /// The directories of a new workload's binds that the user has removed, or that never existed.
+    /// The bind mount directories of a new workload that the user has removed, or that never existed.
     package internal(set) var newDirectories: [String] = []
-    /// Whether a bind gets edits or differs from the user's directory, so that "nothing changed" would mislead.
+    /// Whether a bind mount receives edits or differs from the user's directory, so that reporting "nothing changed" would be
+    /// misleading.
     package internal(set) var hasOtherFiles: Bool = false
-    /// The workloads that may get another home if theirs refuses them; empty if this one may not.
+    /// The workloads that may be given another home host if theirs rejects them. Empty if this workload may not.
     package internal(set) var movable: Set<WorkloadName> = []
 
     init(_ name: WorkloadName, _ scope: OrderScope, _ reason: Reason) {
@@ -162,12 +165,14 @@ package struct AwaitedState {
         self.reason = reason
     }
 
+    /// Configures the wait from the command's options.
+    ///
     /// - Parameter others: the specs that the same command starts.
     mutating func follow(_ options: LifecycleOptions, for spec: WorkloadSpec, among others: [WorkloadSpec]) {
         awaitsHealth = awaitsHealth || options.awaitsHealth
         guard options.followsCompose else { return }
         guard options.awaitsHealth else {
-            // A rollout still has to show that the new version works, since the former one comes back otherwise.
+            // If there is a fallback, still wait for the new version to work, because otherwise the previous version is restored.
             if !endsFallback { (exitRule, awaitsHealth, isChange) = (.ignored, false, false) }
             return
         }
@@ -177,7 +182,7 @@ package struct AwaitedState {
         if !isAwaited, !spec.schedule.isSet { exitRule = .fails }
     }
 
-    /// The line of `mesh apply --diff`; nil for a wait that isn't about an applied workload.
+    /// The line that `mesh apply --diff` prints, or nil if the wait isn't for an applied workload.
     package var preview: String? {
         guard case .applied(let change, let isSame) = reason else { return nil }
         if scope == .domain, change.needsStart, change != .new {

@@ -1,4 +1,4 @@
-// Everything that the planner knows: the orders and statuses of both scopes, and the answers to its questions.
+// The planner's input: the deployment orders and host statuses of the host scope and the domain scope, and the answers to its queries.
 
 import AgentLogic
 import Identity
@@ -8,18 +8,19 @@ import Primitives
 import Workloads
 
 package struct DomainFacts {
-    /// The orders for this host alone, which is a domain of one.
+    /// The facts of the host scope: the deployment orders for this host alone, which is treated as a domain of one host.
     package var own: ScopeFacts
-    /// Nil if this host takes no part in a domain.
+    /// The facts of the domain scope, or nil if this host doesn't participate in a domain.
     package var domain: ScopeFacts?
-    /// Whether this host takes no part yet, but has invited others or was invited.
+    /// Whether this host doesn't participate in a domain yet, but has invited other hosts or was invited.
     package var couldJoin: Bool = false
-    /// The names that this host's operator's key may place; nil without a key.
+    /// The workload names that this host's operator key may deploy, or nil if the host has no operator key.
     package var operatorNames: [IdentityPattern]?
-    /// The names that this host was invited to run; nil if it has the root's key or knows of no other host's work.
+    /// The workload names that this host was invited to run. Nil if the host has the root key, or knows of no other host's workloads.
     package var invitedNames: [IdentityPattern]?
     package var isRoot: Bool = false
-    /// False for a user of root's node, and on a host whose issuer may not name mesh's own workloads.
+    /// Whether this host may run a gateway. False for a non-root user who uses root's node, and if the host's issuer may not
+    /// certify mesh's internal workloads.
     package var mayRunGateway: Bool = true
     package var answers: [PlanQuestion: PlanAnswer] = [:]
     package var now: WallTime
@@ -35,12 +36,12 @@ package struct DomainFacts {
 
     package subscript(scope: OrderScope) -> ScopeFacts? { scope == .host ? own : domain }
 
-    /// Whether this host may give the domain orders about the workload.
+    /// Returns whether this host may issue domain-wide deployment orders for the workload.
     package func mayOperate(_ name: WorkloadName) -> Bool {
         domain != nil && operatorNames?.contains { $0.matches(name) } == true
     }
 
-    /// The specs of all orders. If both scopes have a name, this host's own order counts.
+    /// The specs of all deployment orders. If a name exists in both scopes, the host scope takes precedence.
     var specs: [WorkloadSpec] {
         (domain?.orders ?? [:]).merging(own.orders) { $1 }.sorted { $0.key < $1.key }.compactMap(\.value.spec)
     }
@@ -49,12 +50,12 @@ package struct DomainFacts {
 package struct ScopeFacts {
     package let scope: OrderScope
     package let view: VolumeView
-    /// The orders that name a spec.
+    /// The deployment orders that contain a spec, by workload.
     package let orders: [WorkloadName: PlacementOrder]
     @Boxed private(set) var placer: HostPlacer
-    /// The assignments of each workload on living hosts.
+    /// Each workload's assignments (the instances that hosts report running) on live hosts.
     let assignments: [WorkloadName: [HostStatus.Assignment]]
-    /// Workloads that some hosts run by an order of a removed host.
+    /// The workloads that still run under a deployment order issued by a host that has been removed.
     package let orphans: Set<WorkloadName>
 
     package init(_ scope: OrderScope, _ view: VolumeView, orders: [WorkloadName: PlacementOrder]) {
@@ -71,7 +72,7 @@ package struct ScopeFacts {
         orphans = Set(living.flatMap(\.setbacks).filter { $0.cause == .orphaned }.map(\.workload))
     }
 
-    /// A host on which no runner has run yet.
+    /// Returns the facts of a host on which the runner has never run.
     package static func empty(on host: String) -> ScopeFacts {
         var list = PlacedList()
         list.host = host
@@ -80,9 +81,9 @@ package struct ScopeFacts {
 
     var here: String { view.list.host }
 
-    /// Whether an instance has ended and won't start again by itself, although its workload is meant to keep running.
+    /// Returns whether an instance has exited and won't restart automatically, although its workload is meant to keep running.
     ///
-    /// - Parameter includesJobs: whether a job counts too, which otherwise runs once for each change of its spec.
+    /// - Parameter includesJobs: whether to include jobs, which otherwise run once per change of their spec.
     func hasEndedInstance(of spec: WorkloadSpec, includesJobs: Bool = false) -> Bool {
         guard !spec.schedule.isSet, let found = assignments[spec.workload] else { return false }
         let hasFailed: Bool = found.contains {

@@ -1,4 +1,4 @@
-// The result that a command asks for, with its files read and its names resolved.
+// The result that a command requests from the planner, after its files have been read and its names resolved.
 
 import Applications
 import Identity
@@ -7,22 +7,22 @@ import Primitives
 import Workloads
 
 package indirect enum Intent {
-    /// `mesh apply` and `mesh up`.
+    /// Deploys a project, for `mesh apply` and `mesh up`.
     case apply(Project, ApplyOptions)
-    /// The current orders of these workloads get newer images.
+    /// Updates the current deployment orders of these workloads to newer images.
     case update([WorkloadSpec], OrderScope)
-    /// This host's own workloads become the domain's.
+    /// Transfers this host's standalone workloads to the domain.
     case share
-    /// A group of new workloads needs another home, because these hosts have refused it.
+    /// Chooses another home host for a group of new workloads, because the hosts in `refused` have rejected it.
     case rehome(WorkloadName, movable: Set<WorkloadName>, refused: Set<String>)
-    /// A workload has failed to start, perhaps because its user has replaced its directories.
+    /// Retries a workload that failed to start, if the cause is that its user has replaced its directories.
     case reset(AwaitedState)
-    /// Starts the services that were stopped or have crashed. A job runs again only if it is among the `named` ones.
+    /// Starts the services that were stopped or have crashed. A job runs again only if it is in `named`.
     case start([WorkloadName], named: Set<WorkloadName>, LifecycleOptions = LifecycleOptions())
     case change(LifecycleChange, WorkloadSelection, LifecycleOptions = LifecycleOptions())
-    /// Removes those of the services that exist, and then the volumes, which are given as `NAMESPACE/NAME`.
+    /// Removes the listed services that exist, and then the volumes, which are given as `NAMESPACE/NAME`.
     case down([WorkloadName], volumes: [String], LifecycleOptions = LifecycleOptions())
-    /// Removes those of the services that exist, and gives up their data on all hosts.
+    /// Removes the listed services that exist, and discards their data on all hosts.
     case discard([WorkloadName], ServiceData, LifecycleOptions)
     case run(RunIntent)
 }
@@ -32,13 +32,14 @@ package enum LifecycleChange: String, Sendable, CaseIterable {
 }
 
 package struct LifecycleOptions {
-    /// Replaces the services' own timeouts for this command. With 0 they are killed, all at once.
+    /// Overrides the services' stop timeouts for this command. Zero kills all of them at the same time.
     package var stopTimeout: MonotonicTime.Duration?
-    /// Whether a program counts only once it is healthy. Under mesh's own rules a domain waits for that in any case.
+    /// Whether to wait until each program is healthy. In a domain, mesh's own commands always do.
     package var awaitsHealth: Bool = false
-    /// docker compose's rules: jobs that have ended run again, and a start has succeeded once the program was executed.
+    /// Whether to follow docker compose's rules: finished jobs run again, and a start succeeds as soon as the program has been
+    /// executed.
     package var followsCompose: Bool = false
-    /// The namespace whose one-off runs a `down` ends too.
+    /// The namespace whose one-off runs `down` also stops.
     package var endsRunsIn: String?
     /// The directory of the compose file that the command has read, for `EditedFiles`.
     package var checkout: String?
@@ -47,11 +48,11 @@ package struct LifecycleOptions {
 }
 
 package struct WorkloadSelection {
-    /// The workloads of each argument. A file or a pattern may stand for several.
+    /// The workloads selected by each command-line argument. A file or a pattern may select several.
     package var groups: [[WorkloadName]]
-    /// Arguments such as `shop/web.2`.
+    /// The single instances selected by arguments such as `shop/web.2`.
     package var instances: [Slot] = []
-    /// If set, only the orders of this scope change.
+    /// If set, only the deployment orders of this scope are changed.
     package var scope: OrderScope?
 
     package init(groups: [[WorkloadName]]) { self.groups = groups }
@@ -65,18 +66,18 @@ package struct WorkloadSelection {
 /// The workloads of one command's files, with their images and the roles of their mounts.
 package struct Project {
     package var workloads: [AppliedWorkload]
-    /// The volumes of binds that a wider bind takes in, each with the wider path.
+    /// The volumes of existing bind mounts that a wider bind mount now contains, each with the wider mount's path.
     package var absorbed: [String: String] = [:]
-    /// The project's services that its files no longer name.
+    /// The project's deployed services that are no longer in its files.
     package var departed: [WorkloadName] = []
     /// The project's services that another file may still define.
     package var ofOtherFiles: Set<WorkloadName> = []
     /// Workloads of other projects that share a network with this one.
     package var neighbours: [WorkloadName] = []
-    /// The directories in the project that docker would create for each workload's binds.
+    /// The directories inside the project that docker would create for each workload's bind mounts.
     package var bindDirectories: [WorkloadName: [String]] = [:]
     package var hasAlerts: Bool = false
-    /// Whether the files were sent by ssh, and are not in their place yet.
+    /// Whether the files were received over ssh, and are still in the staging directory.
     package var isStaged: Bool = false
     /// Whether the files were sent by ssh.
     package var isReceived: Bool = false
@@ -89,17 +90,17 @@ package struct ApplyOptions {
     package var selection: Set<WorkloadName>?
     package var lifecycle = LifecycleOptions()
     package var removesOrphans: Bool = false
-    /// These get their images' files afresh, even if nothing has changed.
+    /// The workloads to recreate with fresh files from their images, even if nothing has changed.
     package var recreated: Set<WorkloadName> = []
     /// Whether existing workloads keep their specs, apart from the number of instances.
     package var keepsExisting: Bool = false
     /// If false, new and changed workloads stay stopped.
     package var starts: Bool = true
-    /// Whether a workload starts without the dependencies that aren't selected and don't run.
+    /// Whether a workload may start without dependencies that are neither selected nor running.
     package var ignoresMissingNeeds: Bool = false
     /// For each workload, the dependencies whose replacement restarts it.
     package var follows: [WorkloadName: [WorkloadName]] = [:]
-    /// The command ends once these are met, too.
+    /// Additional dependency conditions that must be met before the command returns.
     package var awaitedNeeds: [Need] = []
     /// The number of hosts to invite first.
     package var invitations: Int = 0
@@ -110,18 +111,18 @@ package struct ApplyOptions {
 }
 
 package struct RunIntent {
-    /// The service as its file or its order has it.
+    /// The service as defined by its file or by its deployment order.
     package var workload: AppliedWorkload
-    /// The rest of the file; nil if no file has the service.
+    /// The project that the service belongs to, or nil if no file defines the service.
     package var project: Project?
-    /// Whether a typed command replaces the service's.
+    /// Whether a command given on the command line replaces the service's command.
     package var hasCommand: Bool = false
-    /// The option `--host`.
+    /// The value of the `--host` option.
     package var host: String?
-    /// The option `--local`.
+    /// Whether the `--local` option was given.
     package var isLocal: Bool = false
 
-    /// Whether the run belongs on the host that has its volumes, or that may get them. Only the domain knows that host.
+    /// Whether the run must take place on the host that has, or may get, its volumes. Finding that host requires the domain's state.
     package var followsData: Bool { project != nil && !isLocal && !workload.dataVolumes.isEmpty }
 
     package init(_ workload: AppliedWorkload, of project: Project?) {

@@ -1,4 +1,4 @@
-// Refuses the request rules that a host of an earlier release wouldn't enforce.
+// Rejects HTTP request rules that a host on an earlier release wouldn't enforce.
 
 import AgentLogic
 import Identity
@@ -16,7 +16,8 @@ extension PlanDraft {
         }
         guard let oldest = older.first else { return }
         func name(of status: HostStatus) -> String { scope == .host ? "this host" : status.host }
-        // Such a runner can't read the config, and would keep its instance running without the new rules.
+        // Reject the change if the workload runs on a host whose older runner can't parse the config, because that runner would
+        // keep the instance running without the new rules.
         for status in older
         where spec.hasHTTPPorts && status.assignments.keys.contains(where: { $0.workload == spec.workload }) {
             let knowsHTTP: Bool = status.details.generation >= HostStatus.Details.httpGeneration

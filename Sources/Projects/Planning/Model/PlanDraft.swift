@@ -1,4 +1,4 @@
-// A plan under construction: its operations, the orders as they will be after those, and the open questions.
+// A plan under construction: its operations, the deployment orders that will result from them, and the unanswered queries.
 
 import AgentLogic
 import Identity
@@ -9,13 +9,14 @@ import SidecarProtocol
 import Workloads
 
 final class PlanDraft {
-    /// The runner sends no heartbeats while it writes a batch to its disk, so independent orders go in batches of this size.
+    /// The batch size for independent deployment orders. Batches are limited because the runner sends no heartbeats while it
+    /// writes one to disk.
     private static let batchSize: Int = 32
 
     let facts: DomainFacts
     let defect: PlannerDefect
     var plan = ChangePlan()
-    /// The binds whose directory on this host differs from the service's files.
+    /// The volumes of bind mounts whose directory on this host differs from the files that the service uses.
     var volumesWithOtherFiles: Set<String> = []
     private(set) var openQuestions: [PlanQuestion] = []
     private var asked: Set<PlanQuestion> = []
@@ -38,7 +39,7 @@ final class PlanDraft {
         return Array(plan.operations[count...])
     }
 
-    // MARK: Orders
+    // MARK: Deployment orders
 
     /// Returns the workload's order after the planned operations, or nil if the workload has no order or is removed.
     func subject(of name: WorkloadName, in scope: OrderScope) -> PlacementOrder.Subject? {
@@ -50,31 +51,35 @@ final class PlanDraft {
         subject(of: name, in: scope)?.spec
     }
 
-    /// The names of all orders after the operations so far.
+    /// Returns the workload names of all deployment orders, including those planned so far.
     func names(in scope: OrderScope) -> [WorkloadName] {
         Set((facts[scope]?.orders ?? [:]).keys).union((planned[scope] ?? [:]).keys).sorted()
     }
 
-    /// The specs with volumes of the domain's orders, after the operations so far.
+    /// The domain's specs that have volumes, as they will be after the operations planned so far.
     var domainSpecs: [WorkloadSpec] {
         names(in: .domain).compactMap { spec(of: $0, in: .domain) }.filter { !$0.volumes.isEmpty }
     }
 
-    /// The keys of `ProjectGroups` once these specs have replaced the domain's.
+    /// Returns each workload's volume group key (see `ProjectGroups`), as it will be once `specs` have replaced the domain's
+    /// current specs.
     func groupKeys(with specs: [WorkloadSpec]) -> [WorkloadName: String] {
         let names = Set(specs.map(\.workload))
         let current: [WorkloadSpec] = domainSpecs
         let all: [WorkloadSpec] = current.filter { !names.contains($0.workload) } + specs
         var keys: [WorkloadName: String] = ProjectGroups(among: facts.domain?.view.hosts ?? []).keys(
             of: all.filter { !$0.placement.home.isEmpty })
-        // A changed key would renew a stale order, and hide it from the agent that repairs it.
+        // Keep the key of a workload whose home host is changing, because a new key would reissue its stale deployment order and
+        // hide it from the agent that repairs it.
         for spec in ProjectGroups.changingHome(among: current) where keys[spec.workload] == "" {
             keys[spec.workload] = spec.placement.data.group
         }
         return keys
     }
 
-    /// - Parameter isAtomic: whether all orders go in one batch, however many they are.
+    /// Adds operations that submit the deployment orders in batches.
+    ///
+    /// - Parameter isAtomic: whether to submit all orders in a single batch, regardless of their number.
     func place(_ orders: [PlannedOrder], in scope: OrderScope, isAtomic: Bool = false) {
         let time = UInt64(clamping: facts.now.milliseconds)
         let completed: [PlannedOrder] = orders.map { given in
@@ -93,7 +98,7 @@ final class PlanDraft {
         }
     }
 
-    /// Leaves out the needs that nothing is going to meet: those of workloads that don't run, and aren't about to start.
+    /// Returns the dependencies that can be met, omitting those on workloads that are neither running nor about to start.
     func reachable(_ needs: [Need], starting: Set<WorkloadName>) -> [Need] {
         needs.filter { need in
             starting.contains(need.workload)
@@ -101,7 +106,8 @@ final class PlanDraft {
         }
     }
 
-    /// A host of an earlier release would ignore the timeout, and might kill a program that the user wants to wait for.
+    /// Throws if one of the workloads runs on a host with an earlier release. That host would ignore the stop timeout, and might
+    /// kill a program that the user wants to wait for.
     func refuseStopTimeout(of names: [WorkloadName]) throws(PlanRefusal) {
         for status in facts.domain?.view.hosts.filter(\.isAlive).map(\.hostStatus) ?? []
         where status.details.generation < HostStatus.Details.projectsGeneration {
@@ -122,13 +128,13 @@ final class PlanDraft {
 
     // MARK: Salts and keys
 
-    /// Returns 32 bytes that tell nothing about the other derived ones.
+    /// Derives 32 pseudorandom bytes that reveal nothing about the results of other calls.
     func deriveBytes() -> [UInt8] {
         derivedCount += 1
         return SHA256.hash(CBOR.array([.bytes(facts.entropy), .unsigned(derivedCount)]).encoded())
     }
 
-    /// mesh's own specs get no salt, since every host may read them.
+    /// Returns the spec with a salt added, if it has none. mesh's internal specs get no salt, because every host may read them.
     func salted(_ given: WorkloadSpec) -> WorkloadSpec {
         guard given.saltLine.isEmpty, !IdentityPattern.meshOwn.matches(given.workload) else { return given }
         var spec: WorkloadSpec = given
@@ -136,9 +142,9 @@ final class PlanDraft {
         return spec
     }
 
-    // MARK: Questions
+    // MARK: Planner queries
 
-    /// Nil if the question has no answer yet.
+    /// Returns the answer to a query. If there is none yet, records the query as open and returns nil.
     @discardableResult
     func ask(_ question: PlanQuestion) -> PlanAnswer? {
         if let answer = facts.answers[question] { return answer }
@@ -158,7 +164,7 @@ final class PlanDraft {
         if case .files(let value)? = ask(question) { value } else { [] }
     }
 
-    /// The state of a path after the operations so far.
+    /// Returns the state that a path will have after the operations planned so far.
     func state(of path: String) -> PathState {
         if newDirectories.contains(path) { return .emptyDirectory }
         if case .path(let state)? = ask(.path(path)) { return state }

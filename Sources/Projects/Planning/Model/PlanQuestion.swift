@@ -1,4 +1,4 @@
-// Facts that are too costly to gather in advance. Answering a question changes nothing.
+// The planner's queries for facts that are too expensive to gather in advance. Answering a query has no side effects.
 
 import AgentLogic
 import Identity
@@ -8,15 +8,16 @@ import SidecarProtocol
 import Workloads
 
 package enum PlanQuestion: Hashable {
-    /// Answered by `path`.
+    /// Whether a path is missing, an empty directory, or has content; answered by `path`.
     case path(String)
     /// The other hosts that have each of these paths; answered by `pathOwners`.
     case pathOwners([String])
-    /// The marks of a path and of the directories above it; answered by `marks`.
+    /// The volume markers of a path and of its parent directories; answered by `marks`.
     case marks(String)
-    /// Answered by `edits`.
+    /// The user's undelivered edits in a bind mount's directory; answered by `edits`.
     case edits(MovedBind)
-    /// A regular file that may travel in an order, and that no link leads out of the confinement; answered by `files`.
+    /// A regular file that can be embedded in a deployment order, unless a symbolic link points outside `confinement`; answered
+    /// by `files`.
     case file(String, confinement: String?)
     /// The files of a volume on this host, as `NAMESPACE/NAME`; answered by `files`.
     case storedVolume(String)
@@ -24,27 +25,28 @@ package enum PlanQuestion: Hashable {
     case generatedVolume(String)
     /// Whether this host has a volume; answered by `flag`.
     case hasVolume(String)
-    /// The user's directory that this host has last used for a bind's volume; answered by `text`.
+    /// The user's directory that this host last used for a bind mount's volume; answered by `text`.
     case bindDirectory(String)
-    /// Answered by `archive`, which is nil if the directory is missing.
+    /// The archive of a directory; answered by `archive`, with nil if the directory is missing.
     case archive(of: String)
-    /// A path with its links followed; answered by `text`.
+    /// A path with its symbolic links resolved; answered by `text`.
     case realPath(String)
-    /// The backup key with this id, if this host keeps it for the volume; answered by `text`.
+    /// The backup key with this id, if this host has stored it for the volume; answered by `text`.
     case backupKey(id: String, volume: String)
-    /// The key that this host has kept last for one of these volumes; answered by `text`.
+    /// The backup key that this host stored most recently for one of these volumes; answered by `text`.
     case lastBackupKey([String])
-    /// The order before the current one; answered by `order`.
+    /// The workload's previous deployment order; answered by `order`.
     case formerOrder(WorkloadName, OrderScope)
-    /// The config of a spec that has only its text, as the first releases stored it; answered by `configuration`.
+    /// The compiled config of a spec that contains only the config's text, as the first releases stored it; answered by
+    /// `configuration`.
     case configuration(text: [UInt8], source: String)
     /// Whether the image store has the image with this digest; answered by `flag`.
     case hasImage(ImageName, digest: String)
     /// Whether a program that has just started keeps running; answered by `flag` within seconds.
     case lasts(WorkloadName, OrderScope)
-    /// Whether this host hears enough others to know the domain's workloads; answered by `flag`.
+    /// Whether this host is in contact with enough other hosts to know the domain's workloads; answered by `flag`.
     case knowsDomain
-    /// The way to a new manager, if none is left; answered by `text`.
+    /// Advice on how to get a new manager host, if none is left; answered by `text`.
     case managerAdvice
     /// The one-off runs of a namespace; answered by `runs`.
     case runs(namespace: String)
@@ -57,7 +59,7 @@ package enum PlanQuestion: Hashable {
 package enum PathState: Hashable {
     case missing(isCreatable: Bool)
     case emptyDirectory
-    /// A file, or a directory with files or without permission to list them.
+    /// The path is a file, a non-empty directory, or a directory that can't be listed.
     case filled
 }
 
@@ -88,7 +90,7 @@ package indirect enum PlanAnswer {
     case marks([DirectoryMark])
     case edits(MovedBind.Edits)
     case pathOwners(PathOwners)
-    /// Empty if the files are missing, unreadable or too large.
+    /// The requested files, or empty if they are missing, unreadable or too large.
     case files([CarriedFile])
     case order(PlacementOrder?)
     case configuration(WorkloadConfiguration?)
@@ -99,6 +101,6 @@ package indirect enum PlanAnswer {
 }
 
 extension Limits {
-    /// The files that travel in one order.
+    /// The maximum total size of the files embedded in one deployment order.
     package static let carriedBytesMaximum: Int = 1 << 20
 }

@@ -2,16 +2,16 @@ import AgentLogic
 import Identity
 import Workloads
 
-/// The reason why a command changes nothing.
+/// The reason why the planner rejects a command without changing anything.
 package indirect enum PlanRefusal: Error {
     case invalid(String, fix: String, exitCode: Int32 = 1)
     case noHome(HomeChoice.Refusal, WorkloadSpec)
-    /// This host has no operator's key for the subject, which is a workload or a description of the change.
+    /// This host has no operator key for the subject, which is a workload name or a description of the change.
     case noOperatorKey(for: String)
     case blockedEdits(MovedBind.Edits, of: MovedBind, Mount)
     case alertsNeedManager
 
-    /// Whether a status that is about to arrive may lift the refusal, as after a volume was restored or moved.
+    /// Whether a host status that is about to arrive may resolve the refusal, such as after a volume was restored or moved.
     package var mayPassSoon: Bool {
         guard case .noHome(let reason, _) = self else { return false }
         switch reason {

@@ -1,4 +1,4 @@
-// Plans `mesh run`: chooses the host, and gives it the service as the file has it now.
+// Plans `mesh run`: chooses the host, and sends it the service as the file currently defines it.
 
 import AgentLogic
 import Applications
@@ -8,12 +8,12 @@ import Placement
 import Primitives
 import Workloads
 
-/// A single run of a service.
+/// A planned one-off run of a service.
 package struct PlannedRun {
     package let name: WorkloadName
-    /// Nil for this host.
+    /// The host to run on, or nil for this host.
     package let host: String?
-    /// Nil if the other host is to run the service as it was applied.
+    /// The spec to run, or nil if the remote host should run the service as it was last applied.
     @Boxed package private(set) var spec: WorkloadSpec?
 
     package init(name: WorkloadName, host: String?, spec: WorkloadSpec?) {
@@ -24,7 +24,7 @@ package struct PlannedRun {
 }
 
 struct RunPlanner {
-    /// The exit code that no program's own failure is taken for.
+    /// The exit code for failures of `mesh run` itself, chosen so that it isn't mistaken for a program's own exit code.
     private static let exitCode: Int32 = 125
 
     private let draft: PlanDraft
@@ -56,7 +56,8 @@ struct RunPlanner {
             try refuseMissingData()
             if let project = intent.project { draft.addFiles(of: [name], in: project) }
             var own: WorkloadSpec = spec(of: workload)
-            // Without an order the binds are at their paths, except for a project whose data may not be where ssh has put it.
+            // Drop the mount roles, because a run without a deployment order mounts the paths directly. A project received over
+            // ssh keeps them, because its data may not be in the received directory.
             if intent.project?.isReceived != true { own.mounts = [] }
             return draft.add(.project(.runOnce(PlannedRun(name: name, host: nil, spec: own))))
         }
@@ -67,7 +68,8 @@ struct RunPlanner {
         draft.add(.project(.runOnce(PlannedRun(name: name, host: host.host, spec: sent))))
     }
 
-    /// The project's services accept the run's calls. As with docker, they don't call the run by its service's name.
+    /// Returns the workload with network links, so that the project's services accept its calls. As with docker, their calls to
+    /// the service's name don't reach the one-off run.
     private func linkedWorkload() throws(PlanRefusal) -> AppliedWorkload {
         guard intent.project != nil else { return intent.workload }
         var linked: [AppliedWorkload] = [intent.workload]
@@ -82,14 +84,14 @@ struct RunPlanner {
         spec.compiled = workload.configuration.encoded()
         spec.configuration = []
         let current: WorkloadSpec? = facts.own.orders[name]?.spec ?? facts.domain?.orders[name]?.spec
-        // A service that an earlier release started keeps init.
+        // A service started by an earlier release keeps its init process.
         if spec.hasInit == nil, let current { spec.hasInit = current.hasInit == nil }
         return spec
     }
 
-    // MARK: The host
+    // MARK: Choosing the host
 
-    /// Nil if this host may run the service, and has its data.
+    /// Returns the remote host on which the service has to run, or nil to run it on this host.
     private func otherHost() throws(PlanRefusal) -> HostStatus? {
         guard !intent.isLocal else { return nil }
         let all: [ViewedHost] = facts.domain?.view.hosts ?? []
@@ -135,9 +137,9 @@ struct RunPlanner {
         return status
     }
 
-    /// The hosts that suit the volumes of a service that has no home of its own, such as a migration that was never applied.
+    /// Returns the hosts that have or may get the volumes of a service without a home host, such as a migration that was never applied.
     ///
-    /// - Returns: nil if the service's order decides, or if it has no data.
+    /// - Returns: nil if the service's deployment order determines the host, or if the service has no data.
     private func dataHosts() throws(PlanRefusal) -> Set<String>? {
         guard let domain = facts.domain, intent.project != nil, facts.own.orders[name] == nil,
             domain.orders[name]?.spec?.placement.home.isEmpty != false, facts.mayOperate(name),
@@ -152,7 +154,8 @@ struct RunPlanner {
         }
         let hosts: [HostStatus] = domain.view.hosts.map(\.hostStatus)
         let holders: [HostStatus] = hosts.filter { !$0.volumes.isDisjoint(with: volumes) }
-        // New volumes tie the service to the host on which this run creates them.
+        // Only hosts that meet the placement conditions may get new volumes, because the service is then tied to the host on
+        // which this run creates them.
         let permitted: [HostStatus] = hosts.filter {
             intent.workload.spec.placement.conditions.allSatisfy($0.meets)
         }
@@ -191,9 +194,9 @@ struct RunPlanner {
             fix: "run this command on \(home)")
     }
 
-    // MARK: The spec for another host
+    // MARK: Building the spec for a remote host
 
-    /// Nil for a host of an earlier release, which can only run the applied version.
+    /// Returns the spec to send to `host`. Returns nil if the host has an earlier release, which can run only the applied version.
     private func spec(of given: AppliedWorkload, for host: HostStatus) throws(PlanRefusal) -> WorkloadSpec? {
         let applied: WorkloadSpec? = facts.domain?.orders[name]?.spec
         let ordered: [Mount] =
@@ -253,7 +256,7 @@ struct RunPlanner {
             fix: "apply the file first, or see mesh upgrade")
     }
 
-    /// The running service must keep the files of its own version, so the run's files get other names.
+    /// Gives the run's embedded files unique names, so that they don't replace the files of the running service.
     private func withOwnFileNames(_ given: AppliedWorkload) -> AppliedWorkload {
         var workload: AppliedWorkload = given
         for (index, file) in given.spec.files.enumerated() {
@@ -269,9 +272,9 @@ struct RunPlanner {
 }
 
 extension WorkloadConfiguration {
-    /// The names of the settings by which a run of this config would execute something else than a run of the other one.
+    /// Returns the names of the settings that would make a run of this config execute something different from a run of `other`.
     ///
-    /// - Parameter hasCommand: whether a typed command replaces the service's.
+    /// - Parameter hasCommand: whether a command given on the command line replaces the service's command.
     package func runDifferences(from other: WorkloadConfiguration, hasCommand: Bool) -> [String] {
         let comparisons: [(name: String, isSame: Bool)] = [
             ("image", image.name == other.image.name),
